@@ -57,7 +57,7 @@ class FakeBranch(House):
     def give_away(self, name, owner="branch2"):
         return super().give_away(name, owner)
 
-    def tell_tasks(self, app, *events):
+    def send_task_events(self, app, *events):
         """Have the broker of an app carry what workers tell of tasks, as somebody reads there."""
         self.service.telemetry.collecting.judge()
         self.listeners.tell(self.service.find.app(app).spec.broker, *events)

@@ -71,6 +71,6 @@ def serving(branch, *, streams=None, **options):
         yield SimpleNamespace(server=server, streams=broadcaster, follow=follow)
 
 
-def tell(branch, *reasons, kind="a.b", **about):
+def record(branch, *reasons, kind="a.b", **about):
     """Have something happen on a branch, once for each reason."""
     return [branch.journal.record(kind, reason, **about) for reason in reasons]

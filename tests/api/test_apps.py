@@ -206,8 +206,8 @@ def test_shows_the_broker_that_the_application_names_and_does_not_pin_it(branch)
 
 def test_shows_what_the_workers_of_an_app_run_with(branch):
     mails = Declaration(name="mails", exchange="post", exchange_type="direct", routing_key="m")
-    said = Application(celery="5.7.0", queues=(mails,), tasks=("shop.add",))
-    branch.records.find_application = lambda _: said
+    application = Application(celery="5.7.0", queues=(mails,), tasks=("shop.add",))
+    branch.records.find_application = lambda _: application
     branch.closed.put("/foo/", json={"celery_app": "shop"}, headers=ADMIN)
     shown = branch.closed.get("/foo/application/", headers=VIEWER).json
     assert (shown["celery"], shown["tasks"], shown["error"]) == ("5.7.0", ["shop.add"], "")

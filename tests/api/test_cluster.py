@@ -107,21 +107,21 @@ def test_vitals_tell_of_branches_instances_queues_and_tasks(branch):
     mails = QueueVitals(**queue, oldest_s=9.87654, in_rate=1.0)
     branch.watching.told = (mails, replace(mails, name="orders", depth=None, error="it is away"))
     answers(branch, vitals_share_here=OwnerUnreachable("It does not answer."))
-    told = branch.client.get("/cluster/vitals/").json
+    vitals = branch.client.get("/cluster/vitals/").json
 
     unknown = {"busy": None, "earlier_workers": 0, "proportional_bytes": None, "by_process": []}
-    assert told["instances"] == {"w1": worker | unknown}
+    assert vitals["instances"] == {"w1": worker | unknown}
     rates = {"oldest_s": 9.877, "in_rate": 1.0, "out_rate": None, "reserved": None, "age_s": None}
-    assert told["queues"] == [
+    assert vitals["queues"] == [
         queue | rates | {"error": "", "waiting": 3},
         queue | rates | {"name": "orders", "depth": None, "waiting": None, "error": "it is away"},
     ]
     own = {"load": 1.5, "hub_lag_s": 0.25, "instances": 1, "memory_bytes": 90_000_000}
-    assert told["branches"]["branch1"] == own
-    assert set(told["tasks"]) == {
+    assert vitals["branches"]["branch1"] == own
+    assert set(vitals["tasks"]) == {
         "rate", "failure_rate", "succeeded", "failed", "retried", "series"
     }  # fmt: skip
-    assert (told["alerts"], told["missing"]) == ([], ["branch2"])
+    assert (vitals["alerts"], vitals["missing"]) == ([], ["branch2"])
 
 
 @pytest.mark.parametrize(

@@ -36,17 +36,17 @@ def work():
 @contextmanager
 def timers_fire():
     """Check that timers fire while others work without a pause."""
-    turns = []
+    rounds = []
 
     def count():
         while True:
             gevent.sleep(0.001)
-            turns.append(1)
+            rounds.append(1)
 
     counting = gevent.spawn(count)
     yield
     counting.kill()
-    assert len(turns) >= TIMES / 2
+    assert len(rounds) >= TIMES / 2
 
 
 def body_of(connection, length=None, *, expects_continue=False):

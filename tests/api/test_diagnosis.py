@@ -28,10 +28,10 @@ def worker(client, branch):
 
 def test_the_cause_comes_with_its_evidence_and_what_mends_it(client, branch):
     branch.watching.depths["orders"] = 5
-    told = client.get("/cluster/why/?subject=orders").json
-    assert told["stuck"] is True
-    assert told["summary"] == told["findings"][0]["reason"]
-    finding = told["findings"][0]
+    answer = client.get("/cluster/why/?subject=orders").json
+    assert answer["stuck"] is True
+    assert answer["summary"] == answer["findings"][0]["reason"]
+    finding = answer["findings"][0]
     assert (finding["cause"], finding["queue"], finding["app"]) == ("slots-busy", "orders", "shop")
     assert finding["command"] == "cyme scale shop 2 --like w1"
     assert finding["tasks"] == [TASK]
@@ -46,8 +46,12 @@ def test_a_task_that_a_worker_has_taken_and_not_begun_waits_too(client):
 
 def test_nothing_is_stuck_without_a_finding(client, branch):
     branch.inspections.answers["w1@branch1"] = WorkerAnswer(queues=("orders",), slots=1)
-    told = client.get("/cluster/why/").json
-    assert (told["stuck"], told["summary"], told["findings"]) == (False, "Nothing is stuck.", [])
+    answer = client.get("/cluster/why/").json
+    assert (answer["stuck"], answer["summary"], answer["findings"]) == (
+        False,
+        "Nothing is stuck.",
+        [],
+    )
     assert client.get("/cluster/why/?subject=nobody").status_code == 404
 
 
@@ -62,6 +66,6 @@ def test_lists_what_runs_now(client):
 
 
 def test_shows_the_stack_of_a_running_task(client, branch):
-    told = client.get(f"/cluster/tasks/{TASK}/stack/").json
-    assert (told["instance"], told["pid"], branch.stacks.read_pids) == ("w1", 7, [7])
-    assert told["threads"][0]["frames"] == [{"function": "mail", "file": "shop.py", "line": 3}]
+    answer = client.get(f"/cluster/tasks/{TASK}/stack/").json
+    assert (answer["instance"], answer["pid"], branch.stacks.read_pids) == ("w1", 7, [7])
+    assert answer["threads"][0]["frames"] == [{"function": "mail", "file": "shop.py", "line": 3}]

@@ -38,9 +38,9 @@ def test_all_that_would_be_refused_is_told_and_nothing_is_changed(branch, client
         ("schedule", {"task": "t", "every": 60, "queue": "nope"},
          {"queue": "There is no queue named 'nope'"}),
     ):  # fmt: skip
-        told = dict(tried(client, (kind, "new", parameters)).get("new", ()))
-        assert told.keys() == faults.keys()
-        assert all(text in told[name] for name, text in faults.items()), told
+        reported = dict(tried(client, (kind, "new", parameters)).get("new", ()))
+        assert reported.keys() == faults.keys()
+        assert all(text in reported[name] for name, text in faults.items()), reported
     assert not branch.writes
 
 
@@ -105,17 +105,17 @@ def test_a_schedule_needs_no_queue_where_an_instance_runs_an_application(client)
 
 
 def test_others_have_their_turn_while_many_changes_are_tried(client):
-    turns = []
+    rounds = []
 
-    def take_turns():
+    def count_rounds():
         while True:
-            turns.append(1)
+            rounds.append(1)
             gevent.sleep(0)
 
-    other = gevent.spawn(take_turns)
+    other = gevent.spawn(count_rounds)
     tried(client, *(("queue", f"q{number}", {}) for number in range(4 * RECORDS_PER_BATCH)))
     other.kill()
-    assert len(turns) >= 4
+    assert len(rounds) >= 4
 
 
 def test_what_takes_another_role_is_no_fault_of_a_viewer(branch):

@@ -16,7 +16,7 @@ from cyme.http import stream_client
 from cyme.http.server import ConnectionLimits, tls_context
 from cyme.models.access import Caller, Clearance, Role
 from tests.api.branch import BRANCH_ID, OPERATOR, TOKENS, VIEWER
-from tests.api.streams import Follower, serving, tell
+from tests.api.streams import Follower, record, serving
 from tests.api.wire import RawClient
 from tests.waiting import eventually
 
@@ -24,7 +24,7 @@ AS_VIEWER, AS_OPERATOR = (f"Authorization: {each['Authorization']}" for each in 
 
 
 def test_a_stream_says_hello_and_then_what_happens(branch, served):
-    tell(branch, "before")
+    record(branch, "before")
     with served.follow() as follower:
         assert (follower.status, follower.headers["content-type"]) == (200, "text/event-stream")
         assert follower.headers["connection"] == "close"
@@ -35,9 +35,9 @@ def test_a_stream_says_hello_and_then_what_happens(branch, served):
         event = branch.journal.record("instance.started", "it answers", instance="w1", pid=7)
         frame = follower.event()
         assert frame.id == event.id
-        told = {"id": event.id, "seq": 2, "branch": BRANCH_ID, "data": {"pid": 7}}
+        expected = {"id": event.id, "seq": 2, "branch": BRANCH_ID, "data": {"pid": 7}}
         why = {"kind": "instance.started", "reason": "it answers", "app": None, "instance": "w1"}
-        assert (told | why).items() < frame.data.items()
+        assert (expected | why).items() < frame.data.items()
 
 
 def test_only_what_is_wanted_is_sent(branch, served):
@@ -49,7 +49,7 @@ def test_only_what_is_wanted_is_sent(branch, served):
             ("wanted", "instance.started", "shop", "w1"),
             ("wanted too", "x.y", "shop", "w2"),
         ):
-            tell(branch, reason, kind=kind, app=app, instance=instance)
+            record(branch, reason, kind=kind, app=app, instance=instance)
         assert follower.reasons(2) == ["wanted", "wanted too"]
 
 
@@ -59,7 +59,7 @@ def test_what_is_told_of_tasks_is_sent_to_those_who_want_it(branch, served):
         eventually(lambda: feed.wants_tasks)
         task = Event(seq=9, at=1.0, kind="task.failed", reason="", branch="b2", data={"uuid": "u"})
         feed.put_task_events([task])
-        tell(branch, "it happened")
+        record(branch, "it happened")
         frame = curious.event()
         assert (frame.id, frame.data["kind"]) == ("", "task.failed")
         assert frame.data["data"] == {"uuid": "u"}
@@ -78,7 +78,7 @@ def test_each_frame_is_made_once_for_all(branch, served, monkeypatch):
         paths = ["/events/"] * 5 + ["/events/?kind=a.*"] * 5
         followers = [stack.enter_context(served.follow(path)) for path in paths]
         monkeypatch.setattr(broadcaster, "event_frame", count)
-        tell(branch, "once")
+        record(branch, "once")
         assert [each.reasons(1) for each in followers] == [["once"]] * 10
     assert made == [1]
 
@@ -92,12 +92,12 @@ def test_asked_for_its_head_it_ends(served):
 
 
 def test_the_past_comes_first_if_it_is_asked_for(branch, served):
-    tell(branch, *"abcd")
+    record(branch, *"abcd")
     with served.follow("/events/?limit=2") as follower:
-        tell(branch, "e")
+        record(branch, "e")
         assert follower.reasons(3) == ["c", "d", "e"]
     branch.clock.advance(100.0)
-    tell(branch, "f", "g")
+    record(branch, "f", "g")
     with served.follow("/events/?since=50") as follower:
         assert follower.reasons(2) == ["f", "g"]
     # As ``date -Iseconds`` prints it: in a query its plus means a blank.
@@ -110,7 +110,7 @@ def test_the_past_comes_first_if_it_is_asked_for(branch, served):
     ("query", "headers"), [("", {"Accept": "application/json"}), ("follow=0", {})]
 )
 def test_as_a_list_it_is_the_past_alone(branch, query, headers):
-    tell(branch, *(f"{number}" for number in range(120)))
+    record(branch, *(f"{number}" for number in range(120)))
     for more, shown in (("", 100), ("&limit=&since=", 100), ("&limit=1&kind=a.*", 1)):
         listed = branch.client.get("/events/", query_string=query + more, headers=headers).json
         assert [event["reason"] for event in listed] == [f"{n}" for n in range(120 - shown, 120)]
@@ -123,26 +123,26 @@ def test_what_makes_no_sense_is_told(branch):
 
 
 def test_who_comes_back_goes_on_exactly_where_it_was(branch, served):
-    first, _ = tell(branch, "a", "b")  # nobody listened: the feed does not remember them
-    for told, heard in (("c", ["b", "c"]), ("d", ["b", "c", "d"])):
+    first, _ = record(branch, "a", "b")  # nobody listened: the feed does not remember them
+    for reason, heard in (("c", ["b", "c"]), ("d", ["b", "c", "d"])):
         with served.follow("/events/", f"Last-Event-ID: {first.id}") as follower:
-            tell(branch, told)
+            record(branch, reason)
             assert follower.reasons(len(heard)) == heard
     for nonsense in ("nonsense", "1.2.3.zz", "x" * 5000):
         with served.follow("/events/", f"Last-Event-ID: {nonsense}") as follower:
-            tell(branch, "now")
+            record(branch, "now")
             assert follower.reasons(1) == ["now"]
 
 
 def test_on_another_branch_it_goes_on_by_time(branch, served):
-    tell(branch, "long ago")
+    record(branch, "long ago")
     branch.clock.advance(60.0)
-    tell(branch, "just before")
+    record(branch, "just before")
     branch.clock.advance(1.0)
     last = Event(seq=4, at=branch.clock.wall(), kind="a.b", reason="", branch="b2", life=9)
-    tell(branch, "since then")
+    record(branch, "since then")
     with served.follow("/events/", f"Last-Event-ID: {last.id}") as follower:
-        tell(branch, "now")
+        record(branch, "now")
         assert follower.reasons(3) == ["just before", "since then", "now"]
 
 
@@ -151,10 +151,10 @@ def test_past_and_present_meet_without_a_gap_or_a_repetition(branch, served):
 
     def go_on():
         while True:
-            tell(branch, "again")
+            record(branch, "again")
             gevent.sleep(0.001)
 
-    telling = gevent.spawn(go_on)
+    recording = gevent.spawn(go_on)
     resident = served.follow()  # so that there is something under way whenever others come
     reading = gevent.spawn(resident.reasons, 1_000_000)
     try:
@@ -167,7 +167,7 @@ def test_past_and_present_meet_without_a_gap_or_a_repetition(branch, served):
                 last = follower.event()
             assert seqs == list(range(seqs[0], seqs[0] + 60))
     finally:
-        gevent.killall([telling, reading])
+        gevent.killall([recording, reading])
         resident.client.socket.close()
 
 
@@ -207,20 +207,20 @@ def test_rows_tell_of_what_changed_and_of_what_is_gone(branch, served, monkeypat
         assert follower.rows("vitals")["vitals"]["alerts"] == []
         branch.supervisor.runs("w0")
         frame = follower.frame()
-        told = (frame.event, frame.data["name"], frame.data["state"])
-        assert told == ("instance", "w0", "running"), "what did not change is not told"
+        received = (frame.event, frame.data["name"], frame.data["state"])
+        assert received == ("instance", "w0", "running"), "what did not change is not told"
         branch.client.put("/shop/instances/w1/")
         branch.client.put("/shop/queues/q1/")
-        told = follower.rows("instance", "app", "queue", "branch")
-        assert (told["instance"]["name"], told["app"]["instances"]) == ("w1", ["w0", "w1"])
-        assert (told["queue"]["app"], told["queue"]["name"]) == ("shop", "q1")
+        received = follower.rows("instance", "app", "queue", "branch")
+        assert (received["instance"]["name"], received["app"]["instances"]) == ("w1", ["w0", "w1"])
+        assert (received["queue"]["app"], received["queue"]["name"]) == ("shop", "q1")
         branch.members.change(BRANCH_ID, drained=True)
         assert follower.rows("branch")["branch"]["drained"] is True
         branch.client.delete("/shop/instances/w1/")
         branch.client.delete("/shop/queues/q1/")
-        told = follower.rows("instance-gone", "queue-gone")
-        assert told["instance-gone"] == {"name": "w1"}
-        assert told["queue-gone"] == {"app": "shop", "name": "q1"}
+        received = follower.rows("instance-gone", "queue-gone")
+        assert received["instance-gone"] == {"name": "w1"}
+        assert received["queue-gone"] == {"app": "shop", "name": "q1"}
 
 
 def test_rows_hold_no_password_for_those_who_may_not_write(branch, served, monkeypatch):
@@ -272,11 +272,11 @@ def test_a_slow_client_is_told_how_much_it_lost_and_holds_up_nobody(branch, cert
     context = ssl.create_default_context(cafile=certificate[0]) if secured else None
     with serving(branch, **options) as served, slow_client(served, context) as slow:
         for number in range(200):
-            tell(branch, f"{number} " + "x" * 1000)
+            record(branch, f"{number} " + "x" * 1000)
             gevent.sleep(0.001)
         heard, lost = [], 0
         while not (lost and heard[-1] == "the last"):
-            tell(branch, "the last")
+            record(branch, "the last")
             frame = slow.frame()
             if frame.event == "dropped":
                 lost += frame.data["count"]

@@ -112,9 +112,9 @@ def test_a_pin_is_set_and_removed(branch):
     assert put(ONE).json["pinned"] is False
     assert put(ONE, json={"pinned": True}).json["pinned"] is True
     assert put(f"{ONE}?pool=solo").json["pinned"] is True, "nobody spoke of the pin"
-    told = branch.client.get(f"{ONE}events/").json
-    assert [each["kind"] for each in told] == ["instance.created", *["instance.changed"] * 2]
-    assert told[1]["at"].endswith("Z")
+    events = branch.client.get(f"{ONE}events/").json
+    assert [each["kind"] for each in events] == ["instance.created", *["instance.changed"] * 2]
+    assert events[1]["at"].endswith("Z")
     assert put("/foo/instances/!/i1/?pinned=false").status_code == 202
     eventually(lambda: not branch.service.find.instance("i1").pinned)
 
@@ -155,11 +155,11 @@ def test_sets_and_shows_the_limits(client):
 
 def test_shows_nobody_the_secrets_of_a_workers_broker(branch, monkeypatch):
     harmless = {"hostname": "h", "port": 1, "transport": "sqs", "virtual_host": "/"}
-    told = {"userid": "s3cret", "transport_options": {"secret_access_key": "s3cret"}}
+    secrets = {"userid": "s3cret", "transport_options": {"secret_access_key": "s3cret"}}
     secret = {"alternates": ["amqp://u:s3cret@h"], "uri_prefix": None, "login_method": "PLAIN"}
-    stats = {"pid": 1, "broker": harmless | told | secret}
+    stats = {"pid": 1, "broker": harmless | secrets | secret}
     monkeypatch.setattr(type(branch.service.workers), "stats", lambda *_, **__: stats)
-    for caller, shown in ((VIEWER, harmless), (OPERATOR, harmless | told)):
+    for caller, shown in ((VIEWER, harmless), (OPERATOR, harmless | secrets)):
         reply = branch.closed.get(f"{ONE}stats/", headers=caller)
         assert reply.json == {"pid": 1, "broker": shown}
 
@@ -175,12 +175,12 @@ def test_tells_what_a_worker_finishes_and_takes_a_limit_for_it(branch):
     branch.workers.start(launch_of(instance, find.effective(instance), (), defaults))
     branch.workers.of("i1").tasks = RunningTasks(3, 45.04)
     branch.clock.advance(5)
-    told = {"ok": "ok", "tasks": {"running": 3, "longest_s": 45.0}}
-    assert client.post(f"{ONE}restart/").json == told
+    expected = {"ok": "ok", "tasks": {"running": 3, "longest_s": 45.0}}
+    assert client.post(f"{ONE}restart/").json == expected
     assert branch.supervisor.limited == []
-    assert client.post(f"{ONE}stop/?stop_timeout=9").json == told
+    assert client.post(f"{ONE}stop/?stop_timeout=9").json == expected
     assert not find.effective(find.instance("i1")).is_enabled
-    assert client.delete(ONE).json == told
+    assert client.delete(ONE).json == expected
     # Its worker may still finish its tasks, and can be told to drop them.
     assert client.post("/instances/i1/stop/", json={"stop_timeout": None}).status_code == 404
     assert client.post("/instances/i1/stop/?stop_timeout=0").json == {"ok": "ok"}

@@ -38,15 +38,15 @@ def samples(client):
     }
 
 
-def value(told, metric, /, **labels):
-    return told[metric, frozenset(labels.items())]
+def value(scraped, metric, /, **labels):
+    return scraped[metric, frozenset(labels.items())]
 
 
 def up(client, name="celery_worker_up"):
     """Return a metric of one label by that."""
-    told = samples(client)
+    scraped = samples(client)
     return {
-        next(iter(labels))[1]: figure for (each, labels), figure in told.items() if each == name
+        next(iter(labels))[1]: figure for (each, labels), figure in scraped.items() if each == name
     }
 
 
@@ -117,8 +117,8 @@ def test_what_is_told_is_in_the_table_with_its_type_help_and_labels(filled):
     text = filled.get("/metrics").text
     assert "hush" not in text
     families = {family.name: family for family in text_string_to_metric_families(text)}
-    told = {name for name in families if not name.startswith("process_")}
-    assert told == {metric.family for metric in METRICS.values()}
+    scraped = {name for name in families if not name.startswith("process_")}
+    assert scraped == {metric.family for metric in METRICS.values()}
     for metric in METRICS.values():
         family = families[metric.family]
         assert (family.type, family.documentation) == (str(metric.kind), metric.help)
@@ -130,11 +130,11 @@ def test_what_is_told_is_in_the_table_with_its_type_help_and_labels(filled):
     accept = "application/openmetrics-text; version=1.0.0"
     reply = filled.get("/metrics", headers={"Accept": accept})
     assert reply.headers["content-type"].startswith("application/openmetrics-text")
-    assert {family.name for family in openmetrics(reply.text) if family.samples} >= told
+    assert {family.name for family in openmetrics(reply.text) if family.samples} >= scraped
 
 
 def test_tells_what_it_is_given(filled):
-    told = samples(filled)
+    scraped = samples(filled)
     runtime = {"name": "shop.add", "queue_name": ""}
     for name, labels, expected in (
         ("cyme_instances", {"state": "running"}, 1),
@@ -155,16 +155,16 @@ def test_tells_what_it_is_given(filled):
         ("cyme_cluster_messages_total", {"outcome": "sent"}, 7),
         ("cyme_restarts_total", {}, 3),
     ):
-        assert value(told, name, **labels) == expected, name
+        assert value(scraped, name, **labels) == expected, name
 
 
 def test_failures_are_told_from_0_on_of_tasks_that_a_worker_took(branch, ledger):
     ledger.take(event(TaskEventKind.SENT, node="gen1@web", queue="orders"), 1.0)
     assert not up(branch.client, "celery_task_failed_total")
     ledger.take(event(TaskEventKind.RECEIVED), 1.0)
-    told, labels = samples(branch.client), TASK | {"queue_name": "orders"}
-    assert value(told, "celery_task_failed_total", **labels, exception="") == 0
-    assert value(told, "celery_task_succeeded_total", **labels) == 0
+    scraped, labels = samples(branch.client), TASK | {"queue_name": "orders"}
+    assert value(scraped, "celery_task_failed_total", **labels, exception="") == 0
+    assert value(scraped, "celery_task_succeeded_total", **labels) == 0
 
 
 def test_a_worker_that_answers_is_up_where_it_is_listened_to(branch, ledger, monkeypatch):
@@ -203,21 +203,21 @@ def test_requests_are_counted_by_route_and_never_by_path(branch):
         client.get(path)
     client.request("TRACE", "/ping")
     client.get("/", headers={"Authorization": "Bearer wrong"})
-    told = samples(client)
+    scraped = samples(client)
     one = "/{app}/instances/{name}"
-    assert value(told, name, route=one, method="GET", status="404") == 2
-    assert value(told, name, route="none", method="GET", status="404") == 1
-    assert value(told, "cyme_http_request_seconds_count", route=one) == 2
-    assert value(told, "cyme_http_token_failures_total") == 1
-    assert not any("/a/" in str(labels) or "TRACE" in str(labels) for _, labels in told)
+    assert value(scraped, name, route=one, method="GET", status="404") == 2
+    assert value(scraped, name, route="none", method="GET", status="404") == 1
+    assert value(scraped, "cyme_http_request_seconds_count", route=one) == 2
+    assert value(scraped, "cyme_http_token_failures_total") == 1
+    assert not any("/a/" in str(labels) or "TRACE" in str(labels) for _, labels in scraped)
 
 
 def test_a_queue_is_one_however_its_apps_log_in_to_the_broker(branch, filled):
     (row,) = branch.watching.told
     other = replace(row, app="mail", broker=f"{row.broker}?heartbeat=30")
     branch.watching.told = (row, other)
-    told = samples(filled)
-    assert value(told, "celery_queue_length", queue_name="mails", broker=KEY) == 3
+    scraped = samples(filled)
+    assert value(scraped, "celery_queue_length", queue_name="mails", broker=KEY) == 3
 
 
 def test_beyond_a_bound_the_rest_is_told_together(branch, filled, ledger, monkeypatch):
@@ -230,14 +230,14 @@ def test_beyond_a_bound_the_rest_is_told_together(branch, filled, ledger, monkey
     branch.watching.told = tuple(replace(row, name=name) for name in "abc")
     ledger.take(event(TaskEventKind.RECEIVED, "u8", "w2@b1"), branch.clock.wall() - WAIT_S)
     ledger.take(WorkerEvent("w1@b1", 1.0, online=True), branch.clock.wall())
-    told = samples(filled)
+    scraped = samples(filled)
     cores, others = "cyme_instance_cpu_cores", {"queue_name": "other", "broker": "other"}
-    assert value(told, cores, app="shop", instance_name="w1") == 0.5
-    assert value(told, cores, app="other", instance_name="other") == 1.0
-    assert value(told, "celery_queue_length", **others) == 6
-    assert value(told, "cyme_queue_oldest_seconds", **others) == 9
+    assert value(scraped, cores, app="shop", instance_name="w1") == 0.5
+    assert value(scraped, cores, app="other", instance_name="other") == 1.0
+    assert value(scraped, "celery_queue_length", **others) == 6
+    assert value(scraped, "cyme_queue_oldest_seconds", **others) == 9
     assert len(up(filled)) == 1
-    assert value(told, "celery_task_received_total", **TASK | {"hostname": "other"}) == 2
+    assert value(scraped, "celery_task_received_total", **TASK | {"hostname": "other"}) == 2
 
 
 def test_a_scrape_of_a_thousand_instances_is_quick(branch, filled, ledger):
@@ -260,18 +260,18 @@ def test_a_scrape_of_a_thousand_instances_is_quick(branch, filled, ledger):
 
 
 def test_however_many_samples_there_are_others_have_their_turn(filled, ledger, monkeypatch):
-    def turns():
+    def rounds():
         pauses = []
         with monkeypatch.context() as patched:
             patched.setattr(gevent, "sleep", pauses.append)
             filled.get("/metrics")
         return len(pauses)
 
-    before = turns()
+    before = rounds()
     for number in range(3 * collector.SAMPLES_PER_BATCH):
         worker, name = f"w{number % 500}@b1", f"t{number // 500}"
         ledger.take(TaskEvent(TaskEventKind.SENT, f"u{number}", worker, 1.0, name=name), 1.0)
-    assert turns() >= before + 2 * 3, "where they are counted, and where they are written"
+    assert rounds() >= before + 2 * 3, "where they are counted, and where they are written"
 
 
 def test_the_dashboard_has_a_place_for_every_panel(client):
@@ -279,11 +279,11 @@ def test_the_dashboard_has_a_place_for_every_panel(client):
     assert len({(each["gridPos"]["x"], each["gridPos"]["y"]) for each in panels}) == len(PANELS)
     by_sample = {sample: metric for metric in METRICS.values() for sample in metric.samples}
     for target in [target for panel in panels for target in panel["targets"]]:
-        told, legend = named(target["expr"]), target["legendFormat"]
+        used, legend = named(target["expr"]), target["legendFormat"]
         assert legend
-        assert set(re.findall(r"{{(\w+)}}", legend)) <= told.labels, target
-        (sample,) = told.metrics
+        assert set(re.findall(r"{{(\w+)}}", legend)) <= used.labels, target
+        (sample,) = used.metrics
         metric = by_sample[sample]
-        assert told.rated == (set() if metric.kind is MetricKind.GAUGE else {sample}), target
+        assert used.rated == (set() if metric.kind is MetricKind.GAUGE else {sample}), target
         bounds = {"le"} if metric.kind is MetricKind.HISTOGRAM else set()
-        assert told.labels <= {*metric.labels, *TARGET_LABELS, *bounds}, target
+        assert used.labels <= {*metric.labels, *TARGET_LABELS, *bounds}, target

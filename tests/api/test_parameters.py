@@ -164,7 +164,7 @@ def test_parameters_come_by_query_form_and_json(client):
 
 def test_refuses_parameters_that_cannot_be_read(client):
     client.put("/foo/")
-    for query, body, headers, status, says in (
+    for query, body, headers, status, expected in (
         ("exchange=a", "exchange=b", FORM, 400, "exchange: is given twice"),
         ("exchange=a&exchange=b", "", {}, 400, "exchange: is given twice"),
         ("", '{"exchange": "a"}', FORM, 400, "Content-Type: application/json"),
@@ -179,5 +179,5 @@ def test_refuses_parameters_that_cannot_be_read(client):
         ),
     ):
         reply = client.put("/foo/queues/q/", query_string=query, body=body, headers=headers)
-        assert (reply.status_code, says in reply.json["detail"]) == (status, True), reply.text
+        assert (reply.status_code, expected in reply.json["detail"]) == (status, True), reply.text
     assert client.get("/foo/queues/").json == []

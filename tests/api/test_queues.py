@@ -29,8 +29,8 @@ def test_declares_a_queue_as_the_reference_prints_it(client):
 
 
 def test_options_come_as_text_and_are_shown_as_an_object(client):
-    told = {"options": '{"durable": false}', "exchange_type": "topic"}
-    reply = client.put("/foo/queues/q/", params=told)
+    declared = {"options": '{"durable": false}', "exchange_type": "topic"}
+    reply = client.put("/foo/queues/q/", params=declared)
     assert (reply.json["options"], reply.json["exchange_type"]) == ({"durable": False}, "topic")
     reply = client.put("/foo/queues/q/", json={"options": None})
     assert (reply.json["options"], reply.json["exchange_type"]) == (None, "topic")
@@ -60,8 +60,8 @@ def test_a_queue_is_asked_at_once_and_purged_with_its_count(branch):
     client, purge = branch.client, "/foo/queues/mails/purge/"
     client.put("/foo/queues/mails/")
     branch.watching.depths["mails"] = 12
-    told = client.get("/foo/queues/mails/stats/").json
-    assert (told["name"], told["depth"]) == ("mails", 12)
+    stats = client.get("/foo/queues/mails/stats/").json
+    assert (stats["name"], stats["depth"]) == ("mails", 12)
     assert client.post(purge).status_code == 400
     assert client.post(purge, params={"expect": "-1"}).status_code == 400
     assert client.post(purge, params={"expect": "12"}).json == {"purged": 12}

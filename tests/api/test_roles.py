@@ -59,8 +59,8 @@ def role_meant(verb, template):
         return "admin"  # which reads the processes of the machine, and chooses code
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"
-    is_told_to_operators = template.startswith(QUEUES_URLS) or template.endswith("/stack")
-    return "operator" if is_told_to_operators or verb not in READS else "viewer"
+    is_for_operators = template.startswith(QUEUES_URLS) or template.endswith("/stack")
+    return "operator" if is_for_operators or verb not in READS else "viewer"
 
 
 def served(app):

@@ -52,7 +52,7 @@ def test_the_error_of_a_task_does_not_show_the_secrets_of_its_app(branch, client
     failed = TaskEvent(
         TaskEventKind.FAILED, "t", "w1@branch1", branch.clock.wall(), exception=error
     )
-    branch.tell_tasks("shop", failed)
+    branch.send_task_events("shop", failed)
     assert client.get("/cluster/tasks/t/").json["exception"] == f"RuntimeError('{MASK} is refused')"
     task = branch.tasks.new_id()
     branch.tasks.outcomes[task] = TaskOutcome(

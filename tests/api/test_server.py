@@ -227,12 +227,12 @@ def test_a_flood_of_connections_is_left_to_wait_in_the_kernel(monkeypatch):
 
 
 def test_an_address_that_cannot_be_listened_on_is_told(echoing):
-    for address, says in (
+    for address, expected in (
         (echoing.address, "another port"),
         (("192.0.2.1", 0), "not an address of this machine"),
         (("no host", 0), "no host"),
     ):
-        with pytest.raises(AddressUnavailable, match=says):
+        with pytest.raises(AddressUnavailable, match=expected):
             HttpServer(echo, address).start()
 
 

@@ -34,10 +34,10 @@ def log_in(client, token=OPERATOR_TOKEN, **headers):
 
 
 def test_an_open_branch_needs_no_login(branch):
-    told = branch.client.get(SESSION, headers={"Cookie": "cyme-branch1=stale"}).json
+    answer = branch.client.get(SESSION, headers={"Cookie": "cyme-branch1=stale"}).json
     own = {"name": "local", "role": "operator", "csrf": "", "open": True, "branch": "branch1"}
-    assert own.items() < told.items()
-    assert set(told) - set(own) == {"cluster", "version"}
+    assert own.items() < answer.items()
+    assert set(answer) - set(own) == {"cluster", "version"}
     assert branch.client.put("/foo/", headers=FROM_PAGE).status_code == 201
     assert branch.client.put("/foo/?celery_app=proj").status_code == 403
     _, with_csrf, _ = log_in(branch.client, ADMIN_TOKEN)
@@ -60,10 +60,10 @@ def test_a_closed_branch_wants_a_login_and_browsers_open_no_prompt(closed):
 
 
 def test_a_token_opens_a_session_that_reads_and_writes(branch, closed):
-    cookie, with_csrf, told = log_in(closed)
-    assert (told["name"], told["role"], told["open"]) == ("otto", "operator", False)
+    cookie, with_csrf, answer = log_in(closed)
+    assert (answer["name"], answer["role"], answer["open"]) == ("otto", "operator", False)
     assert closed.get("/", headers=cookie).status_code == 200
-    assert closed.get(SESSION, headers=cookie).json == told, "the same second secret"
+    assert closed.get(SESSION, headers=cookie).json == answer, "the same second secret"
     assert closed.put("/foo/", headers=FROM_PAGE | with_csrf).status_code == 201
     began, created = branch.service._journal.recent(10)
     assert (began.kind, began.data["by"], created.kind) == ("session.began", "otto", "app.created")

@@ -10,22 +10,22 @@ def history(branch, monkeypatch):
     asked = []
     point = ChartPoint(at=1_700_000_000, ended=3, failed=1, runs=2, run_s=1.23456, depth=7)
     rows = {"chart": (point,), "names": (NameFigures(app="foo", name="add", ended=2),)}
-    for name, told in rows.items():
+    for name, found in rows.items():
         monkeypatch.setattr(
-            history, name, lambda wanted, *, timeout_s, told=told: asked.append(wanted) or told
+            history, name, lambda wanted, *, timeout_s, found=found: asked.append(wanted) or found
         )
     return asked
 
 
 def test_the_series_has_its_points_and_the_restarts(branch, history):
     branch.journal.record("instance.restarting", "it was asked for", app="foo", instance="w1")
-    told = branch.client.simulate_get("/cluster/tasks/series/?hours=6&app=foo&name=add,pay").json
+    answer = branch.client.simulate_get("/cluster/tasks/series/?hours=6&app=foo&name=add,pay").json
     assert history == [ChartFilter(hours=6, apps=("foo",), names=("add", "pay"))]
-    (point,) = told["points"]
+    (point,) = answer["points"]
     assert point["at"] == "2023-11-14T22:13:20Z"
     assert (point["ended"], point["run_s"]) == (3, 1.235)
     assert (point["depth"], point["oldest_s"]) == (7, None)
-    assert [each["instance"] for each in told["restarts"]] == ["w1"]
+    assert [each["instance"] for each in answer["restarts"]] == ["w1"]
 
 
 def test_the_names_have_their_figures(branch):

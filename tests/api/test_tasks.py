@@ -57,8 +57,8 @@ def test_a_request_is_queued_with_its_verb_query_and_body(branch):
     url = "http://m/x?force=1"
     assert (sent.request.method, sent.request.url, sent.queue.name) == ("DELETE", url, "tasks")
     assert (sent.request.body, sent.request.content_type) == (body, headers["Content-Type"])
-    told = {"uuid": sent.task_id, "url": url, "queue": "tasks", "method": "DELETE"}
-    assert (reply.status_code, reply.json) == (202, told)
+    expected = {"uuid": sent.task_id, "url": url, "queue": "tasks", "method": "DELETE"}
+    assert (reply.status_code, reply.json) == (202, expected)
     assert reply.headers["x-cyme-task"] == sent.task_id
     assert reply.headers["location"] == f"/foo/query/{sent.task_id}/state/"
 
@@ -111,11 +111,11 @@ def test_refuses_options_that_cannot_be_kept(branch):
 def test_shows_state_and_result(branch, outcome, more):
     state = TaskState.FAILURE if "traceback" in outcome else TaskState.SUCCESS
     branch.tasks.outcomes[ID] = TaskOutcome(state=state, **outcome)
-    told = {"uuid": ID, "state": state}
-    assert branch.client.get(f"/foo/query/{ID}/state/").json == told
+    expected = {"uuid": ID, "state": state}
+    assert branch.client.get(f"/foo/query/{ID}/state/").json == expected
     for end in ("result/", "wait"):
         shown = branch.client.get(f"/foo/query/{ID}/{end}").json
-        assert shown == told | {"result": outcome["result"]} | more
+        assert shown == expected | {"result": outcome["result"]} | more
 
 
 def test_wait_answers_504_with_the_state_so_far(branch):
@@ -144,7 +144,7 @@ def seen(branch):
     kinds = TaskEventKind
     for number, kind in enumerate([kinds.SUCCEEDED, kinds.FAILED, kinds.STARTED]):
         uuid, worker = f"u{number}", "w1@branch1"
-        branch.tell_tasks(
+        branch.send_task_events(
             "foo",
             TaskEvent(kinds.SENT, uuid, "cyme@branch1", WALL_S, queue="q", app="foo"),
             TaskEvent(kinds.RECEIVED, uuid, worker, WALL_S + 1, name="add"),
@@ -178,7 +178,7 @@ def test_a_long_list_leads_from_page_to_page(client, seen):
 
 
 def test_a_task_shows_those_that_it_sent_and_viewers_no_traceback(branch, seen):
-    branch.tell_tasks(
+    branch.send_task_events(
         "foo",
         TaskEvent(TaskEventKind.RECEIVED, "c", "w1@branch1", WALL_S, "add", root="u0", parent="u0"),
         TaskEvent(TaskEventKind.FAILED, "c", "w1@branch1", WALL_S + 1, traceback="  in hush"),

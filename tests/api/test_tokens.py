@@ -26,8 +26,8 @@ def test_an_administrator_makes_lists_and_revokes_tokens(branch):
 def test_a_token_that_was_made_elsewhere_stands_in_the_body(branch):
     client, path = branch.client, f"{TOKENS}ci/"
     for status in (201, 200):
-        told = client.post(path, json={"role": "admin", "secret": "a secret"}, headers=ADMIN)
-        assert (told.status_code, told.json["token"]) == (status, "a secret")
+        answer = client.post(path, json={"role": "admin", "secret": "a secret"}, headers=ADMIN)
+        assert (answer.status_code, answer.json["token"]) == (status, "a secret")
     refused = client.put(path, params={"secret": "a secret"}, headers=ADMIN)
     assert refused.status_code == 400
     assert "must be in the body" in refused.json["detail"]

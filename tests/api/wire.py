@@ -54,10 +54,10 @@ class RawClient:
             raise EOFError(self._buffer)
         self._buffer += piece
 
-    def read_until(self, mark):
-        while mark not in self._buffer:
+    def read_until(self, ending):
+        while ending not in self._buffer:
             self._receive()
-        found, _, self._buffer = self._buffer.partition(mark)
+        found, _, self._buffer = self._buffer.partition(ending)
         return found
 
     def read_head(self):
@@ -73,8 +73,8 @@ class RawClient:
         while len(self._buffer) < length:
             self._receive()
         body, self._buffer = self._buffer[:length], self._buffer[length:]
-        told = json.loads(body) if "json" in headers.get("content-type", "") and body else None
-        return SimpleNamespace(status=status, headers=headers, body=body, json=told)
+        answer = json.loads(body) if "json" in headers.get("content-type", "") and body else None
+        return SimpleNamespace(status=status, headers=headers, body=body, json=answer)
 
     def is_closed(self, timeout_s=TIMEOUT_S):
         """Whether the server closes the connection in time; what it still sends is dropped."""

@@ -52,8 +52,8 @@ class Project:
         records.load()
         self.records = records
         self.journal = Journal(clock, "b1")
-        self.told = []
-        self.journal.subscribe(self.told.append)
+        self.events = []
+        self.journal.subscribe(self.events.append)
         self.applications = Applications(path)
         self.restarted = []
         self.autoreload = Autoreload(
@@ -85,7 +85,7 @@ def test_workers_of_this_branch_restart_once_for_a_change_that_is_complete(proje
     assert project.poll(1) == []  # whoever writes may go on
     assert project.poll(1) == ["w1", "w2"]
     assert project.poll() == []
-    assert [event.reason for event in project.told] == ["shop.py changed, so its workers restart"]
+    assert [event.reason for event in project.events] == ["shop.py changed, so its workers restart"]
 
 
 def test_code_that_cannot_be_loaded_restarts_nothing_until_it_can(project):

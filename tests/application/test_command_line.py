@@ -15,8 +15,8 @@ TEXT = st.text(st.characters(exclude_characters="\0", exclude_categories=["Cs"])
 LAUNCH = Launch(instance="w1", node="w1@here", python="/usr/bin/python3", options=())
 
 
-def line_of(*options, place="/d", **launch):
-    return command_line(replace(LAUNCH, options=options, **launch), Path(place))
+def line_of(*options, directory="/d", **launch):
+    return command_line(replace(LAUNCH, options=options, **launch), Path(directory))
 
 
 def test_runs_celery_worker_in_the_foreground_with_the_files_of_the_instance():
@@ -43,7 +43,7 @@ def test_every_value_arrives_as_it_was_given(value):
 
 @given(name=TEXT.filter(lambda name: name.strip(".") and "/" not in name))
 def test_paths_survive_both_expansions_and_no_directory_is_made(name):
-    line = line_of(python=f"/{name}/python", place=f"/no such place/{name}")
+    line = line_of(python=f"/{name}/python", directory=f"/no such place/{name}")
     assert line[0] == f"/{name}/python"
     # The worker expands them once more, and %% becomes % in it.
     assert f"--pidfile=/no such place/{name.replace('%', '%%')}/worker.pid" in line

@@ -66,8 +66,8 @@ class Branch:
         return self.records.app("shop")
 
     def set_app(self, **spec):
-        told = WorkerSpec(celery_app="shop", **spec)
-        self.records.commit([App(name="shop", spec=told, stamp=self.records.next_stamp())], 5)
+        explicit = WorkerSpec(celery_app="shop", **spec)
+        self.records.commit([App(name="shop", spec=explicit, stamp=self.records.next_stamp())], 5)
 
     def set_instance(self, name, *, owner="b1", deleted=False, **spec):
         before = self.records.instance_or_tombstone(name)

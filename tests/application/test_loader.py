@@ -57,19 +57,25 @@ def loads(project):
 
 
 def test_says_what_there_is_to_say(project):
-    said = applications(project).load(source(project))
-    assert said.broker_url == "redis://:pw@127.0.0.1:1/0"
-    assert said.broker_options.transport == "{'sep': ':', 'socket_keepalive_options': {4: 60}}"
-    assert said.left_out == ("x",)
-    assert [(each.name, each.exchange_type) for each in said.queues] == [
+    application = applications(project).load(source(project))
+    assert application.broker_url == "redis://:pw@127.0.0.1:1/0"
+    assert (
+        application.broker_options.transport == "{'sep': ':', 'socket_keepalive_options': {4: 60}}"
+    )
+    assert application.left_out == ("x",)
+    assert [(each.name, each.exchange_type) for each in application.queues] == [
         ("mail", "topic"),
         ("all", "fanout"),
         ("bills", "direct"),  # tasks are sent there
     ]
-    assert said.consumed == ("mail", "all")
-    assert "x-max-priority" in (said.missing_queue.options or "")
-    assert (said.concurrency, said.tasks, said.has_own_tasks) == (4, ("pay",), True)
-    assert said.worker_options == ("--calm", "--loud", "--site", "-Z")
+    assert application.consumed == ("mail", "all")
+    assert "x-max-priority" in (application.missing_queue.options or "")
+    assert (application.concurrency, application.tasks, application.has_own_tasks) == (
+        4,
+        ("pay",),
+        True,
+    )
+    assert application.worker_options == ("--calm", "--loud", "--site", "-Z")
     assert loads(project)[0].endswith("bin/celery")
 
 
@@ -118,15 +124,15 @@ def test_a_task_class_may_import_the_models_of_django(project):
 def test_a_project_may_have_any_name(project, name, path):
     (project / path).parent.mkdir(exist_ok=True)
     (project / "shop.py").rename(project / path)
-    said = applications(project).load(source(project, celery_app=name))
-    assert (said.tasks, said.has_own_tasks) == (("pay",), True)
+    application = applications(project).load(source(project, celery_app=name))
+    assert (application.tasks, application.has_own_tasks) == (("pay",), True)
 
 
 def test_settings_and_a_broker_that_cyme_was_told_are_told_apart(project):
     env = (("CELERY_BROKER_URL", "amqp://told"), ("CYME_SETS_BROKER", "1"))
-    told = source(project, env=env, settings=("worker_concurrency=(int)9",))
-    said = applications(project).load(told)
-    assert (said.broker_url, said.concurrency) == ("redis://:pw@127.0.0.1:1/0", 9)
+    configured = source(project, env=env, settings=("worker_concurrency=(int)9",))
+    application = applications(project).load(configured)
+    assert (application.broker_url, application.concurrency) == ("redis://:pw@127.0.0.1:1/0", 9)
     inherited = {**os.environ, "CELERY_BROKER_URL": "amqp://inherited"}
     assert applications(project, inherited).load(source(project)).broker_url == "amqp://inherited"
 
@@ -245,10 +251,10 @@ def test_one_failure_does_for_all_who_ask_meanwhile(project):
 
 def test_is_known_after_a_restart_without_being_loaded(project):
     assert applications(project).known(source(project)) is None
-    said = applications(project).load(source(project))
+    application = applications(project).load(source(project))
     again = applications(project)
-    assert again.known(source(project)) == said
-    assert again.load(source(project)) == said
+    assert again.known(source(project)) == application
+    assert again.load(source(project)) == application
     assert len(loads(project)) == 1
     for kept in (project / "kept").glob("*.said"):
         assert kept.stat().st_mode & 0o077 == 0
@@ -257,11 +263,11 @@ def test_is_known_after_a_restart_without_being_loaded(project):
 
 
 def test_the_answers_that_an_earlier_version_kept_are_known_and_not_current(project):
-    said = applications(project).load(source(project))
+    application = applications(project).load(source(project))
     (kept,) = (project / "kept").glob("*.said")
     kept.write_text(kept.read_text().replace("'lifecycle_hooks'", "'unknown'"))
     upgraded = applications(project)
-    assert upgraded.known(source(project)) == said
+    assert upgraded.known(source(project)) == application
     upgraded.load(source(project))
     upgraded.load(source(project))
     assert len(loads(project)) == 2
@@ -271,9 +277,9 @@ def test_a_bounded_number_of_files_is_kept(project, monkeypatch):
     monkeypatch.setattr(loader, "FILES_MAX", 2)
     here = applications(project)
     for number in range(4):
-        its = source(project, celery_app=f"a{number}")
-        here._write(its, ".out", "hello")
-        os.utime(here._file(its, ".out"), (number, number))
+        own = source(project, celery_app=f"a{number}")
+        here._write(own, ".out", "hello")
+        os.utime(here._file(own, ".out"), (number, number))
     assert sorted(each.name[:2] for each in (project / "kept").iterdir()) == ["a2", "a3"]
 
 

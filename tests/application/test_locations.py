@@ -52,12 +52,12 @@ def test_the_place_of_a_worker_is_read_from_its_process(srv):
     launch = resolved_launch(
         Launch(instance="w", node="w@b", options=(), python=f"{srv}/current/venv/bin/python")
     )
-    for env, place in (
+    for env, location in (
         (launch.env, CodeLocation(environment=f"{srv}/43/venv")),
         ({}, CodeLocation(workdir=f"{srv}/43")),  # as an earlier Cyme started it
     ):
         with subprocess.Popen(
             ["/bin/cat"], stdin=subprocess.PIPE, env=env, cwd=srv / "current"
         ) as cat:
-            assert location_of_worker(cat.pid) == place
+            assert location_of_worker(cat.pid) == location
     assert location_of_worker(cat.pid) is None

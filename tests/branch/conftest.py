@@ -38,7 +38,7 @@ def command(home, monkeypatch, capsys):
 
     def command(*arguments):
         code = command_line.run(arguments)
-        said = capsys.readouterr()
-        return subprocess.CompletedProcess(arguments, code, said.out, said.err)
+        captured = capsys.readouterr()
+        return subprocess.CompletedProcess(arguments, code, captured.out, captured.err)
 
     return command

@@ -108,7 +108,7 @@ class Program:
         finally:
             connection.close()
 
-    def says(self, *words):
+    def has_logged(self, *words):
         return all(word in self.text for word in words)
 
     @property

@@ -57,9 +57,9 @@ def test_nothing_is_bound_without_http():
     assert bind(Settings(without_http=True)) is None
 
 
-@pytest.mark.parametrize(("host", "told"), [("::1", "[::1]"), ("127.0.0.1", "127.0.0.1")])
-def test_a_url_has_brackets_where_they_are_needed(host, told):
+@pytest.mark.parametrize(("host", "expected"), [("::1", "[::1]"), ("127.0.0.1", "127.0.0.1")])
+def test_a_url_has_brackets_where_they_are_needed(host, expected):
     with closing(bound(host)) as listening:
         port = listening.getsockname()[1]
-        assert url_of(listening, Settings()) == f"http://{told}:{port}"
+        assert url_of(listening, Settings()) == f"http://{expected}:{port}"
     assert url_of(None, Settings()) is None

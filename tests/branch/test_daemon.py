@@ -45,7 +45,7 @@ def test_who_breaks_off_waiting_for_a_branch_in_the_background_ends_it(monkeypat
 
 @pytest.mark.parametrize(("before", "stops"), [("SIG_IGN", False), ("SIG_DFL", True)])
 def test_a_hang_up_stops_a_branch_unless_nohup_started_it(home, before, stops):
-    said = in_a_process(
+    output = in_a_process(
         home,
         "import gevent, signal\n"
         "from cyme.branch.signals import Signals\n"
@@ -56,19 +56,19 @@ def test_a_hang_up_stops_a_branch_unless_nohup_started_it(home, before, stops):
         "gevent.sleep(0.1)\n"
         "print(signals.is_stop_asked())\n",
     )
-    assert said == str(stops)
+    assert output == str(stops)
 
 
 @needs_root
 def test_it_becomes_another_user_for_good(home):
-    said = in_a_process(
+    output = in_a_process(
         home,
         f"daemon.become({NOBODY}, None)\n"
         "print(os.getresuid(), os.getresgid(), os.environ['USER'], 0 in os.getgroups())\n"
         "try: daemon.become(0, 0)\n"
         "except Exception as exc: print(exc)\n",
     )
-    first, second = said.splitlines()
+    first, second = output.splitlines()
     assert first == f"{(NOBODY,) * 3} {(NOBODY,) * 3} nobody False"
     assert "--uid/--gid: this process may not become 0:0" in second
 
@@ -77,11 +77,11 @@ def test_it_becomes_another_user_for_good(home):
 def test_a_user_who_may_not_read_what_a_branch_runs_is_told_so(home):
     closed, opened = home / "closed", home / "opened"
     home.chmod(0o755)
-    for place, mode in ((closed, 0o700), (opened, 0o755)):
-        place.mkdir()
-        (place / "os.py").touch()
-        place.chmod(mode)
-    said = in_a_process(
+    for directory, mode in ((closed, 0o700), (opened, 0o755)):
+        directory.mkdir()
+        (directory / "os.py").touch()
+        directory.chmod(mode)
+    output = in_a_process(
         home,
         f"daemon.become({NOBODY}, None)\n"
         f"places = [{str(opened / 'os.py')!r}, {str(closed / 'os.py')!r}]\n"
@@ -89,31 +89,31 @@ def test_a_user_who_may_not_read_what_a_branch_runs_is_told_so(home):
         f"try: daemon.check_readable({NOBODY}, places)\n"
         "except Exception as exc: print(exc)\n",
     )
-    assert f"--uid: the user {NOBODY} may not read {closed / 'os.py'}" in said
+    assert f"--uid: the user {NOBODY} may not read {closed / 'os.py'}" in output
 
 
 @needs_root
 def test_a_directory_that_is_closed_to_the_user_holds_no_settings(home):
-    said = in_a_process(
+    output = in_a_process(
         home,
         f"os.chdir({str(home)!r})\n"
         f"daemon.become({NOBODY}, None)\n"
         "from cyme.settings import read_settings\n"
         "print(read_settings({}, None).file)\n",
     )
-    assert said == "None"
+    assert output == "None"
 
 
 @needs_root
 def test_a_user_without_an_entry_needs_a_group(home):
-    said = in_a_process(
+    output = in_a_process(
         home,
         "try: daemon.become(54321, None)\n"
         "except Exception as exc: print(exc)\n"
         "daemon.become(54321, 54321)\n"
         "print(os.getresuid()[0], os.getgroups(), 'HOME' in os.environ)\n",
     )
-    first, second = said.splitlines()
+    first, second = output.splitlines()
     assert "name its group with --gid" in first
     assert second == "54321 [] False"
 
@@ -122,14 +122,14 @@ def test_a_user_without_an_entry_needs_a_group(home):
 def test_open_files_are_raised_as_far_as_is_sensible(home, limits):
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     most = 65_536 if hard == resource.RLIM_INFINITY else min(hard, 65_536)
-    said = in_a_process(
+    output = in_a_process(
         home,
         "soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)\n"
         f"resource.setrlimit(resource.RLIMIT_NOFILE, ({limits}))\n"
         "print(daemon.raise_open_files(), resource.getrlimit(resource.RLIMIT_NOFILE)[0])\n",
     )
     wanted = most if "hard" in limits else 128
-    assert said == f"{wanted} {wanted}"
+    assert output == f"{wanted} {wanted}"
 
 
 def test_a_pid_file_is_taken_once(tmp_path):

@@ -46,7 +46,7 @@ class Embedded:
 
 
 @pytest.mark.parametrize(
-    ("answer", "told"),
+    ("answer", "expected"),
     [
         ((HERE, False), ""),
         ((HERE, True), "was started again"),
@@ -55,10 +55,10 @@ class Embedded:
         (EmbeddedBrokerFailed("no room"), "the embedded broker is unavailable: no room"),
     ],
 )
-def test_a_broker_that_runs_is_not_worth_a_word_and_all_else_is_told(answer, told, caplog):
+def test_a_broker_that_runs_is_not_worth_a_word_and_all_else_is_told(answer, expected, caplog):
     EmbeddedBrokerMonitor(Embedded(answer), HERE, FakeClock()).look()
-    assert told in caplog.text
-    assert bool(caplog.text) is bool(told)
+    assert expected in caplog.text
+    assert bool(caplog.text) is bool(expected)
     assert "hushhush" not in caplog.text
 
 
@@ -72,7 +72,7 @@ def test_a_failure_that_lasts_is_logged_once_a_minute(caplog):
 
 
 @pytest.mark.parametrize(
-    ("named", "used", "is_there", "chosen", "told"),
+    ("named", "used", "is_there", "chosen", "expected"),
     [
         (None, None, True, HERE, "embedded, found running"),
         (None, None, False, LAST_RESORT, "the last resort"),
@@ -81,7 +81,7 @@ def test_a_failure_that_lasts_is_logged_once_a_minute(caplog):
     ],
 )
 def test_the_embedded_broker_runs_where_nothing_else_is_named_or_an_app_uses_it(
-    named, used, is_there, chosen, told, monkeypatch, tmp_path
+    named, used, is_there, chosen, expected, monkeypatch, tmp_path
 ):
     embedded = Embedded((HERE, False) if is_there else None)
     monkeypatch.setattr(default_broker, "EmbeddedBroker", lambda *_, **__: embedded)
@@ -91,7 +91,7 @@ def test_the_embedded_broker_runs_where_nothing_else_is_named_or_an_app_uses_it(
     lifetimes = ShutdownStack(lambda: False)
     made = choose(Loaded(settings, {"broker": "a flag"}), known, FakeClock(), lifetimes)
     lifetimes.stop()
-    assert (made.broker, made.kind) == (chosen, told)
+    assert (made.broker, made.kind) == (chosen, expected)
     assert embedded.is_asked is (named is None or used is HERE)
 
 

@@ -21,13 +21,13 @@ STRANGER = 12_345
 
 
 @pytest.fixture
-def place(tmp_path):
+def path(tmp_path):
     return tmp_path / "var" / "instances"
 
 
 @pytest.fixture
-def opened(place):
-    made = BranchDirectory(place)
+def opened(path):
+    made = BranchDirectory(path)
     made.open()
     yield made
     made.close()
@@ -45,15 +45,15 @@ def _mode(path):
 
 
 @pytest.mark.parametrize("umask", [0o000, 0o022])
-def test_makes_a_private_directory_and_its_parents(umask, place):
+def test_makes_a_private_directory_and_its_parents(umask, path):
     before = os.umask(umask)
     try:
-        made = opened_once(place)
+        made = opened_once(path)
     finally:
         os.umask(before)
-    assert made.path == place
-    assert (_mode(place), _mode(place.parent)) == (0o700, 0o700)
-    assert {_mode(file) for file in place.iterdir()} == {0o600}
+    assert made.path == path
+    assert (_mode(path), _mode(path.parent)) == (0o700, 0o700)
+    assert {_mode(file) for file in path.iterdir()} == {0o600}
 
 
 def test_the_path_is_absolute_and_without_links(tmp_path, monkeypatch):
@@ -76,42 +76,42 @@ def test_says_what_to_do_where_no_directory_can_be(path, tmp_path):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a directory away")
-def test_refuses_the_directory_of_another_user(place):
-    place.mkdir(parents=True, mode=0o700)
-    os.chown(place, STRANGER, STRANGER)
+def test_refuses_the_directory_of_another_user(path):
+    path.mkdir(parents=True, mode=0o700)
+    os.chown(path, STRANGER, STRANGER)
     with pytest.raises(DirectoryUnusable, match=f"uid {STRANGER}"):
-        BranchDirectory(place).open()
+        BranchDirectory(path).open()
 
 
 @pytest.mark.parametrize("mine", [[], [LOCK_FILE, "worker"]])
-def test_makes_an_empty_directory_or_a_branchs_own_private(place, mine):
-    place.mkdir(parents=True)
-    place.chmod(0o755)
+def test_makes_an_empty_directory_or_a_branchs_own_private(path, mine):
+    path.mkdir(parents=True)
+    path.chmod(0o755)
     for name in mine:
-        (place / name).touch()
-    opened_once(place)
-    assert _mode(place) == 0o700
+        (path / name).touch()
+    opened_once(path)
+    assert _mode(path) == 0o700
 
 
-def test_leaves_a_directory_alone_that_may_be_somebodys_home(place):
-    place.mkdir(parents=True)
-    (place / "letters").touch()
-    place.chmod(0o755)
-    with pytest.raises(DirectoryUnusable, match=f"chmod 700 {place}"):
-        BranchDirectory(place).open()
-    assert _mode(place) == 0o755
-    assert [file.name for file in place.iterdir()] == ["letters"]
-    place.chmod(0o700)
-    opened_once(place)
+def test_leaves_a_directory_alone_that_may_be_somebodys_home(path):
+    path.mkdir(parents=True)
+    (path / "letters").touch()
+    path.chmod(0o755)
+    with pytest.raises(DirectoryUnusable, match=f"chmod 700 {path}"):
+        BranchDirectory(path).open()
+    assert _mode(path) == 0o755
+    assert [file.name for file in path.iterdir()] == ["letters"]
+    path.chmod(0o700)
+    opened_once(path)
 
 
-def test_remembers_the_id_that_was_asked_for_and_refuses_another(opened, place):
+def test_remembers_the_id_that_was_asked_for_and_refuses_another(opened, path):
     for wanted in ("rome", "rome", None):
         assert opened.branch_id(wanted) == "rome"
     with pytest.raises(DirectoryUnusable, match=r"'rome'.*'oslo'"):
         opened.branch_id("oslo")
     assert opened.branch_id(None) == "rome"
-    assert _mode(place / ID_FILE) == 0o600
+    assert _mode(path / ID_FILE) == 0o600
 
 
 @pytest.mark.parametrize(
@@ -133,12 +133,12 @@ def test_an_id_is_a_name_whatever_the_host_is_called(hostname, beginning, opened
     assert check_name("branch", made) == made
 
 
-def test_may_be_another_branch_after_it_was_refused_its_first_id(opened, place):
+def test_may_be_another_branch_after_it_was_refused_its_first_id(opened, path):
     opened.branch_id("rome")
     opened.forget_new_id()
     assert opened.branch_id("oslo") == "oslo"
     opened.close()
-    again = BranchDirectory(place)
+    again = BranchDirectory(path)
     again.open()
     again.branch_id("oslo")
     again.forget_new_id()
@@ -147,23 +147,23 @@ def test_may_be_another_branch_after_it_was_refused_its_first_id(opened, place):
 
 
 @pytest.mark.parametrize("wanted", ["", "../x", "-x", "a b", "x" * 129])
-def test_refuses_an_id_that_is_no_name(wanted, opened, place):
+def test_refuses_an_id_that_is_no_name(wanted, opened, path):
     with pytest.raises(SettingsError, match="--id"):
         opened.branch_id(wanted)
-    assert not (place / ID_FILE).exists()
+    assert not (path / ID_FILE).exists()
 
 
 @pytest.mark.parametrize("content", [b"", b"\xff\xfe", b"two words", b"../x"])
-def test_does_not_guess_at_an_id_that_it_cannot_read(content, opened, place):
-    (place / ID_FILE).write_bytes(content)
+def test_does_not_guess_at_an_id_that_it_cannot_read(content, opened, path):
+    (path / ID_FILE).write_bytes(content)
     with pytest.raises(DirectoryUnusable, match=ID_FILE):
         opened.branch_id(None)
-    assert (place / ID_FILE).read_bytes() == content
+    assert (path / ID_FILE).read_bytes() == content
 
 
-def test_a_second_branch_learns_who_holds_the_directory_until_it_is_closed(opened, place):
-    second = BranchDirectory(place)
-    with pytest.raises(DirectoryLocked, match=rf"{place} already, .* id {os.getpid()}\b"):
+def test_a_second_branch_learns_who_holds_the_directory_until_it_is_closed(opened, path):
+    second = BranchDirectory(path)
+    with pytest.raises(DirectoryLocked, match=rf"{path} already, .* id {os.getpid()}\b"):
         second.open()
     second.close()
     with pytest.raises(DirectoryLocked):

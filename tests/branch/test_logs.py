@@ -42,7 +42,7 @@ def formatted(message, *values, failing=False):
 
 
 @pytest.mark.parametrize(
-    ("value", "told"),
+    ("value", "expected"),
     [
         ("two", "two"),
         # Nothing makes a second record, or gives orders to a terminal.
@@ -50,10 +50,10 @@ def formatted(message, *values, failing=False):
         ("\x1b[31mä\x9b\x85\u2028\tb", "\\x1b[31mä\\x9b\\x85\\u2028\tb"),
     ],
 )
-def test_a_record_is_a_line_with_time_level_and_name(value, told):
+def test_a_record_is_a_line_with_time_level_and_name(value, expected):
     moment, text = formatted("got %s", value).split(" ", 1)
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", moment)
-    assert text == f"INFO cyme.x: got {told}"
+    assert text == f"INFO cyme.x: got {expected}"
 
 
 def test_a_traceback_stands_indented_and_no_password_or_token_is_told():

@@ -36,10 +36,10 @@ def directory(tmp_path, monkeypatch):
     monkeypatch.setenv("CYME_BROKER", "redis://:s3cret@host/1")
     monkeypatch.chdir(tmp_path)
     path = tmp_path / "instances"
-    place = BranchDirectory(path)
-    place.open()
-    place.branch_id("b1")
-    place.close()
+    files = BranchDirectory(path)
+    files.open()
+    files.branch_id("b1")
+    files.close()
     database = Database(database_url(path), branch_id="b1", backup_dir=path / "backups")
     database.open()
     database.close(5.0)
@@ -93,14 +93,14 @@ def test_a_branch_that_does_not_run_has_left_and_takes_instances_all_the_same(di
 
 
 def test_a_worker_is_told_to_be_there_only_if_it_is(directory):
-    place = directory / WORKERS_DIR / "w1"
-    place.mkdir(parents=True)
+    worker_dir = directory / WORKERS_DIR / "w1"
+    worker_dir.mkdir(parents=True)
     with open_directory(directory) as client, subprocess.Popen(["sleep", "60"]) as process:
         try:
             app = client.add("foo")
             known = Processes().identify(process.pid)
             assert known is not None
-            remember(place, known)
+            remember(worker_dir, known)
             w1, w2 = app.instances.add("w1"), app.instances.add("w2", wait_s=5)
             w1.wait("unknown", timeout_s=5)
             assert w1.pids == (process.pid,)
@@ -184,14 +184,14 @@ def test_no_branch_or_no_records_are_told_and_nothing_is_made(directory, tmp_pat
 
 
 def test_records_that_cannot_be_read_are_told(directory):
-    place = BranchDirectory(directory)
-    place.open()
+    files = BranchDirectory(directory)
+    files.open()
     try:
         (directory / DATABASE_FILE).write_bytes(b"no database" * 100)
         with pytest.raises(DatabaseUnusable, match="cannot be read"):
             open_directory(directory)
     finally:
-        place.close()
+        files.close()
 
 
 def test_new_apps_get_the_embedded_broker_that_the_branch_will_start(
@@ -200,11 +200,11 @@ def test_new_apps_get_the_embedded_broker_that_the_branch_will_start(
     monkeypatch.delenv("CYME_BROKER")
     with open_directory(directory) as client:
         url = client.add("foo").info.broker
-    place = EmbeddedBroker(tmp_path / "state", "default").reserve(5.0)
-    assert place is not None
-    assert (place.port, place.password) == (url.port, url.password)
+    reserved = EmbeddedBroker(tmp_path / "state", "default").reserve(5.0)
+    assert reserved is not None
+    assert (reserved.port, reserved.password) == (url.port, url.password)
     with closing(sqlite3.connect(directory / DATABASE_FILE)) as database:
-        assert (place.url,) in database.execute("SELECT url FROM cyme_broker").fetchall()
+        assert (reserved.url,) in database.execute("SELECT url FROM cyme_broker").fetchall()
 
 
 def test_an_answer_that_takes_too_long_is_given_up():

@@ -65,9 +65,9 @@ def test_what_a_crash_left_behind_counts_for_nothing(tmp_path, branch):
 
 
 def test_a_process_without_a_known_start_counts_while_its_pid_does(tmp_path, branch):
-    unmarked = replace(branch, started="")
-    register(tmp_path, unmarked)
-    assert running(tmp_path) == [unmarked]
+    without_token = replace(branch, started="")
+    register(tmp_path, without_token)
+    assert running(tmp_path) == [without_token]
 
 
 def test_branches_of_two_clusters_may_have_one_id(tmp_path, branch):
@@ -101,11 +101,11 @@ def test_the_state_directory_is_where_the_environment_says(tmp_path, monkeypatch
 def test_reading_the_registry_loads_nothing_heavy(home):
     heavy = {"gevent", "peewee", "celery", "falcon", "msgspec", "click"}
     code = f"import sys, cyme.branch.registry; print({heavy!r} & set(sys.modules))"
-    told = subprocess.run(
+    ran = subprocess.run(
         [sys.executable, "-c", code], env=environment(home), capture_output=True, text=True,
         check=True,
     )  # fmt: skip
-    assert told.stdout.strip() == "set()"
+    assert ran.stdout.strip() == "set()"
 
 
 def _fields(branch):

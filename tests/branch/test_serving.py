@@ -156,8 +156,8 @@ def stop_asked(loaded, listening, tls, lifetimes, on_halt):
     raise serve.StopAsked
 serve.start_branch = stop_asked
 """
-    exit_code, said = run_changed(home, stopping, "--stop-workers-at-exit")
-    assert (exit_code, "for good: True\n" in said) == (0, True), said
+    exit_code, output = run_changed(home, stopping, "--stop-workers-at-exit")
+    assert (exit_code, "for good: True\n" in output) == (0, True), output
 
 
 def test_it_runs_where_the_standard_streams_are_closed(home):
@@ -176,8 +176,8 @@ serve.daemon.become = lambda *_: os.remove("{home}/key.pem")
 serve.Signals.wait = lambda self: None
 """
     files = ("--tls-cert", home / "cert.pem", "--tls-key", home / "key.pem")
-    exit_code, said = run_changed(home, becoming, *files)
-    assert (exit_code, "is ready: HTTP https://" in said) == (0, True), said
+    exit_code, output = run_changed(home, becoming, *files)
+    assert (exit_code, "is ready: HTTP https://" in output) == (0, True), output
 
 
 def test_a_bug_ends_it_with_its_traceback_in_the_log_alone(home):
@@ -211,7 +211,7 @@ def ask(program, method, path):
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other C libraries have one heap")
 def test_all_threads_share_one_heap():
-    told = subprocess.run(
+    ran = subprocess.run(
         [sys.executable, "-c", ALLOCATES], capture_output=True, text=True, timeout=30, check=True
     )
-    assert told.stdout.count("<heap nr=") == 1
+    assert ran.stdout.count("<heap nr=") == 1

@@ -32,11 +32,11 @@ def test_a_branch_comes_up_is_alone_and_goes_down(program):
     secret = NO_BROKER.replace("//", "//user:hushhush@")
     program.start("-i", "one", "-C", "5", "--state-dir", "state", broker=secret, is_copy=False)
     assert program.get("/readyz") == 200
-    assert program.says(
+    assert program.has_logged(
         f"branch 'one' is ready: HTTP http://127.0.0.1:{program.port}", str(program.directory)
     )
-    assert program.says("the branch keeps trying", "redis://user:********@127.0.0.1:1/0")
-    assert program.says("-C/--numc has no effect")
+    assert program.has_logged("the branch keeps trying", "redis://user:********@127.0.0.1:1/0")
+    assert program.has_logged("-C/--numc has no effect")
     (found,) = running(state)
     assert (found.id, found.pid, found.token) == ("one", program.pid, program.admin_token)
     assert found.url == f"http://127.0.0.1:{program.port}"
@@ -47,7 +47,9 @@ def test_a_branch_comes_up_is_alone_and_goes_down(program):
     assert program.get("/ping/") == 200
 
     assert program.stop() == 0
-    assert program.says("its workers keep running, and the next start adopts them", "has stopped")
+    assert program.has_logged(
+        "its workers keep running, and the next start adopts them", "has stopped"
+    )
     assert "Traceback" not in program.text
     assert "hushhush" not in program.text
     assert list((state / "branches").iterdir()) == []
@@ -82,34 +84,34 @@ def test_tokens_are_asked_for_on_an_address_for_other_machines(program, command)
     program.start("--insecure", host="0.0.0.0")
     assert program.get("/") == 401
     assert program.get("/", program.admin_token) == 200
-    assert program.says("tokens and passwords are sent unencrypted")
+    assert program.has_logged("tokens and passwords are sent unencrypted")
     made = command("token", "create", "watch", "-r", "viewer", "-D", "branch").stdout.strip()
     eventually(lambda: program.get("/", made) == 200)
     # What a terminal that is closed sends stops a branch that logs there.
     program.send(signal.SIGHUP)
     assert program.wait() == 0
-    assert program.says("has stopped")
+    assert program.has_logged("has stopped")
 
 
 def test_tls_and_tokens_open_an_address_for_other_machines(program):
     self_signed(program.home)
     files = ("--tls-cert", program.home / "cert.pem", "--tls-key", program.home / "key.pem")
     program.start(*files, host="0.0.0.0", wait=False)
-    eventually(lambda: program.says("is ready: HTTP https://"), RUN_TIMEOUT_S)
+    eventually(lambda: program.has_logged("is ready: HTTP https://"), RUN_TIMEOUT_S)
     trust = ssl.create_default_context(cafile=program.home / "cert.pem")
     for headers, status in (({}, 401), ({"Authorization": f"Bearer {program.admin_token}"}, 200)):
         connection = HTTPSConnection("localhost", program.port, timeout=10, context=trust)
         connection.request("GET", "/", headers=headers)
         assert connection.getresponse().status == status
         connection.close()
-    assert not program.says("are sent unencrypted")
+    assert not program.has_logged("are sent unencrypted")
 
 
 def test_settings_come_from_a_file(program):
     file = program.home / "cyme.toml"
     file.write_text("id = 'from-file'\nloglevel = 'warning'\nrequire-token = true\n")
     program.start("-l", "info", variables={"CYME_CONFIG": str(file)})
-    assert program.says("branch 'from-file' is ready", str(file))
+    assert program.has_logged("branch 'from-file' is ready", str(file))
     # Asked for on loopback too, where that is wished.
     assert program.get("/") == 401
     assert program.get("/", program.admin_token) == 200
@@ -146,11 +148,11 @@ def test_a_second_signal_ends_it_at_once(program):
         )
         assert client.recv(1024).startswith(b"HTTP/1.1 100")
         program.send(signal.SIGTERM)
-        eventually(lambda: program.says("SIGTERM: stopping"))
+        eventually(lambda: program.has_logged("SIGTERM: stopping"))
         program.send(signal.SIGINT)
         assert program.wait() == 1
-    assert program.says("ending at once")
-    assert not program.says("has stopped")
+    assert program.has_logged("ending at once")
+    assert not program.has_logged("has stopped")
 
 
 def test_a_signal_during_the_start_ends_it(program):
@@ -158,10 +160,10 @@ def test_a_signal_during_the_start_ends_it(program):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         broker = f"redis://127.0.0.1:{silent.getsockname()[1]}/0"
         program.start("-l", "debug", wait=False, broker=broker)
-        eventually(lambda: program.says("checking the broker"))
+        eventually(lambda: program.has_logged("checking the broker"))
         program.send(signal.SIGTERM)
         assert program.wait() == 0
-    assert program.says("stopped before the branch was ready")
+    assert program.has_logged("stopped before the branch was ready")
 
 
 def test_a_hang_up_opens_the_log_anew(program):
@@ -183,13 +185,13 @@ def test_its_own_log_is_kept_small(program):
 
 
 def test_umask_and_workdir_are_taken_on_and_a_pid_file_holds_the_pid(program):
-    place = program.home / "elsewhere"
-    place.mkdir()
-    path = place / "branch.pid"
-    program.start("--umask", "077", "--workdir", place, "--pidfile", "branch.pid", "-D", "branch")
+    workdir = program.home / "elsewhere"
+    workdir.mkdir()
+    path = workdir / "branch.pid"
+    program.start("--umask", "077", "--workdir", workdir, "--pidfile", "branch.pid", "-D", "branch")
     assert path.read_text() == f"{program.pid}\n"
     assert path.stat().st_mode & 0o777 == 0o600
-    assert (place / "branch" / "admin.token").exists()
+    assert (workdir / "branch" / "admin.token").exists()
     words = (f"The process {program.pid}", "still runs")
     start_refused(program.home, 4, *words, arguments=["--pidfile", str(path)])
     assert path.read_text() == f"{program.pid}\n"
@@ -207,7 +209,7 @@ def test_it_takes_on_a_group_before_it_opens_its_directory(program):
 
 def test_without_http_it_serves_none(program):
     program.start("--without-httpd", wait=False)
-    eventually(lambda: program.says("is ready: HTTP none"))
+    eventually(lambda: program.has_logged("is ready: HTTP none"))
     with pytest.raises(ConnectionRefusedError):
         program.get("/ping/")
     assert program.stop() == 0

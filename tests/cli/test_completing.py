@@ -65,7 +65,7 @@ def test_what_a_shell_would_obey_is_not_offered(branch, url, complete):
     harm = ("x;touch y", "$(touch y)", "`touch y`", "x\nplain,z", "\x1b[2J", "-x", "a b", "*")
     for uuid in (*harm, "0d5f-1"):
         event = TaskEvent(TaskEventKind.RECEIVED, uuid, "w1@branch1", WALL_S)
-        branch.tell_tasks("shop", event)
+        branch.send_task_events("shop", event)
     assert complete("cyme describe task ") == ["0d5f-1"]
 
 

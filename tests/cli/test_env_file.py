@@ -23,7 +23,7 @@ def test_a_value_is_what_a_shell_would_make_of_it(tmp_path, text, variables):
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         ("A=1\nPW=it's s3cret\n", "line 2: a quote is not closed"),
         ("A=1\n\nPW=two s3cret words", "line 3: it must be NAME='value'"),
@@ -31,9 +31,9 @@ def test_a_value_is_what_a_shell_would_make_of_it(tmp_path, text, variables):
         ("1A=s3cret", "line 1"),
     ],
 )
-def test_tells_the_line_that_is_wrong_and_no_value(tmp_path, text, told):
+def test_tells_the_line_that_is_wrong_and_no_value(tmp_path, text, expected):
     (tmp_path / "x.env").write_text(text)
     with pytest.raises(BadUsage) as caught:
         read_variables(str(tmp_path / "x.env"))
-    assert told in str(caught.value)
+    assert expected in str(caught.value)
     assert "s3cret" not in str(caught.value)

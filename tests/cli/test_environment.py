@@ -42,9 +42,9 @@ def test_only_a_terminal_has_a_width(monkeypatch):
     [("y\n", True), ("YES\n", True), ("n\n", False), ("\n", False), ("", False)],
 )
 def test_a_person_is_asked_even_about_one_thing(answer, meant, monkeypatch):
-    said = Tty()
+    terminal = Tty()
     monkeypatch.setattr("sys.stdin", Tty(answer))
-    monkeypatch.setattr("sys.stderr", said)
+    monkeypatch.setattr("sys.stderr", terminal)
     session = Session(Given())
     if meant:
         session.confirm("Delete w1", 1)
@@ -52,7 +52,7 @@ def test_a_person_is_asked_even_about_one_thing(answer, meant, monkeypatch):
         with pytest.raises(CommandFailed) as refused:
             session.confirm("Delete w1", 1)
         assert refused.value.exit_code is Exit.REFUSED
-    assert said.getvalue() == "Delete w1? [y/N] "
+    assert terminal.getvalue() == "Delete w1? [y/N] "
 
 
 def test_nobody_is_asked_where_nothing_happens_or_yes_was_said():

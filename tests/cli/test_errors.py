@@ -3,7 +3,7 @@
 import pytest
 
 #: A command line, its exit code, and a part of what it says.
-TOLD = """
+CASES = """
 gte instances | 2 | Did you mean 'get'?
 instances.ad w1 | 2 | Did you mean 'add'?
 instances delte w1 | 2 | Did you mean 'delete'?
@@ -90,9 +90,9 @@ diff -f nope.toml | 2 | cannot be read: no such file
 
 
 @pytest.mark.usefixtures("still_branch")
-@pytest.mark.parametrize("line", TOLD.strip().split("\n"))
+@pytest.mark.parametrize("line", CASES.strip().split("\n"))
 def test_tells_what_to_do(line, cli):
-    words, code, told = line.split(" | ")
+    words, code, expected = line.split(" | ")
     ran = cli(words, code=int(code))
-    assert told in " ".join(ran.err.split())
+    assert expected in " ".join(ran.err.split())
     assert not ran.out

@@ -110,13 +110,13 @@ def test_what_the_branch_would_refuse_is_told_before_anything_is_changed(cli, fi
         polo = 1
     """)
     ran = cli("apply --yes -f fleet.toml", code=Exit.USAGE)
-    for told in (
+    for expected in (
         "[apps.first.instances.w1] min_concurrency: 3 is greater than max_concurrency",
         "[apps.second] broker: must be a URL such as",
         "[apps.second] polo: is not a known key; did you mean pool?",
         "3 faults; nothing was changed",
     ):
-        assert told in ran.err
+        assert expected in ran.err
     assert "s3" not in ran.err
     file.write_text('[apps.blog]\n[apps.shop]\ncelery_app = "x"\n')
     assert "celery_app" in cli("diff -f fleet.toml", code=Exit.FAILED).out
@@ -203,7 +203,7 @@ def test_a_secret_that_is_not_told_is_exported_as_no_secret(cli, file, tmp_path)
     assert cli("diff -f out.toml --env-file out.env").out == ""
 
 
-IN_TURN = """
+ROLLING = """
 [apps.shop]
 pool = "threads"
 max_concurrency = 8
@@ -259,7 +259,7 @@ def workers(cli, url, branch, file):
     cli("create app shop max_concurrency=4")
     cli("create instance w1 w2 w3 w4 -a shop")
     cli("stop w4")
-    file.write_text(IN_TURN.replace("w4]", "w4]\nis_enabled = false"))
+    file.write_text(ROLLING.replace("w4]", "w4]\nis_enabled = false"))
     put_in_state(branch, "w4", "stopped", "it is disabled")
     yield Workers(branch, ["w1", "w2", "w3"])
     branch.service.release_driver.stop(1.0)
@@ -275,13 +275,13 @@ def test_whose_worker_restarts_is_told_before(cli, file):
 
 
 def test_a_file_is_taken_up_by_a_release_and_then_instance_by_instance(cli, file, branch, workers):
-    told = cli("apply -f fleet.toml --rolling").err.splitlines()
-    assert [line for line in told if line.startswith("done: ")] == [
+    printed = cli("apply -f fleet.toml --rolling").err.splitlines()
+    assert [line for line in printed if line.startswith("done: ")] == [
         "done: w1 answers, but received no task during the check",
         "done: update app shop", "done: create queue shop/mails", "done: update instance shop/w3",
     ]  # fmt: skip
     assert workers.restarts == {"w1": 1, "w2": 1, "w3": 2}
-    assert told[-1] == "3 changes are made."
+    assert printed[-1] == "3 changes are made."
     assert shown(branch, "/shop/")["max_concurrency"] == 8
     assert shown(branch, "/instances/w1/")["own"] == []
     assert cli("diff -f fleet.toml").out == ""
@@ -290,9 +290,9 @@ def test_a_file_is_taken_up_by_a_release_and_then_instance_by_instance(cli, file
 @pytest.mark.parametrize(("failing", "code"), [("w1", Exit.FAILED), ("w2", Exit.PARTLY)])
 def test_a_file_is_taken_up_no_further_than_it_works(cli, branch, workers, failing, code):
     workers.failing.add(failing)
-    told = cli("apply -f fleet.toml --rolling", code=code).err.splitlines()
-    assert f"reverted: release 1 failed on {failing}: no such pool" in told
-    assert told[-5:] == [
+    printed = cli("apply -f fleet.toml --rolling", code=code).err.splitlines()
+    assert f"reverted: release 1 failed on {failing}: no such pool" in printed
+    assert printed[-5:] == [
         "The app is not changed.", "0 of 3 changes are made.", "not made: update app shop",
         "not made: create queue shop/mails", "not made: update instance shop/w3",
     ]  # fmt: skip
@@ -345,11 +345,11 @@ def test_wait_fails_when_the_release_of_a_change_goes_back(cli, branch, workers,
 
 
 def test_deploy_and_rollback_report_each_step(cli, branch, workers):
-    told = cli("deploy shop pool=threads --at-a-time 100%").err.splitlines()
-    assert told[:3] == [
+    printed = cli("deploy shop pool=threads --at-a-time 100%").err.splitlines()
+    assert printed[:3] == [
         "Release 1 of shop begins.", "~ pool: (not set) -> threads", "A rollback restores pool.",
     ]  # fmt: skip
-    assert told[-1].startswith("done: w1 answers")
+    assert printed[-1].startswith("done: w1 answers")
     assert "Release 2 of shop would begin, to undo release 1." in cli("rollback shop --dry-run").err
     assert shown(branch, "/shop/")["pool"] == "threads"
     cli("rollback shop --release 7", code=Exit.CONFLICT)
@@ -378,12 +378,12 @@ def test_a_release_prints_no_secret_of_the_environment(cli, monkeypatch):
 @pytest.mark.usefixtures("workers")
 def test_whom_a_change_of_the_app_does_not_reach_is_told(cli):
     cli("set instance w1 w2 pool=threads")
-    told = (
+    expected = (
         "This does not apply to w1, w2, where pool is set on the instance; 'cyme set instance w1 "
         "w2 pool=' resets it."
     )
     for words in ("", "--rolling"):
-        assert told in cli(f"set app shop pool=gevent {words}").err
+        assert expected in cli(f"set app shop pool=gevent {words}").err
     cli("set instance w1 w2 pool=")
     assert "Not for" not in cli("set app shop pool=prefork").err
 

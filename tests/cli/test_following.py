@@ -194,17 +194,17 @@ def test_too_many_logs_are_not_followed(cli, branch, interrupted_after, monkeypa
     monkeypatch.setattr(logs_command.LogPrinter, "expect", expected)
     interrupted_after(1, "goes on")
     cli("logs -a shop -f --tail 1", code=Exit.INTERRUPTED)
-    (told,) = warned
-    assert told.startswith("3 logs are too many to follow; choose at most 2 by -a,")
-    assert told.endswith("Instances that are created later are not followed.")
+    (printed,) = warned
+    assert printed.startswith("3 logs are too many to follow; choose at most 2 by -a,")
+    assert printed.endswith("Instances that are created later are not followed.")
 
 
 def test_lists_what_happened(cli):
     lines = cli("events --limit 2").lines
     assert lines[0].split() == ["AT", "KIND", "SUBJECT", "REASON"]
     assert [line.split()[2] for line in lines[1:]] == ["instance.created"] * 2
-    told = json.loads(cli("events -i w1 -o json").out)["items"]
-    assert [each["instance"] for each in told] == ["w1"]
+    printed = json.loads(cli("events -i w1 -o json").out)["items"]
+    assert [each["instance"] for each in printed] == ["w1"]
     assert cli("events -k 'app.*' -o name").out.startswith("event/")
 
 
@@ -267,11 +267,11 @@ def test_depths_are_watched_and_a_branch_that_is_away_is_asked_again(
         number = next(looks)
         if number in {1, 2}:
             raise ConnectionFailed("Nobody answers.")
-        told = QueueVitals(
+        vitals = QueueVitals(
             app="shop", name="orders", broker="amqp://h//", depth=number // 4, oldest_s=number,
             age_s=number * 3.0,
         )  # fmt: skip
-        branch.watching.told = (told,)
+        branch.watching.told = (vitals,)
         branch.clock.advance(60.0)
         return rows_of(*words)
 

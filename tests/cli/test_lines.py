@@ -46,7 +46,7 @@ DEEP = {"kind": "queue-deep", "subject": "orders", "app": "shop"}
 
 
 @pytest.mark.parametrize(
-    ("kind", "before", "after", "told"),
+    ("kind", "before", "after", "expected"),
     [
         (kinds.BRANCHES, [ALIVE], [{**ALIVE, "load": 0.6, "heard_s": 0.1, "hub_lag_s": 0.2}], []),
         (kinds.BRANCHES, [ALIVE], [{**ALIVE, "state": "suspect"}], [{**ALIVE, "state": "suspect"}]),
@@ -58,9 +58,9 @@ DEEP = {"kind": "queue-deep", "subject": "orders", "app": "shop"}
          [{"instance": "w1", "pid": 8}], [{"instance": "w1", "pid": 7, "state": "gone"}]),
     ],
 )  # fmt: skip
-def test_tells_what_matters_of_what_changed(kind, before, after, told):
+def test_tells_what_matters_of_what_changed(kind, before, after, expected):
     seen, now = (watching.by_name(kind, rows) for rows in (before, after))
-    assert list(watching.differences(kind, seen, now)) == told
+    assert list(watching.differences(kind, seen, now)) == expected
 
 
 def test_what_is_watched_in_a_narrow_terminal_has_its_state_and_reason(capfd, monkeypatch):

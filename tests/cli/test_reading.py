@@ -96,7 +96,7 @@ def test_what_a_terminal_would_obey_stays_in_its_line_and_reaches_none(branch, c
     branch.client.simulate_put("/shop/instances/w1/?branch=branch1")
     harm = "u\x1b[2J\ntask/other"
     event = TaskEvent(TaskEventKind.RECEIVED, harm, "w1@branch1", WALL_S)
-    branch.tell_tasks("shop", event)
+    branch.send_task_events("shop", event)
     assert cli("get tasks -o name").lines == ["task/u\\x1b[2J\\ntask/other"]
     template = "jsonpath={.items[*].uuid}"
     assert cli("get", "tasks", "-o", template).out == f"{harm}\n"
@@ -110,7 +110,7 @@ def test_more_tasks_are_listed_than_a_branch_tells_at_once(branch, cli):
         TaskEvent(TaskEventKind.RECEIVED, f"u{number}", "w1@branch1", WALL_S + number)
         for number in range(600)
     ]
-    branch.tell_tasks("shop", *received)
+    branch.send_task_events("shop", *received)
     newest_first = [f"task/u{number}" for number in reversed(range(600))]
     assert cli("get tasks --limit 10000 -o name").lines == newest_first
     assert cli("get tasks --limit 501 -o name").lines == newest_first[:501]
@@ -119,8 +119,8 @@ def test_more_tasks_are_listed_than_a_branch_tells_at_once(branch, cli):
 def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(branch, cli):
     branch.client.simulate_put("/shop/instances/w1/?branch=branch1")
     for uuid, at, more in (("u1", 1, {}), ("u2", 2, {"parent": "u1", "root": "u1"})):
-        told = TaskEvent(TaskEventKind.RECEIVED, uuid, "w1@branch1", WALL_S + at, "add", **more)
-        branch.tell_tasks("shop", told)
+        event = TaskEvent(TaskEventKind.RECEIVED, uuid, "w1@branch1", WALL_S + at, "add", **more)
+        branch.send_task_events("shop", event)
     assert cli("get tasks --name add -o name").lines == ["task/u2", "task/u1"]
     moment = datetime.fromtimestamp(WALL_S + 2, UTC).isoformat()
     assert cli("get", "tasks", "--since", moment, "-o", "name").lines == ["task/u2"]
@@ -173,14 +173,14 @@ def test_a_queue_beyond_the_watched_ones_is_asked_for_by_itself(cli, branch):
 
 def test_describes_what_the_workers_of_an_app_run_with(cli, branch):
     mails = Declaration(name="mails", exchange="post", exchange_type="direct", routing_key="m")
-    said = Application(
+    application = Application(
         celery="5.7.0",
         broker_url="redis://:s3cret@shop/3",
         queues=(mails, replace(mails, name="rest")),
         consumed=("mails",),
         tasks=("shop.add",),
     )
-    branch.records.find_application = lambda told: said if told.celery_app else None
+    branch.records.find_application = lambda spec: application if spec.celery_app else None
     branch.closed.simulate_put(
         "/blog/", json={"celery_app": "blog", "broker": "redis://b/1"}, headers=ADMIN
     )
@@ -205,15 +205,15 @@ def test_describes_an_instance_that_does_not_run_with_what_to_do(cli, branch):
 
 
 def test_describes_what_instances_belong_to_with_the_instances(cli):
-    def told(*words):
+    def printed(*words):
         lines = cli("describe", *words).lines
         at = lines.index("instances")
         assert "STATE" in lines[at + 1]
         return [line.split()[0] for line in lines[at + 2 :]]
 
-    assert told("app", "shop") == ["w1", "w2"]
-    assert told("queue", "orders") == ["w1"]
-    assert told("branch", "branch1") == ["w1", "w2", "w3"]
+    assert printed("app", "shop") == ["w1", "w2"]
+    assert printed("queue", "orders") == ["w1"]
+    assert printed("branch", "branch1") == ["w1", "w2", "w3"]
     cli("delete consumer w1 orders")
     assert cli("describe queue orders").lines[-1] == "no instance is set to consume from it"
 
@@ -280,10 +280,10 @@ def test_status_tells_of_a_lost_broker_before_the_instances_that_are_unknown_for
 
 def test_status_and_why_give_one_verdict(cli, branch):
     def causes(code):
-        told = [json.loads(cli(f"{name} -o json", code=code).out) for name in ("status", "why")]
-        assert told[0]["findings"] == told[1]["findings"]
+        printed = [json.loads(cli(f"{name} -o json", code=code).out) for name in ("status", "why")]
+        assert printed[0]["findings"] == printed[1]["findings"]
         branch.clock.advance(3.0)
-        return [each["cause"] for each in told[0]["findings"]]
+        return [each["cause"] for each in printed[0]["findings"]]
 
     branch.supervisor.runs("w3")
     assert causes(0) == []
@@ -327,7 +327,7 @@ def test_all_is_not_well_where_alerts_are_not_known(cli, branch, monkeypatch):
 
 
 def test_a_restart_that_was_asked_for_is_well_for_a_while(cli, branch):
-    def told(*kinds):
+    def with_alerts(*kinds):
         for kind in kinds:
             branch.journal.record(f"instance.{kind}", "", app="shop", instance="w3")
 
@@ -336,9 +336,9 @@ def test_a_restart_that_was_asked_for_is_well_for_a_while(cli, branch):
 
     restarts("starting", 1)
     cli("status", code=Exit.FAILED)
-    told("stopping", "stopped", "restarting")
+    with_alerts("stopping", "stopped", "restarting")
     assert "All is well." in cli("status").out, "when it began is forgotten"
-    told("failed", "restarting", "started", "stopping", "stopped", "restarting")
+    with_alerts("failed", "restarting", "started", "stopping", "stopped", "restarting")
     ran = cli("status")
     assert "1 pending, 1 restarting, 1 running" in ran.out
     assert "All is well." in ran.out
@@ -348,7 +348,7 @@ def test_a_restart_that_was_asked_for_is_well_for_a_while(cli, branch):
     restarts("starting", 61)
     cli("status", code=Exit.FAILED)
     restarts("starting", 1)
-    told("failed", "stopped", "restarting")
+    with_alerts("failed", "stopped", "restarting")
     ran = cli("status", code=Exit.FAILED)
     assert "restarting" not in ran.out
 
@@ -367,7 +367,7 @@ def test_a_worker_that_starts_is_well_the_first_time_and_not_for_long(
 @pytest.mark.usefixtures("url")
 def test_a_worker_without_queues_is_found_by_those_of_its_application(cli, branch):
     application = Application(consumed=("celery",))
-    branch.records.find_application = lambda told: application if told.celery_app else None
+    branch.records.find_application = lambda spec: application if spec.celery_app else None
     branch.closed.simulate_put("/news/", json={"celery_app": "news"}, headers=ADMIN)
     cli("create instance n1 -a news")
     assert cli("get instances --queue celery -o name").lines == ["instance/n1"]

@@ -61,8 +61,8 @@ def test_the_overview_names_every_command_and_every_exit_code(cli):
     [("i", "instances"), ("APPS", "apps"), ("isntances", "instances"), ("x", ""), ("", "")],
 )
 def test_a_beginning_suggests_what_begins_so(wrong, meant):
-    told = f" Did you mean {meant!r}?" if meant else ""
-    assert did_you_mean(wrong, ["apps", "instances"]) == told
+    hint = f" Did you mean {meant!r}?" if meant else ""
+    assert did_you_mean(wrong, ["apps", "instances"]) == hint
 
 
 def test_completes_commands_without_loading_them():

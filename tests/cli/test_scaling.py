@@ -22,9 +22,9 @@ def test_equal_bounds_are_one_number(cli, size, text):
 
 def test_sets_shows_and_ends_a_policy(cli, branch):
     assert "no scaling policy" in cli("scale shop").out
-    said = cli("scale shop --wait-under 1m --min 0 --max 12").err
-    assert "0 to 12 workers, for a wait under 1m." in said
-    assert "these stay: w1" in said
+    printed = cli("scale shop --wait-under 1m --min 0 --max 12").err
+    assert "0 to 12 workers, for a wait under 1m." in printed
+    assert "these stay: w1" in printed
     assert "; then 0 to 12 workers" in cli("scale shop --min 3 --for 1h").err
     branch.service.scaler.scale("shop")
     assert "orders: workers 1, wanted 3, waiting 0" in cli("scale shop").out

@@ -37,9 +37,9 @@ def test_what_runs_once_says_when(cli):
 def test_a_schedule_is_made_listed_changed_and_deleted(cli):
     assert columns_of(cli("get schedules"))[:3] == ["sync", "shop", "every 1h30m"]
     cli("set schedule sync -a shop 'cron=0 3 * * *' kwargs.days=2 expires=1h")
-    told = json.loads(cli("get schedule sync -o json").out)
-    assert (told["cron"], told["every"], told["expires"]) == ("0 3 * * *", None, 3600.0)
-    assert (told["args"], told["kwargs"]) == ([1], {"full": True, "days": 2})
+    printed = json.loads(cli("get schedule sync -o json").out)
+    assert (printed["cron"], printed["every"], printed["expires"]) == ("0 3 * * *", None, 3600.0)
+    assert (printed["args"], printed["kwargs"]) == ([1], {"full": True, "days": 2})
     assert columns_of(cli("get schedules -a shop"))[2] == "0 3 * * *"
     cli("set schedule sync -a shop cron=@daily")
     assert columns_of(cli("get schedules -a shop"))[2] == "@daily"
@@ -90,16 +90,16 @@ def test_runs_are_told_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
         ([], "- -", "-"),
     ],
 )  # fmt: skip
-def test_what_went_wrong_with_the_last_run_is_told(told, shown, trouble, cli, branch, here):
+def test_what_went_wrong_with_the_last_run_is_told(printed, shown, trouble, cli, branch, here):
     here("UTC")
     cli("create instance w1 -a shop --branch branch1")
-    branch.tell_tasks("shop")
+    branch.send_task_events("shop")
     branch.clock.advance(5400.0)
     (run,) = json.loads(cli("get schedule sync -o json").out)["last_runs"]
-    for kind, after_s, more in told:
+    for kind, after_s, more in printed:
         at = WALL_S + 5400 + after_s
         event = TaskEvent(TaskEventKind[kind], run["uuid"], "w1@branch1", at, "shop.sync", **more)
-        branch.tell_tasks("shop", event)
+        branch.send_task_events("shop", event)
     titles, row = cli("get schedules").lines
     at = titles.index("STATE")
     assert " ".join(row[at : titles.index("TASK")].split()) == shown
@@ -121,6 +121,6 @@ def test_what_is_disabled_in_the_admin_of_django_is_enabled_there(cli, branch):
     branch.closed.simulate_put("/shop/", json={"celery_app": "shop"}, headers=ADMIN)
     cli("take-over shop")
     assert "Django's admin" in cli("resume schedule off -a shop", code=5).err
-    told = cli("describe schedule off").out
-    assert "Django's admin" in told
-    assert "cyme resume" not in told
+    printed = cli("describe schedule off").out
+    assert "Django's admin" in printed
+    assert "cyme resume" not in printed

@@ -21,7 +21,7 @@ def failed(branch, url):
     kinds = TaskEventKind
     for uuid, kind in (("a", kinds.FAILED), ("b", kinds.FAILED), ("c", kinds.STARTED)):
         event = TaskEvent(kind, uuid, "w1@branch1", WALL_S, name="shop.add")
-        branch.tell_tasks("foo", event)
+        branch.send_task_events("foo", event)
     broker = branch.service.find.app("foo").spec.broker
     kept = branch.tasks.failed[broker.url] = FakeFailedTasks("a", "b")
     return kept

@@ -166,14 +166,14 @@ def test_a_queued_url_is_a_task_whose_answer_can_be_waited_for(cli, branch):
     branch.tasks.outcomes[task] = TaskOutcome(state=TaskState.SUCCESS, result=answer)
     ran = cli("wait", "task", task, "-a", "shop")
     assert (ran.out, ran.err) == ("made\\x1b[2J\n", "201 http://t/\n")
-    told = json.loads(cli("wait", "task", task, "-a", "shop", "-o", "json").out)
-    assert told["state"] == "SUCCESS"
+    printed = json.loads(cli("wait", "task", task, "-a", "shop", "-o", "json").out)
+    assert printed["state"] == "SUCCESS"
     branch.tasks.outcomes[task] = TaskOutcome(
         state=TaskState.FAILURE, result={"exc_type": "E"}, traceback="Traceback ..."
     )
     assert "ended with FAILURE" in cli("wait", "task", task, "-a", "shop", code=1).err
-    told = json.loads(cli("queue shop orders http://t/ -o json").out)
-    assert (told["method"], told["queue"]) == ("GET", "orders")
+    printed = json.loads(cli("queue shop orders http://t/ -o json").out)
+    assert (printed["method"], printed["queue"]) == ("GET", "orders")
 
 
 def test_a_task_that_is_not_done_is_told_with_how_to_go_on(cli):
@@ -194,8 +194,8 @@ def test_a_queue_of_the_application_may_have_a_slash_in_its_name(cli, branch):
     branch.watching.depths["a/b"] = 3
     for command in ("get queue", "describe queue", "pause", "resume", "purge --yes", "wait queue"):
         cli(f"{command} a/b -a shop")
-    told = cli("set queue a/b -a shop routing_key=x", code=Exit.CONFLICT).err
-    assert "Only its application declares the queue a/b." in told
+    printed = cli("set queue a/b -a shop routing_key=x", code=Exit.CONFLICT).err
+    assert "Only its application declares the queue a/b." in printed
     cli("create consumer w1 a/b")
     assert cli("get consumers w1 -o name").out == "consumer/a/b\n"
 

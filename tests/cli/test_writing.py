@@ -224,8 +224,8 @@ def test_waits_until_a_drained_branch_has_no_worker(cli, branch, monkeypatch):
         branch.supervisor.left = branch.supervisor.left[5:]
 
     monkeypatch.setattr(waiting, "time", SimpleNamespace(sleep=sleep, monotonic=time.monotonic))
-    said = cli("drain branch1 --wait").err.splitlines()
-    assert said[-3:] == [
+    printed = cli("drain branch1 --wait").err.splitlines()
+    assert printed[-3:] == [
         "The branch branch1 still has workers of w0, w1, w2, w3, w4 and 2 more.",
         "The branch branch1 still has workers of w5, w6.",
         "The branch branch1 is empty: no worker is left on it.",

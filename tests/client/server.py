@@ -123,7 +123,7 @@ def serving(*answers):
 # --- answers -------------------------------------------------------------------------------------
 
 
-def says(value, status=200, **headers):
+def responds(value, status=200, **headers):
     """Answer with JSON, and keep the connection."""
 
     def answer(taken, asked):
@@ -137,7 +137,7 @@ def says(value, status=200, **headers):
 
 
 def problem(status, detail="Success.", **headers):
-    return says({"detail": detail, "status": status, "title": "Problem"}, status, **headers)
+    return responds({"detail": detail, "status": status, "title": "Problem"}, status, **headers)
 
 
 def sends(*parts):

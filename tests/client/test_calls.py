@@ -17,7 +17,7 @@ from cyme.client import (
     TooLarge,
     Unavailable,
 )
-from tests.client.server import closes, problem, says, sends, serving
+from tests.client.server import closes, problem, responds, sends, serving
 
 BUSY = problem(503, Retry_After="0")
 
@@ -28,9 +28,16 @@ BUSY = problem(503, Retry_After="0")
         ([BUSY], Client.all, 3),
         ([problem(503, Retry_After="60")], Client.all, 1),  # which is beyond the deadline
         ([problem(503)], Client.all, 1),
-        *(([first, says({})], lambda client: client.retry("u1"), 1) for first in (closes, BUSY)),
+        *(
+            ([first, responds({})], lambda client: client.retry("u1"), 1)
+            for first in (closes, BUSY)
+        ),
         # It may have been done, and the second attempt would be told that there is one already.
-        ([closes, says({"name": "foo"})], lambda client: client.add("foo", must_be_new=True), 1),
+        (
+            [closes, responds({"name": "foo"})],
+            lambda client: client.add("foo", must_be_new=True),
+            1,
+        ),
     ],
 )
 def test_tries_again_as_it_is_told_to_and_never_what_has_an_effect_each_time(answers, do, attempts):
@@ -42,14 +49,14 @@ def test_tries_again_as_it_is_told_to_and_never_what_has_an_effect_each_time(ans
 
 def test_a_request_that_did_nothing_is_sent_again_whatever_it_is():
     remedy = {"action": "repeat", "text": "in any words"}
-    loading = says({"detail": "It loads.", "remedies": [remedy]}, 503, Retry_After="0")
-    with serving(loading, says({})) as server:
+    loading = responds({"detail": "It loads.", "remedies": [remedy]}, 503, Retry_After="0")
+    with serving(loading, responds({})) as server:
         Client(server.url, retries=2, timeout_s=5).retry("u1")
         assert len(server.asked) == 2
 
 
 def test_an_unnamed_instance_is_created_once_however_often_it_is_tried():
-    made = says({"name": "x", "app": "foo"}, 201)
+    made = responds({"name": "x", "app": "foo"}, 201)
     with serving(closes, made) as server:
         instances = Client(server.url).apps.of("foo").instances
         assert instances.add().name == "x"
@@ -105,14 +112,14 @@ def test_an_error_without_a_problem_document_says_what_there_is_to_say():
 
 @pytest.mark.parametrize("body", [b"<html>", b"", b'{"a"', b'{"a": 1}', b'"text"', b"[" * 100_000])
 def test_an_answer_that_is_none_is_told_as_that(body):
-    said = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
-    with serving(sends(said)) as server, pytest.raises(BadReply, match="branch"):
+    sent = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
+    with serving(sends(sent)) as server, pytest.raises(BadReply, match="branch"):
         Client(server.url).all()
 
 
 def test_waits_for_a_task_in_several_requests():
-    pending = says({"detail": "x", "uuid": "u1", "state": "STARTED"}, 504)
-    done = says({"uuid": "u1", "state": "SUCCESS", "result": {"content": "hi"}})
+    pending = responds({"detail": "x", "uuid": "u1", "state": "STARTED"}, 504)
+    done = responds({"uuid": "u1", "state": "SUCCESS", "result": {"content": "hi"}})
     with serving(pending, done) as server:
         result = Client(server.url).apps.of("foo").task("u1").wait(None)
         assert (result.state, result.content) == ("SUCCESS", b"hi")
@@ -126,7 +133,7 @@ def test_waits_for_a_task_in_several_requests():
 
 def test_a_wait_that_ends_names_its_whole_time_and_its_own_argument():
     detail = "The task is STARTED after 0.1 s. Repeat the request, or add ?timeout= to wait longer."
-    pending = says({"detail": detail, "uuid": "u1", "state": "STARTED"}, 504)
+    pending = responds({"detail": detail, "uuid": "u1", "state": "STARTED"}, 504)
     with serving(pending) as server, pytest.raises(TaskPending) as caught:
         Client(server.url).apps.of("foo").task("u1").wait(0.25)
     assert str(caught.value) == (
@@ -136,7 +143,9 @@ def test_a_wait_that_ends_names_its_whole_time_and_its_own_argument():
 
 
 def test_queues_a_url_byte_for_byte_with_options_in_headers():
-    queued = says({"uuid": "u1", "url": "x", "queue": "q", "method": "POST"}, 202, X_Cyme_Task="u1")
+    queued = responds(
+        {"uuid": "u1", "url": "x", "queue": "q", "method": "POST"}, 202, X_Cyme_Task="u1"
+    )
     with serving(queued) as server:
         app = Client(server.url).apps.of("foo")
         url = "http://host/a%2Fb?c=d&e=%20f;g#fragment"

@@ -22,13 +22,13 @@ from cyme.client.addresses import address_of
 from cyme.client.tasks import queue_url
 from cyme.http.server import HttpServer, tls_context
 from tests.certificates import self_signed
-from tests.client.server import closes, head, problem, says, sends, serving, trickles, waits
+from tests.client.server import closes, head, problem, responds, sends, serving, trickles, waits
 from tests.system.branches import free_port
 
 
 def test_a_read_moves_on_from_a_branch_that_stands_still(monkeypatch, caplog):
     monkeypatch.setattr(connections, "GRACE_S", 0.1)
-    with socket.create_server(("127.0.0.1", 0)) as still, serving(says(["a"])) as server:
+    with socket.create_server(("127.0.0.1", 0)) as still, serving(responds(["a"])) as server:
         url = f"http://127.0.0.1:{still.getsockname()[1]}"
         with Client(url, urls=[server.url], timeout_s=20) as client:
             assert client.all() == ["a"]
@@ -45,7 +45,7 @@ def test_a_read_moves_on_from_a_branch_that_stands_still(monkeypatch, caplog):
 
 
 def test_threads_use_connections_of_their_own():
-    with serving(says(["a"])) as server, Client(server.url) as client:
+    with serving(responds(["a"])) as server, Client(server.url) as client:
         with ThreadPoolExecutor(8) as pool:
             answers = list(pool.map(lambda _: client.all(), range(64)))
         assert answers == [["a"]] * 64
@@ -67,7 +67,7 @@ child and os.waitpid(child, 0)
 
 
 def test_a_process_that_was_forked_uses_connections_of_its_own():
-    with serving(says(["a"])) as server:
+    with serving(responds(["a"])) as server:
         subprocess.run([sys.executable, "-c", FORKS, server.url], check=True, timeout=30)
         assert sorted(each.connection for each in server.asked) == [0, 0, 1]
 
@@ -82,7 +82,7 @@ def test_opens_a_new_connection_where_the_kept_one_was_closed():
 
 def test_asks_the_next_branch_where_one_cannot_be_reached_and_remembers_it():
     dead = f"http://127.0.0.1:{free_port()}"
-    with serving(says(["a"])) as server:
+    with serving(responds(["a"])) as server:
         with pytest.raises(ConnectionFailed, match=f"{dead} cannot be reached.*running"):
             Client(dead, retries=0).all()
         client = Client(dead, urls=f"{server.url}/cyme/", retries=0)
@@ -94,7 +94,7 @@ def test_asks_the_next_branch_where_one_cannot_be_reached_and_remembers_it():
 
 
 def test_fails_over_nothing_that_a_branch_may_have_done():
-    with serving(closes) as first, serving(says({"ok": "ok"})) as second:
+    with serving(closes) as first, serving(responds({"ok": "ok"})) as second:
         client = Client(first.url, urls=[second.url])
         with pytest.raises(ConnectionFailed) as caught:
             client.ask("POST", "/foo/instances/w1/restart/")
@@ -103,7 +103,7 @@ def test_fails_over_nothing_that_a_branch_may_have_done():
 
 
 def test_shows_each_branch_its_own_token():
-    with serving(closes) as first, serving(says([])) as second:
+    with serving(closes) as first, serving(responds([])) as second:
         tokens = {first.url: "one", f"{second.url}/": "two"}
         Client(first.url, urls=[second.url], token=tokens).all()
         assert first.asked[0].headers["authorization"] == "Bearer one"
@@ -125,7 +125,7 @@ def test_the_deadline_holds_however_slowly_bytes_come(part):
 
 
 @pytest.mark.parametrize(
-    "said",
+    "sent",
     [
         b"\x16\x03\x01\x02\x00nonsense\r\n\r\n",
         b"HTTP/1.1 abc\r\n\r\n",
@@ -136,15 +136,15 @@ def test_the_deadline_holds_however_slowly_bytes_come(part):
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\nhello\r\n",
     ],
 )
-def test_what_is_no_answer_of_a_branch_is_told_as_that(said):
-    with serving(sends(said)) as server, pytest.raises((BadReply, ConnectionFailed)) as caught:
+def test_what_is_no_answer_of_a_branch_is_told_as_that(sent):
+    with serving(sends(sent)) as server, pytest.raises((BadReply, ConnectionFailed)) as caught:
         Client(server.url, retries=0).all()
-    assert isinstance(caught.value, BadReply) or b"zz" in said
+    assert isinstance(caught.value, BadReply) or b"zz" in sent
 
 
 def test_a_body_that_is_cut_short_is_a_broken_connection():
     cut = head(200, {"Content-Type": "application/json", "Content-Length": "100"}) + b'["a"'
-    with serving(sends(cut), says(["a"])) as server:
+    with serving(sends(cut), responds(["a"])) as server:
         with pytest.raises(ConnectionFailed, match="truncated"):
             Client(server.url, retries=0).all()
         assert Client(server.url).all() == ["a"]
@@ -161,7 +161,7 @@ def test_follows_no_redirect_and_tells_no_token():
 
 
 def test_takes_the_environment_only_when_asked_to():
-    with serving(says([])) as server:
+    with serving(responds([])) as server:
         environment = {
             "CYME_URL": f"http://127.0.0.1:{free_port()}, {server.url}",
             "CYME_TOKEN": "t\n",  # as a file has it
@@ -187,7 +187,7 @@ def test_leaves_no_socket_behind():
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", ResourceWarning)
         last = sends(head(200, {"Connection": "close"}) + b"one\n")
-        with serving(says(["a"]), problem(401), last) as server:
+        with serving(responds(["a"]), problem(401), last) as server:
             port, client = server.port, Client(server.url)
             client.all()
             with pytest.raises(NotAuthenticated):
@@ -252,9 +252,9 @@ def test_refuses_what_is_no_url_of_a_branch_and_tells_no_password(url):
 def test_a_connection_in_use_is_not_pooled_after_close():
     def closes_the_client(taken, asked):
         client.close()
-        return says([])(taken, asked)
+        return responds([])(taken, asked)
 
-    with serving(closes_the_client, says([])) as server, Client(server.url) as client:
+    with serving(closes_the_client, responds([])) as server, Client(server.url) as client:
         for _ in range(3):
             client.all()
         assert [each.connection for each in server.asked] == [0, 1, 1]

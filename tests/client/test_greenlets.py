@@ -4,7 +4,7 @@ import subprocess
 import sys
 import threading
 
-from tests.client.server import EVENTS, chunk, event_frame, says, serving, waits
+from tests.client.server import EVENTS, chunk, event_frame, responds, serving, waits
 
 _PROGRAM = """
 from gevent import monkey; monkey.patch_all()
@@ -25,8 +25,8 @@ print(sum(each.value == ["a"] for each in asked), seen.get(timeout=10))
 
 def test_greenlets_share_a_client_and_end_each_others_streams():
     done = threading.Event()
-    said = waits(done, EVENTS, chunk(event_frame(1)), chunk(event_frame(2)))
-    with serving(says(["a"])) as lists, serving(said) as events:
+    sent = waits(done, EVENTS, chunk(event_frame(1)), chunk(event_frame(2)))
+    with serving(responds(["a"])) as lists, serving(sent) as events:
         ran = subprocess.run(
             [sys.executable, "-c", _PROGRAM, lists.url, events.url],
             capture_output=True, text=True, check=False, timeout=60,

@@ -56,7 +56,7 @@ def test_a_schedule_is_made_changed_and_deleted(client, app):
 def test_a_schedule_tells_its_last_runs(branch, client, app):
     schedule = app.schedules.add("often", "shop.report", every=60, queue="reports")
     app.instances.add("w1", branch="branch1")
-    branch.tell_tasks("shop")
+    branch.send_task_events("shop")
     branch.clock.advance(130.0)
     latest, before = schedule.refresh().last_runs
     assert latest.due == datetime.fromtimestamp(WALL_S + 120, UTC)
@@ -66,7 +66,7 @@ def test_a_schedule_tells_its_last_runs(branch, client, app):
         (TaskEventKind.SUCCEEDED, 125.0, {"runtime_s": 3.0}),
     ):
         event = TaskEvent(kind, latest.uuid, "w1@branch1", WALL_S + at, name="shop.report", **more)
-        branch.tell_tasks("shop", event)
+        branch.send_task_events("shop", event)
     latest, _ = schedule.refresh().last_runs
     assert (latest.state, latest.delay_s, latest.runtime_s) == ("SUCCESS", 1.5, 3.0)
     assert before.due < latest.due

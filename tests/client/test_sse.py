@@ -12,8 +12,8 @@ def frames(*parts):
 
 
 def test_passes_over_comments_and_what_is_not_known():
-    said = b": hello\n\nfoo: bar\nretry: x\nnothing\nevent: row\ndata: a\ndata:b\n\ndata: c\n\n"
-    assert frames(said) == [Frame("row", "a\nb", ""), Frame("message", "c", "")]
+    sent = b": hello\n\nfoo: bar\nretry: x\nnothing\nevent: row\ndata: a\ndata:b\n\ndata: c\n\n"
+    assert frames(sent) == [Frame("row", "a\nb", ""), Frame("message", "c", "")]
 
 
 def test_remembers_the_last_id_and_when_to_come_back_and_nothing_that_was_not_complete():
@@ -42,16 +42,16 @@ TEXT = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\r\n
     st.sampled_from(["\n", "\r\n"]),
     st.data(),
 )
-def test_finds_the_same_frames_however_the_bytes_come(said, ending, data):
+def test_finds_the_same_frames_however_the_bytes_come(sent, ending, data):
     text = "".join(
         ending.join([f"id: {number}", f"data: {first}", f"data: {second}", "", ""])
-        for number, (first, second) in enumerate(said)
+        for number, (first, second) in enumerate(sent)
     )
     whole = text.encode()
     cuts = sorted(data.draw(st.lists(st.integers(0, len(whole)), max_size=12)))
     parts = [whole[start:end] for start, end in zip([0, *cuts], [*cuts, len(whole)], strict=True)]
     expected = [
         Frame("message", f"{first}\n{second}", str(number))
-        for number, (first, second) in enumerate(said)
+        for number, (first, second) in enumerate(sent)
     ]
     assert frames(*parts) == expected

@@ -28,7 +28,7 @@ from tests.client.server import (
     event_frame,
     head,
     problem,
-    says,
+    responds,
     sends,
     serving,
     waits,
@@ -156,8 +156,8 @@ def test_counts_what_was_dropped_and_shows_rows_when_asked_to(done):
         chunk('event: instance\ndata: {"name": "w1", "state": "running"}\n\n'),
         chunk('event: dropped\ndata: {"count": 7}\n\n'),
     ]
-    said = [EVENTS, chunk(HELLO), *rows, chunk(event_frame(1))]
-    with serving(waits(done, *said)) as server:
+    sent = [EVENTS, chunk(HELLO), *rows, chunk(event_frame(1))]
+    with serving(waits(done, *sent)) as server:
         with Client(server.url).stream() as stream:
             assert next(stream).seq == 1
             assert stream.dropped == 7
@@ -197,7 +197,7 @@ def test_waits_for_a_branch_that_has_too_many_listeners(done):
 def test_what_trying_again_cannot_mend_is_raised_at_once():
     with serving(problem(403, "No.")) as server, pytest.raises(Forbidden, match="No"):
         Client(server.url).stream().connect()
-    with serving(says([])) as server, pytest.raises(BadReply, match="does not send events"):
+    with serving(responds([])) as server, pytest.raises(BadReply, match="does not send events"):
         next(Client(server.url).stream())
 
 
@@ -217,8 +217,8 @@ def followed(url):
 
 
 def test_follows_a_log_line_by_line(done):
-    said = "one\ntwo é".encode()
-    parts = [said[:-1], said[-1:] + b"\nth", b"ree\n"]
+    sent = "one\ntwo é".encode()
+    parts = [sent[:-1], sent[-1:] + b"\nth", b"ree\n"]
     chunks = [b"%x\r\n%s\r\n" % (len(part), part) for part in parts]
     with serving(waits(done, TEXT, *chunks)) as server, followed(server.url) as log:
         assert [next(log) for _ in range(3)] == ["one", "two é", "three"]

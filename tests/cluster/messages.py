@@ -103,11 +103,11 @@ def _age(item):
     )
 
 
-_told_items = tuples_of(gossip_items).map(
-    lambda told: tuple(sorted(told, key=lambda each: _age(each.item)))
+_gossiped_items = tuples_of(gossip_items).map(
+    lambda drawn: tuple(sorted(drawn, key=lambda each: _age(each.item)))
 )
-_synced_items = tuples_of(items).map(lambda told: tuple(sorted(told, key=rows._is_oddly_named)))
-_special = {Gossip: {"gossip_items": _told_items}, Items: {"items": _synced_items}}
+_synced_items = tuples_of(items).map(lambda drawn: tuple(sorted(drawn, key=rows._is_oddly_named)))
+_special = {Gossip: {"gossip_items": _gossiped_items}, Items: {"items": _synced_items}}
 _messages = {row.cls: every(row, **_special.get(row.cls, {})) for row in rows.MESSAGES.values()}
 published: st.SearchStrategy[Message] = _messages[Heartbeat] | _messages[Gossip]
 directed: st.SearchStrategy[Message] = st.one_of(

@@ -35,8 +35,8 @@ def read(message, *, published=False):
     return unpack(pack(message, cluster=TAG), cluster=TAG, published=published)
 
 
-def items(*told, **fields):
-    return Items(sender=SENDER, items=told, **fields)
+def items(*contents, **fields):
+    return Items(sender=SENDER, items=contents, **fields)
 
 
 def body(message):
@@ -52,14 +52,14 @@ def changed(plain, path, value):
     """Return a body with another value at a place."""
     if not path:
         return value
-    place, *rest = path
-    return [*plain[:place], changed(plain[place], tuple(rest), value), *plain[place + 1 :]]
+    index, *rest = path
+    return [*plain[:index], changed(plain[index], tuple(rest), value), *plain[index + 1 :]]
 
 
-def places_in(plain, path=()):
+def paths_in(plain, path=()):
     """Return where the parts of a body stand."""
     inner = enumerate(plain) if isinstance(plain, list) else ()
-    return [path, *(found for i, part in inner for found in places_in(part, (*path, i)))]
+    return [path, *(found for i, part in inner for found in paths_in(part, (*path, i)))]
 
 
 def only_whole(frames, published):
@@ -67,7 +67,7 @@ def only_whole(frames, published):
     try:
         message = unpack(frames, cluster=TAG, published=published)
     except ProtocolError as exc:
-        told = "".join(traceback.format_exception(exc)) + repr(exc)
-        assert SECRET not in told, "a fault tells of the content"
+        text = "".join(traceback.format_exception(exc)) + repr(exc)
+        assert SECRET not in text, "a fault tells of the content"
         return
     assert read(message, published=published) == message

@@ -129,9 +129,15 @@ def test_every_call_can_be_made():
 def test_arguments_are_those_that_are_known_and_needed():
     types = {"name": str, "if_match": int | None}
     assert decode_arguments(encode({"name": "w1"}), types, {"name"}) == {"name": "w1"}
-    for told in ({"if_match": 1}, {"name": "w1", "force": True}, {"name": 1}, ["name"], {"$": 1}):
+    for arguments in (
+        {"if_match": 1},
+        {"name": "w1", "force": True},
+        {"name": 1},
+        ["name"],
+        {"$": 1},
+    ):
         with pytest.raises(ProtocolError):
-            decode_arguments(encode(told), types, {"name"})
+            decode_arguments(encode(arguments), types, {"name"})
     with pytest.raises(ProtocolError):
         decode_arguments(packed({"$Caller": {"name": "w1"}}), types, {"name"})
 

@@ -130,8 +130,8 @@ def test_a_flood_of_statements_about_branches_is_a_bounded_number_of_events(
     monkeypatch.setattr(driver, "_rate_limit", RateLimit(10, 1.0))
     with caplog.at_level(logging.INFO):
         for number in range(100):
-            told = (gossip_item("a", number, statement(f"fake{number}")),)
-            message = Gossip(sender=sender("a"), number=number, gossip_items=told)
+            gossiped = (gossip_item("a", number, statement(f"fake{number}")),)
+            message = Gossip(sender=sender("a"), number=number, gossip_items=gossiped)
             driver.on_published(wire.pack(message, cluster=TAG))
     assert len(journal.recent(1000)) == 10
     assert len(caplog.records) == 11

@@ -53,20 +53,20 @@ SPECIAL = {
 @pytest.mark.parametrize("cls", classes(), ids=lambda cls: cls.__name__)
 def test_an_error_arrives_with_all_that_it_says(cls):
     error = SPECIAL.get(cls) or cls("what to do about it")
-    told = arrived(error)
-    assert type(told) is cls
-    assert str(told) == str(error)
-    assert vars(told) == vars(error)
+    decoded = arrived(error)
+    assert type(decoded) is cls
+    assert str(decoded) == str(error)
+    assert vars(decoded) == vars(error)
     with pytest.raises(cls):
-        raise told
+        raise decoded
 
 
 def test_a_very_long_error_is_cut():
     fault = Fault("env" * 1_000, "x" * 10_000)
-    told = arrived(InvalidRequest("y" * 100_000, [fault] * 1_000))
-    assert len(told.faults) == FAULTS_MAX
-    assert len(told.faults[0].detail) == len(told.faults[0].parameter) == FAULT_CHARS_MAX
-    assert len(told.detail) == 8_192
+    decoded = arrived(InvalidRequest("y" * 100_000, [fault] * 1_000))
+    assert len(decoded.faults) == FAULTS_MAX
+    assert len(decoded.faults[0].detail) == len(decoded.faults[0].parameter) == FAULT_CHARS_MAX
+    assert len(decoded.detail) == 8_192
     assert (
         len(encode_error(InvalidRequest("\N{PILE OF POO}" * 9_000, [fault] * 999)))
         < VALUE_BYTES_MAX
@@ -76,18 +76,18 @@ def test_a_very_long_error_is_cut():
 
 def test_an_error_that_only_later_versions_know_is_what_it_is_a_case_of():
     later = ["TooSoon", "StorageFull", "StorageUnavailable", "Unavailable", "CymeError"]
-    told = decode_error(packed([later, "x", {"retry_after_s": 1, "more": [1]}, "more"]))
-    assert type(told) is errors.StorageFull
+    decoded = decode_error(packed([later, "x", {"retry_after_s": 1, "more": [1]}, "more"]))
+    assert type(decoded) is errors.StorageFull
     assert type(decode_error(packed([["TooSoon"], "x", {}]))) is CymeError
 
 
 def test_an_error_that_nobody_foresaw_is_an_incident(caplog):
     with caplog.at_level(logging.ERROR):
-        told = arrived(RuntimeError(SECRET))
-    assert type(told) is CymeError
-    assert SECRET not in told.detail
+        decoded = arrived(RuntimeError(SECRET))
+    assert type(decoded) is CymeError
+    assert SECRET not in decoded.detail
     (logged,) = caplog.records
-    assert str(logged.args[0]) in told.detail
+    assert str(logged.args[0]) in decoded.detail
     assert logged.exc_info
     assert isinstance(logged.exc_info[1], RuntimeError)
 

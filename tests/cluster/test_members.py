@@ -25,7 +25,7 @@ def members(
 ):
     """The branches, of which the instance's owner told that it runs, and is in a state now."""
     clock = FakeClock()
-    told = SimpleNamespace(
+    view = SimpleNamespace(
         branch=INSTANCE.owner,
         epoch=INSTANCE.epoch,
         state=was,
@@ -39,7 +39,7 @@ def members(
         deleted=lambda: deleted,
         heard_at=lambda _: 0.0 if state is None else clock.monotonic(),
         state_since=lambda _: clock.monotonic() - 60.0,
-        status_update=lambda _: told,
+        status_update=lambda _: view,
         profile=PROFILE,
     )
     node = SimpleNamespace(

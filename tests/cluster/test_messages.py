@@ -46,7 +46,7 @@ from tests.cluster.samples import (
     frames_of,
     items,
     only_whole,
-    places_in,
+    paths_in,
     read,
 )
 from tests.rules import records
@@ -127,8 +127,8 @@ def test_gossip_holds_nothing_that_older_branches_cannot_read():
             )
         ),
     )
-    _, _, told, schedules, odd, releases = body(gossip)
-    assert [[item[3][0] for item in each] for each in (told, schedules, odd, releases)] == [
+    _, _, gossiped, schedules, odd, releases = body(gossip)
+    assert [[item[3][0] for item in each] for each in (gossiped, schedules, odd, releases)] == [
         ["a"],
         ["c"],
         ["i", "a", "c"],
@@ -139,10 +139,10 @@ def test_gossip_holds_nothing_that_older_branches_cannot_read():
 
 
 def test_a_sync_of_queues_that_only_applications_name_so_holds_up_nothing_in_older_branches():
-    told = items(ODDLY_NAMED[0], known.app("a"), *ODDLY_NAMED[1:])
-    _, others, _, odd = body(told)
+    message = items(ODDLY_NAMED[0], known.app("a"), *ODDLY_NAMED[1:])
+    _, others, _, odd = body(message)
     assert [[letter for letter, _ in each] for each in (others, odd)] == [["a"], ["i", "a", "c"]]
-    assert set(read(told).items) == set(told.items)
+    assert set(read(message).items) == set(message.items)
 
 
 def test_what_has_no_row_has_no_place_in_a_message():
@@ -220,7 +220,7 @@ def test_every_field_takes_its_own_values_and_a_fault_tells_none(message):
     assert read(message, published=published) == message
     strange = [SECRET, [SECRET], SECRET.encode(), None, True, -1, 2**60, float("nan"), []]
     plain = body(message)
-    for path in places_in(plain):
+    for path in paths_in(plain):
         for value in strange:
             only_whole(frames_of(message, changed(plain, path, value)), published)
         frames = frames_of(message, changed(plain, path, {SECRET: SECRET}))
@@ -249,8 +249,8 @@ def test_an_older_branch_leaves_out_what_was_appended():
 def extended(message, path, *more):
     """Return the body of a message as a later version writes it, with more fields in one row."""
     row = plain = body(message)
-    for place in path:
-        row = row[place]
+    for index in path:
+        row = row[index]
     return changed(plain, path, [*row, *more])
 
 
@@ -295,8 +295,8 @@ def test_an_unknown_field_that_could_not_be_sent_on_is_refused(value):
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):
     row = body(message)
-    for place in path:
-        row = row[place]
+    for index in path:
+        row = row[index]
     for fields in range(len(row) - appended):
         plain = changed(body(message), path, row[:fields])
         with pytest.raises(ProtocolError):

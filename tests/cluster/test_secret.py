@@ -118,9 +118,9 @@ def test_what_is_no_secret_is_refused(content, file):
 def test_what_is_no_file_is_refused_without_waiting(tmp_path):
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe, 0o600)
-    for place in (pipe, tmp_path):
+    for path in (pipe, tmp_path):
         with pytest.raises(SettingsError, match="is not a file"):
-            read_secret(place)
+            read_secret(path)
 
 
 def test_a_new_secret_is_private_and_unlike_any_other(open_umask, file, tmp_path):
@@ -170,8 +170,8 @@ def test_branches_that_start_together_have_one_secret(tmp_path):
     for process in together:
         process.stdin.write("go\n")
         process.stdin.flush()
-    told = {process.communicate(timeout=30)[0].strip() for process in together}
-    assert told == {read_secret(file).decode()}
+    printed = {process.communicate(timeout=30)[0].strip() for process in together}
+    assert printed == {read_secret(file).decode()}
     assert [entry.name for entry in file.parent.iterdir()] == [file.name]
 
 

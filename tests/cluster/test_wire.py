@@ -238,10 +238,12 @@ def test_the_largest_record_that_the_api_takes_is_taken_and_synced(letter):
 
 @many
 @given(st.lists(messages.items, max_size=5))
-def test_items_take_no_more_than_their_sizes(told):
+def test_items_take_no_more_than_their_sizes(message):
     alone = sum(map(len, pack(items(), cluster=TAG)))
-    together = sum(map(len, pack(items(*told), cluster=TAG)))
-    assert together - alone <= sum(map(size_of, told)) + 1  # for the field of the oddly named ones
+    together = sum(map(len, pack(items(*message), cluster=TAG)))
+    assert (
+        together - alone <= sum(map(size_of, message)) + 1
+    )  # for the field of the oddly named ones
 
 
 def test_many_small_elements_count_for_more_than_their_bytes():
@@ -304,5 +306,5 @@ def test_what_no_branch_would_take_is_not_counted():
 
 
 def test_half_a_character_does_not_stop_a_message():
-    told = items(dataclasses.replace(STATUS_UPDATE, reason="caf\udce9"))
-    assert read(told) == items(dataclasses.replace(STATUS_UPDATE, reason="caf?"))
+    message = items(dataclasses.replace(STATUS_UPDATE, reason="caf\udce9"))
+    assert read(message) == items(dataclasses.replace(STATUS_UPDATE, reason="caf?"))

@@ -122,16 +122,16 @@ def event(seq, reason="it answers", **data):
     "torn", [b"", b'{"seq":3,"at":1', b"\xff\xfe\n\n{}\n[]\nnull", b'{"seq":"x"}\n']
 )
 def test_what_was_written_is_there_at_the_next_start_but_for_a_line_that_was_cut(tmp_path, torn):
-    told = [event(1, state="running", was="starting", changed=["a", "b"]), event(2)]
+    events = [event(1, state="running", was="starting", changed=["a", "b"]), event(2)]
     assert FileEventLog(tmp_path).load() == []
-    FileEventLog(tmp_path).append(told)
+    FileEventLog(tmp_path).append(events)
     with (tmp_path / LOG_FILE).open("ab") as file:
         file.write(torn)
     log = FileEventLog(tmp_path)
-    assert log.load() == told
+    assert log.load() == events
     log.append([event(3)])
     log.append([event(4)])
-    assert FileEventLog(tmp_path).load() == [*told, event(3), event(4)]
+    assert FileEventLog(tmp_path).load() == [*events, event(3), event(4)]
 
 
 def test_the_files_are_bounded_and_the_oldest_goes(tmp_path, monkeypatch):

@@ -40,21 +40,21 @@ def start(tmp_path, code, *arguments, cwd=None):
 def test_a_child_gets_what_it_is_given_and_nothing_else(tmp_path):
     handed_on, other_end = os.pipe()
     os.set_inheritable(handed_on, True)
-    place = tmp_path / "it's $HOME; a *place"
-    place.mkdir()
+    directory = tmp_path / "it's $HOME; a *place"
+    directory.mkdir()
     try:
-        child = start(tmp_path, PRINT_ALL, "$(id)", "a b", "'", "", "-x", cwd=place)
+        child = start(tmp_path, PRINT_ALL, "$(id)", "a b", "'", "", "-x", cwd=directory)
         assert child.ended.wait(10) == 0
     finally:
         os.close(handed_on)
         os.close(other_end)
-    told = json.loads((tmp_path / "log").read_text())
-    files = told.pop("files")
+    reported = json.loads((tmp_path / "log").read_text())
+    files = reported.pop("files")
     assert files[:3] == [0, 1, 2]
     assert handed_on not in files
-    assert told == {
+    assert reported == {
         "argv": ["$(id)", "a b", "'", "", "-x"],
-        "cwd": str(place),
+        "cwd": str(directory),
         "colour": "red",
         "home": None,
         "leads": True,

@@ -36,7 +36,7 @@ os.rename(file.name, os.environ["PLACE"] + "/seen")
 HANGS = "time.sleep(600)"
 
 
-class Place:
+class Directory:
     """The directory of a branch, with an application in ``code``."""
 
     def __init__(self, path):
@@ -57,65 +57,67 @@ class Place:
 
 
 @pytest.fixture
-def place(tmp_path, monkeypatch):
+def directory(tmp_path, monkeypatch):
     monkeypatch.setattr(programs, "GRACE_S", 0.3)
-    made = Place(tmp_path)
+    made = Directory(tmp_path)
     yield made
     Processes().kill_all(made.processes)
 
 
 @each_user
-def test_a_program_has_the_surroundings_of_all_and_leaves_no_process(place, use):
-    place.write()
-    use(place.interpreter, place.path, 60.0)
-    seen = place.seen()
-    assert seen["cwd"] == str(place.path)
+def test_a_program_has_the_surroundings_of_all_and_leaves_no_process(directory, use):
+    directory.write()
+    use(directory.interpreter, directory.path, 60.0)
+    seen = directory.seen()
+    assert seen["cwd"] == str(directory.path)
     assert (seen["env"]["INHERITED"], seen["env"]["SPT_NOENV"]) == ("yes", "1")
     assert not seen["env"].keys() & BRANCH_ONLY
-    eventually(lambda: not place.processes())
+    eventually(lambda: not directory.processes())
 
 
 @each_user
-def test_a_load_that_times_out_leaves_no_process(place, use, monkeypatch):
+def test_a_load_that_times_out_leaves_no_process(directory, use, monkeypatch):
     monkeypatch.setattr(application, "LOAD_S_MAX", 0.0)
-    place.write(HANGS)
+    directory.write(HANGS)
     # A busy machine may need longer to reach the line that hangs.
     for timeout_s in (2.0, 10.0, 40.0):
         monkeypatch.setattr(loader, "LOAD_TIMEOUT_S", timeout_s)
-        use(place.interpreter, place.path, timeout_s)
-        if (place.path / "seen").exists():
+        use(directory.interpreter, directory.path, timeout_s)
+        if (directory.path / "seen").exists():
             break
-    place.seen()
-    eventually(lambda: not place.processes())
+    directory.seen()
+    eventually(lambda: not directory.processes())
 
 
 @each_user
-def test_a_branch_that_stops_during_a_load_leaves_no_process(place, use):
-    place.write(HANGS)
-    using = gevent.spawn(use, place.interpreter, place.path, 600.0)
-    place.seen()
-    assert len(place.processes()) >= 3
-    place.interpreter.stop(10.0)
-    eventually(lambda: not place.processes())
+def test_a_branch_that_stops_during_a_load_leaves_no_process(directory, use):
+    directory.write(HANGS)
+    using = gevent.spawn(use, directory.interpreter, directory.path, 600.0)
+    directory.seen()
+    assert len(directory.processes()) >= 3
+    directory.interpreter.stop(10.0)
+    eventually(lambda: not directory.processes())
     using.kill()
 
 
 @each_user
-def test_a_branch_that_is_killed_during_a_load_leaves_no_process(place, use):
-    place.write(HANGS)
-    command = [sys.executable, "-m", "tests.interpreter.users", use.__name__, place.path]
+def test_a_branch_that_is_killed_during_a_load_leaves_no_process(directory, use):
+    directory.write(HANGS)
+    command = [sys.executable, "-m", "tests.interpreter.users", use.__name__, directory.path]
     with subprocess.Popen(command, cwd=CHECKOUT) as branch:
         try:
-            place.seen()
-            assert len(place.processes()) >= 3
+            directory.seen()
+            assert len(directory.processes()) >= 3
         finally:
             branch.kill()
-    eventually(lambda: not place.processes())
+    eventually(lambda: not directory.processes())
 
 
-def test_a_program_that_ends_by_itself_leaves_no_process(place):
-    place.write("import sys; sys.modules['_cyme.inside.programs.sender.main'].IDLE_S = 0.1")
-    tasks = application.ApplicationTasks(source_in(place.path), place.interpreter, SystemClock())
+def test_a_program_that_ends_by_itself_leaves_no_process(directory):
+    directory.write("import sys; sys.modules['_cyme.inside.programs.sender.main'].IDLE_S = 0.1")
+    tasks = application.ApplicationTasks(
+        source_in(directory.path), directory.interpreter, SystemClock()
+    )
     tasks.load(timeout_s=60.0)
-    eventually(lambda: not place.processes())
+    eventually(lambda: not directory.processes())
     tasks.stop()

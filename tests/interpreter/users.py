@@ -54,5 +54,5 @@ def fork_server(interpreter, directory, timeout_s):
 USERS = (reader, sender, fork_server)
 
 if __name__ == "__main__":
-    place = Path(sys.argv[2])
-    globals()[sys.argv[1]](interpreter_in(place), place, 600.0)
+    directory = Path(sys.argv[2])
+    globals()[sys.argv[1]](interpreter_in(directory), directory, 600.0)

@@ -44,7 +44,7 @@ SHOP = Application(
     missing_queue=ANY,
     pool="prefork",
 )
-TOLD: dict[str, Any] = {
+ANSWER: dict[str, Any] = {
     **dict.fromkeys(("broker_url", "login_method", "pool", "concurrency", "prefetch_multiplier")),
     **dict.fromkeys(("result_backend", "process_start_timeout_s", "missing_queue")),
     "transport": "{}",
@@ -80,8 +80,8 @@ def launched(application, *queues, consumes=(), **spec):
 
 def test_what_the_reader_tells_becomes_a_value():
     queue = {"name": "q", "exchange": "q", "exchange_type": "direct", "routing_key": "q"}
-    told = {
-        **TOLD,
+    answer = {
+        **ANSWER,
         "broker_url": "amqp://b",
         "concurrency": 4,
         "process_start_timeout_s": 4,
@@ -89,25 +89,25 @@ def test_what_the_reader_tells_becomes_a_value():
         "missing_queue": {**queue, "options": {}},
         "said": ["broker_heartbeat"],
     }
-    application = application_of(told)
+    application = application_of(answer)
     assert application.broker == Broker("amqp://b", PLAIN)
     assert (application.concurrency, application.process_start_timeout_s) == (4, 4.0)
     assert application.queues[0].options == '{"no_ack": true}'
     assert application.missing_queue.options is None
     assert application.said == ("broker_heartbeat",)
     assert application.files == (("/srv/shop.py", 12),)
-    assert application_of(TOLD).broker is None
+    assert application_of(ANSWER).broker is None
 
 
 @pytest.mark.parametrize("wrong", [{"queues": ["q"]}, {"accepts": 3}, {"files": [["a", "b"]]}])
 def test_what_is_no_answer_is_refused(wrong):
     with pytest.raises((TypeError, ValueError)):
-        application_of({**TOLD, **wrong})
+        application_of({**ANSWER, **wrong})
 
 
 def test_a_queue_is_declared_as_cyme_was_told_else_as_the_application_does():
-    told = records.queue("mail", exchange_type="fanout")
-    assert SHOP.declared(told) is told
+    explicit = records.queue("mail", exchange_type="fanout")
+    assert SHOP.declared(explicit) is explicit
     own = SHOP.declared(records.queue("mail"))
     assert (own.exchange, own.exchange_type, own.routing_key) == ("post", "topic", "mail.#")
     other = SHOP.declared(records.queue("new"))
@@ -129,8 +129,8 @@ def test_its_broker_counts_where_cyme_was_told_none():
     assert broker_of(None, app, DEFAULT) == DEFAULT
     nameless = Application(broker_options=OPTIONS)
     assert broker_of(None, app, DEFAULT, lambda _: nameless) == Broker(DEFAULT.url, OPTIONS)
-    told = records.app(celery_app="shop")
-    assert broker_of(None, told, DEFAULT, lambda _: SHOP) == Broker(records.BROKER.url, OPTIONS)
+    explicit = records.app(celery_app="shop")
+    assert broker_of(None, explicit, DEFAULT, lambda _: SHOP) == Broker(records.BROKER.url, OPTIONS)
     assert broker_of(None, records.app(), DEFAULT, lambda _: SHOP) == records.BROKER
     assert effective_spec(None, None, None, lambda _: Application()).broker is None
 
@@ -139,8 +139,8 @@ def test_its_pool_and_concurrency_count_where_cyme_was_told_none():
     threads = Application(pool="threads", concurrency=4)
     spec = effective_spec(records.instance(celery_app="shop"), None, DEFAULT, lambda _: threads)
     assert (spec.pool, spec.min_concurrency, spec.max_concurrency) == ("threads", 4, 4)
-    told = records.instance(celery_app="shop", max_concurrency=2, pool="prefork")
-    spec = effective_spec(told, None, DEFAULT, lambda _: threads)
+    explicit = records.instance(celery_app="shop", max_concurrency=2, pool="prefork")
+    spec = effective_spec(explicit, None, DEFAULT, lambda _: threads)
     assert (spec.pool, spec.min_concurrency, spec.max_concurrency) == ("prefork", 1, 2)
 
 
@@ -164,9 +164,9 @@ def test_a_worker_is_given_no_option_for_what_its_application_says():
 
 def test_a_broker_that_cyme_was_told_holds_for_applications_that_read_from_one_of_their_own():
     two = Application(broker_url="redis://in/1", said=("broker_read_url", "broker_write_url"))
-    told = launched(two, broker=records.BROKER).env
-    assert told["CELERY_BROKER_READ_URL"] == records.BROKER.url
-    assert told["CELERY_BROKER_WRITE_URL"] == records.BROKER.url
+    env = launched(two, broker=records.BROKER).env
+    assert env["CELERY_BROKER_READ_URL"] == records.BROKER.url
+    assert env["CELERY_BROKER_WRITE_URL"] == records.BROKER.url
     assert not [name for name in launched(two).env if name.startswith("CELERY_BROKER")]
     assert "CELERY_BROKER_READ_URL" not in launched(SHOP, broker=records.BROKER).env
 
@@ -221,11 +221,11 @@ def test_queues_are_watched_that_an_application_consumes_from_by_itself():
 
 
 def test_what_cyme_was_told_goes_into_the_loading():
-    told = explicit_spec(
+    explicit = explicit_spec(
         records.instance(env=(("A", "1"),), extra_config="task_acks_late=1"),
         records.app(celery_app="shop", workdir="/srv", python="/venv/python"),
     )
-    source = source_of(told, "/p")
+    source = source_of(explicit, "/p")
     assert (source.celery_app, source.workdir, source.python) == ("shop", "/srv", "/venv/python")
     assert dict(source.env) == {
         "A": "1",

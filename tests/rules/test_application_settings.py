@@ -24,7 +24,7 @@ SHOP = Application(
 )  # fmt: skip
 
 
-def told(application, **spec):
+def shown_settings(application, **spec):
     """Return each setting of an app, and who says so."""
     app = records.app(**{"broker": None, "celery_app": "shop", **spec})
     found = settings_in_use(app, application, DEFAULT)
@@ -32,7 +32,7 @@ def told(application, **spec):
 
 
 def test_what_the_application_says_holds_and_is_shown_as_its_word():
-    found = told(SHOP)
+    found = shown_settings(SHOP)
     assert found["broker_url"] == ("redis://:********@own:6379/1", "application")
     assert found["result_backend"] == ("redis://:********@own:6379/2", "application")
     assert found["worker_concurrency"] == ("3", "application")
@@ -50,7 +50,7 @@ def test_what_the_application_says_holds_and_is_shown_as_its_word():
 
 
 def test_what_cyme_was_told_counts_first():
-    found = told(
+    found = shown_settings(
         SHOP,
         broker=Broker("amqp://u:hush@h//"),
         result_backend="redis://:hush@h/1",
@@ -70,10 +70,10 @@ def test_what_cyme_was_told_counts_first():
 
 
 def test_what_nobody_says_is_the_default():
-    found = told(None, celery_app=None)
+    found = shown_settings(None, celery_app=None)
     assert {origin for _, origin in found.values()} == {Origin.DEFAULT.value}
     assert found["broker_url"][0] == DEFAULT.masked_url
-    quiet = told(Application())
+    quiet = shown_settings(Application())
     assert quiet["worker_prefetch_multiplier"] == (None, "default")
     assert quiet["broker_transport_options"] == (None, "default")
     assert quiet["result_backend"] == (None, "default")

@@ -40,7 +40,7 @@ def test_takes_the_options_of_kombu_and_keeps_them_in_one_spelling(options):
 
 
 @pytest.mark.parametrize(
-    ("parameter", "value", "told"),
+    ("parameter", "value", "expected"),
     [
         ("exchange", "", "empty"),
         ("exchange", "a\nb", "control character"),
@@ -76,12 +76,12 @@ def test_takes_the_options_of_kombu_and_keeps_them_in_one_spelling(options):
         ("options", '{"max_priority": 1.5}', "0 to 255"),
     ],
 )
-def test_refuses_what_would_harm_a_worker(parameter, value, told):
+def test_refuses_what_would_harm_a_worker(parameter, value, expected):
     with pytest.raises(InvalidRequest) as caught:
         _check(**{parameter: value})
     (fault,) = caught.value.faults
     assert fault.parameter == parameter
-    assert told in fault.detail
+    assert expected in fault.detail
 
 
 def test_tells_all_faults_at_once():

@@ -8,17 +8,17 @@ numbers = st.integers(0, 2**53)
 
 
 def event(kind="instance.started", **fields):
-    told = {"seq": 1, "at": 100.0, "reason": "because", "branch": "b1", "life": 7} | fields
-    return Event(kind=kind, **told)  # type: ignore[arg-type]  # a test's word
+    values = {"seq": 1, "at": 100.0, "reason": "because", "branch": "b1", "life": 7} | fields
+    return Event(kind=kind, **values)  # type: ignore[arg-type]  # a test's word
 
 
 @given(st.sampled_from(["b1", "a.b-c_d", "9.9.9"]), numbers, numbers, numbers)
 def test_an_id_says_where_an_event_stands(branch, life, seq, at_ms):
     each = event(branch=branch, life=life, seq=seq, at=at_ms / 1000)
-    mark = parse_event_id(each.id)
-    assert mark is not None
-    assert (mark.branch, mark.cursor) == (branch, each.cursor)
-    assert mark.at == pytest.approx(at_ms / 1000, abs=0.002)
+    parsed = parse_event_id(each.id)
+    assert parsed is not None
+    assert (parsed.branch, parsed.cursor) == (branch, each.cursor)
+    assert parsed.at == pytest.approx(at_ms / 1000, abs=0.002)
 
 
 @pytest.mark.parametrize(
@@ -48,8 +48,8 @@ def test_a_later_life_comes_after_all_of_an_earlier_one():
     ],
 )
 def test_views_of_branches_and_what_workers_tell_are_told_apart(kind, data, is_view, is_of_task):
-    told = event(kind, data=data)
-    assert (told.is_view, told.is_of_task) == (is_view, is_of_task)
+    made = event(kind, data=data)
+    assert (made.is_view, made.is_of_task) == (is_view, is_of_task)
 
 
 @pytest.mark.parametrize(

@@ -320,11 +320,11 @@ def test_what_the_url_of_a_broker_says_is_told_in_the_settings():
 def test_a_worker_is_told_what_to_do_about_failed_and_cancelled_tasks():
     usual = _launch()
     files = {"cancelled_tasks": "/b/cancelled", "limits": "/b/limits"}
-    told = _launch(defaults=replace(DEFAULTS, failed_tasks=False, **files))
-    assert told.env == {
+    configured = _launch(defaults=replace(DEFAULTS, failed_tasks=False, **files))
+    assert configured.env == {
         **usual.env,
         "CYME_KEEP_FAILED_TASKS": "0",
         "CYME_CANCELLED_TASKS": "/b/cancelled",
         "CYME_LIMITS": f"/b/limits/{records.instance().app}.json",
     }
-    assert told.digest == usual.digest
+    assert configured.digest == usual.digest

@@ -69,7 +69,7 @@ def test_takes_what_is_right(name, value):
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "told"),
+    ("name", "value", "expected"),
     [
         ("broker", "amqp://h", "must be a broker"),
         ("broker", Broker("memory://"), "only inside one process"),
@@ -132,8 +132,8 @@ def test_takes_what_is_right(name, value):
         ("max_concurency", 3, "did you mean max_concurrency?"),
     ],
 )
-def test_refuses_what_is_wrong_and_says_what_would_be_right(name, value, told):
-    assert told in _refusal(name, value)
+def test_refuses_what_is_wrong_and_says_what_would_be_right(name, value, expected):
+    assert expected in _refusal(name, value)
 
 
 def test_tells_all_faults_at_once():
@@ -168,7 +168,7 @@ def test_takes_limits_that_go_together(spec):
 
 
 @pytest.mark.parametrize(
-    ("spec", "parameter", "told"),
+    ("spec", "parameter", "expected"),
     [
         ({"min_concurrency": 5, "max_concurrency": 2}, "min_concurrency", "is greater than"),
         ({"max_concurrency": 2, "pool": "solo"}, "max_concurrency", "maximum of pool solo"),
@@ -181,11 +181,11 @@ def test_takes_limits_that_go_together(spec):
         ({"arguments": "--sit=vienna"}, "arguments", "is not an option of celery worker"),
     ],
 )
-def test_refuses_what_contradicts_the_rest(spec, parameter, told):
+def test_refuses_what_contradicts_the_rest(spec, parameter, expected):
     with pytest.raises(InvalidRequest) as caught:
         _together(**spec)
     assert caught.value.faults[0].parameter == parameter
-    assert told in caught.value.faults[0].detail
+    assert expected in caught.value.faults[0].detail
 
 
 # --- who may -------------------------------------------------------------------------------------
@@ -206,7 +206,7 @@ def test_an_operator_chooses_everything_but_code():
 
 
 @pytest.mark.parametrize(
-    ("changes", "told"),
+    ("changes", "expected"),
     [
         ({"celery_app": None}, "celery_app"),
         ({"workdir": "/tmp"}, "workdir"),
@@ -220,8 +220,8 @@ def test_an_operator_chooses_everything_but_code():
         ({"result_backend": "redis://h?credential_provider=a.b"}, "'credential_provider' in the"),
         ({"result_backend": "redis://h?x&connection_class=a.b"}, "'connection_class' in the URL"),
         *(
-            ({"broker": Broker(url)}, told)
-            for url, told in (
+            ({"broker": Broker(url)}, expected)
+            for url, expected in (
                 ("redis://h;redis+socket:///tmp/x", "a broker of the kind redis+socket"),
                 ("pgmq://h", "a broker of the kind pgmq"),
                 ("redis://socket%3A%2F%2F%2Ftmp%2Fx%3Fcredential_provider%3Da.b", "percent-encode"),
@@ -233,11 +233,11 @@ def test_an_operator_chooses_everything_but_code():
         ),
     ],
 )
-def test_only_an_administrator_chooses_code_and_files_and_shows_arguments(changes, told):
+def test_only_an_administrator_chooses_code_and_files_and_shows_arguments(changes, expected):
     check_changes(changes)
     role, kind = role_needed(changes)
     assert role is Role.ADMIN
-    assert told in kind
+    assert expected in kind
 
 
 # --- whatever comes ------------------------------------------------------------------------------

@@ -35,8 +35,8 @@ def _candidate(name, instances=0, instances_max=10, labels=(), *, drained=False)
 
 def _on(name, **resources):
     """Return a branch that tells what its machine has."""
-    told = Resources(**{"processors": 4, **resources})
-    return replace(_candidate(name, told.instances), resources=told)
+    reported = Resources(**{"processors": 4, **resources})
+    return replace(_candidate(name, reported.instances), resources=reported)
 
 
 def _instance(name, owner, labels=None, *, pinned=False):

@@ -65,9 +65,9 @@ def test_a_message_that_is_written_again_is_the_same_unless_its_task_goes_anothe
 
 
 def test_what_beat_would_send_is_read_as_an_application_tells_it():
-    told = {"source": "django", "version": "7", "entries": [{"name": "nightly", "why": "no"}]}
-    assert beat_schedule_of(told).entries == (BeatEntry(name="nightly", why="no"),)
-    assert beat_schedule_of({**told, "entries": None}).entries is None
+    data = {"source": "django", "version": "7", "entries": [{"name": "nightly", "why": "no"}]}
+    assert beat_schedule_of(data).entries == (BeatEntry(name="nightly", why="no"),)
+    assert beat_schedule_of({**data, "entries": None}).entries is None
 
 
 def test_a_plan_is_stored_in_the_message_and_not_sent_with_it():

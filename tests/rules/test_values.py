@@ -52,8 +52,8 @@ def test_an_event_carries_no_data_unless_given():
 def test_errors_tell_what_happened_when_to_try_again_and_where():
     assert InvalidRequest.of("pool", "is odd").faults[0].parameter == "pool"
     assert NotFound.of("app", "x", "Make it.").detail == "There is no app named 'x'. Make it."
-    told = InvalidRequest("no", status=400, problem={"type": "urn:x", "title": "It is odd"})
-    assert (told.status, told.type, told.title, told.url) == (400, "urn:x", "It is odd", "")
+    error = InvalidRequest("no", status=400, problem={"type": "urn:x", "title": "It is odd"})
+    assert (error.status, error.type, error.title, error.url) == (400, "urn:x", "It is odd", "")
     assert Unavailable("away").retry_after_s == 5.0
     moved = NotOwner("branch2", 3)
     assert (moved.owner, moved.epoch, moved.retry_after_s) == ("branch2", 3, 1.0)

@@ -47,7 +47,7 @@ def test_reads_options_as_celery_does(text, options):
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         ("--concurrency=3", "use the parameter max_concurrency instead"),
         ("-c3", "max_concurrency"),
@@ -81,8 +81,8 @@ def test_reads_options_as_celery_does(text, options):
         ("-\u00fc", "is not an option"),
     ],
 )
-def test_refuses_what_it_does_not_know_and_says_what_to_do(text, told):
-    assert told in _refusal(text)
+def test_refuses_what_it_does_not_know_and_says_what_to_do(text, expected):
+    assert expected in _refusal(text)
 
 
 def test_no_secret_of_a_refused_option_is_repeated():

@@ -46,7 +46,7 @@ def test_writes_each_setting_with_the_type_it_was_checked_for(text, pairs):
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         ("broker_url=amqp://me:hush@h//", "use the parameter broker instead"),
         ("result_backend=redis://:hush@h", "use the parameter result_backend instead"),
@@ -70,8 +70,8 @@ def test_writes_each_setting_with_the_type_it_was_checked_for(text, pairs):
         ("a=b " * EXTRA_CONFIG_CHARS_MAX, "at most"),
     ],
 )
-def test_refuses_what_cannot_be_given_here_and_says_what_to_do(text, told):
-    assert told in _refusal(text)
+def test_refuses_what_cannot_be_given_here_and_says_what_to_do(text, expected):
+    assert expected in _refusal(text)
 
 
 def test_tells_which_settings_only_an_administrator_may_give():

@@ -233,8 +233,8 @@ def test_a_file_is_read_as_editors_and_windows_save_it(tmp_path, encoding):
 
 @pytest.mark.parametrize("text", ["10,000", "tasks=1,500", "5,tasks=1,000,000"])
 def test_a_number_in_groups_of_three_digits_is_not_taken_for_several(text):
-    told = "^CYME_ALERT_QUEUE_DEPTH: .* could be one number or several"
-    with pytest.raises(SettingsError, match=told):
+    expected = "^CYME_ALERT_QUEUE_DEPTH: .* could be one number or several"
+    with pytest.raises(SettingsError, match=expected):
         load_from(None, {"CYME_ALERT_QUEUE_DEPTH": text})
     given = load_from(None, {"CYME_ALERT_QUEUE_DEPTH": "500, tasks=10000,mail=5"})
     assert given.settings.alert_depths == ((None, 500), ("tasks", 10000), ("mail", 5))

@@ -28,10 +28,10 @@ def test_a_run_does_not_depend_on_the_process_that_it_is_in(salt):
 
 def test_the_program_replays_a_seed(capsys):
     assert main(["--seed", "11", "--branches", "3"]) == 0
-    said = capsys.readouterr().out
-    assert "starts, boot 1" in said
-    assert f"digest {simulate(11, 3).digest}" in said
-    assert "Every rule held" in said
+    printed = capsys.readouterr().out
+    assert "starts, boot 1" in printed
+    assert f"digest {simulate(11, 3).digest}" in printed
+    assert "Every rule held" in printed
 
 
 def test_the_program_refuses_a_fault_that_there_is_not(capsys):

@@ -36,7 +36,7 @@ class Slanders(Node):
         self._peers._take = slander
 
 
-class TellsBeforeItIsWritten(Node):
+class GossipsBeforeItIsWritten(Node):
     def on_examined(self, now, instance, verdict, why=""):
         actions = super().on_examined(now, instance, verdict, why)
         for action in actions:
@@ -132,7 +132,7 @@ def without_ends(actions):
     [
         (FailsAtACall, "nothing raises"),
         (Slanders, "only the subject raises its incarnation"),
-        (TellsBeforeItIsWritten, "nothing is told before it is durable"),
+        (GossipsBeforeItIsWritten, "nothing is told before it is durable"),
         (LeapsAhead, "a takeover is one step"),
         (ActsBehindItsFence, "a fenced branch does nothing"),
         (TakesUnprepared, "a move starts a standby worker first"),

@@ -24,8 +24,8 @@ PEAK_SLOTS = 30
 
 
 def share_at(now):
-    place, part = divmod(now / 1800, 1)
-    before, after = SHAPE[int(place) % len(SHAPE)], SHAPE[(int(place) + 1) % len(SHAPE)]
+    index, part = divmod(now / 1800, 1)
+    before, after = SHAPE[int(index) % len(SHAPE)], SHAPE[(int(index) + 1) % len(SHAPE)]
     return (before + part * (after - before)) / 100
 
 

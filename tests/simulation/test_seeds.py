@@ -12,10 +12,10 @@ SOAKED_SEEDS_PER_TEST = 500
 
 def assert_no_rule_is_broken(seeds):
     broken = [verdict for seed in seeds if (verdict := simulate(seed)).violation is not None]
-    assert not broken, "\n\n".join(map(told, broken))
+    assert not broken, "\n\n".join(map(described, broken))
 
 
-def told(verdict):
+def described(verdict):
     latest = "\n".join(verdict.latest[-30:])
     return f"{verdict.command}\n{verdict.violation}\n{latest}"
 

@@ -23,7 +23,7 @@ def test_a_worker_over_the_limit_finishes_its_tasks_and_is_replaced_once(world, 
     assert old.signals == ["TERM"]
     world.pass_time(90)
     assert (old.signals, len(world.workers.launches)) == (["TERM"], starts)
-    assert any("uses 210M" in each and "max_memory=200M" in each for each in world.said_of("w1"))
+    assert any("uses 210M" in each and "max_memory=200M" in each for each in world.events_of("w1"))
 
 
 def test_shared_pages_count_once_and_a_new_limit_restarts_nobody(world):

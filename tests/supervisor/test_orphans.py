@@ -70,8 +70,8 @@ def test_a_worker_whose_instance_runs_elsewhere_ends_when_its_branch_is_gone(clu
     cluster.run(CONFIRM_S)
     assert cluster.ended()
     assert cluster.world.workers.alive() == ["w1"]
-    (told,) = (e for e in cluster.world.journal.of_instance("w1") if "orphan" in e.kind)
-    assert told.reason.startswith(
+    (status,) = (e for e in cluster.world.journal.of_instance("w1") if "orphan" in e.kind)
+    assert status.reason.startswith(
         "its worker w1@branch2 was asked to finish its tasks and stop: branch 'branch1' runs its "
         "instance now, and the worker's branch 'branch2' is gone"
     )
@@ -126,8 +126,8 @@ def test_a_worker_of_another_cluster_that_has_its_name_is_left_alone(cluster, is
     cluster.world.hand_to("w1", OTHER)
     pid = cluster.there.of("w1").process.pid
     pids = (4710, pid if is_same else 4711)  # the first may be a script that runs the interpreter
-    told = InstanceStatus(state=InstanceState.RUNNING, reason="it answers", pids=pids)
-    cluster.members.statuses["w1"] = (told, 0.0)
+    status = InstanceStatus(state=InstanceState.RUNNING, reason="it answers", pids=pids)
+    cluster.members.statuses["w1"] = (status, 0.0)
     cluster.fail()
     cluster.observe()
     cluster.members.statuses.clear()

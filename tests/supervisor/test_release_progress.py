@@ -25,7 +25,7 @@ def test_a_worker_that_waits_behind_three_earlier_ones_is_not_blocking(world):
     world.pass_time(60)
     assert world.state("w1") == "stopping"
     assert "3 earlier workers are still running" in world.status("w1").reason
-    assert sum("3 earlier workers" in each for each in world.said_of("w1")) == 1
+    assert sum("3 earlier workers" in each for each in world.events_of("w1")) == 1
     assert world.supervisor.progress("w1").blocking_pid is None
     world.supervisor.end_earlier_worker("w1", workers[-1].process.pid)
     world.pass_time(2)

@@ -55,7 +55,7 @@ def watch(world, depths):
     watch.stop(1.0)
 
 
-def told(world):
+def reasons(world):
     """What workers were told beside questions."""
     return [call for call in world.controls.calls if call[0].endswith("_consumer")]
 
@@ -89,7 +89,7 @@ def test_a_worker_that_takes_nothing_gets_its_consumers_again_and_then_it_is_res
         world.workers.of("w1").begun, world.workers.of("w1").held = begun, held
         watch.observe()
     node = world.workers.of("w1").launch.node
-    assert told(world) == [(call, node, "dq.w1") for call in done]
+    assert reasons(world) == [(call, node, "dq.w1") for call in done]
     world.pass_time(10)
     assert world.workers.signalled == [("w1", "TERM")] * restarts
     assert world.kinds("w1").count("instance.stalled") == len(done) / 2 + restarts
@@ -112,7 +112,7 @@ def test_a_worker_that_does_not_answer_is_not_told_anything(world, watch, depths
     world.workers.of("w1").answers = False
     for _ in range(5):
         watch.observe()
-    assert told(world) == []
+    assert reasons(world) == []
 
 
 def test_a_broker_that_is_away_tells_of_no_queue(world, watch, depths):
@@ -145,5 +145,5 @@ def test_a_consumer_is_added_again_though_the_answer_to_its_cancelling_is_late(
     depths.depths["dq.w1"] = 3
     for _ in range(3):
         watch.observe()
-    assert [call[0] for call in told(world)] == list(RENEWED)
+    assert [call[0] for call in reasons(world)] == list(RENEWED)
     assert "dq.w1" in world.workers.of("w1").queues

@@ -204,8 +204,8 @@ def test_a_worker_runs_on_and_says_so_where_its_new_application_cannot_be_loaded
 def hanging(world):
     """Let the application 'hangs' load until it is told to go on, and return what tells it."""
     goes_on, load = Event(), world.load
-    said = {"shop": Application()}
-    world.records.find_application = lambda told: said.get(told.celery_app)
+    applications = {"shop": Application()}
+    world.records.find_application = lambda spec: applications.get(spec.celery_app)
 
     def load_slowly(source):
         if source.celery_app == "hangs":
@@ -222,7 +222,7 @@ def test_an_application_that_hangs_while_it_is_loaded_holds_up_no_other(world, h
         world.put(name, celery_app="hangs")
     world.pass_time(8)
     assert {world.status(name).reason for name in stuck} == {decide.LOADS}
-    assert decide.LOADS in {status.reason for _, status in world.told}
+    assert decide.LOADS in {status.reason for _, status in world.statuses}
     running(world, "well")
 
 
@@ -258,11 +258,11 @@ def test_a_worker_follows_its_application_to_another_broker_whoever_had_that_loa
     queue = Declaration(
         name="<queue>", exchange="<queue>", exchange_type="direct", routing_key="<queue>"
     )
-    said = {"shop": Application(broker_url=BROKER.url, missing_queue=queue)}
-    world.records.find_application = lambda told: said.get(told.celery_app)
-    world.load = lambda source: said[source.celery_app]
+    applications = {"shop": Application(broker_url=BROKER.url, missing_queue=queue)}
+    world.records.find_application = lambda spec: applications.get(spec.celery_app)
+    world.load = lambda source: applications[source.celery_app]
     running(world, "w1", celery_app="shop")
-    said["shop"] = replace(said["shop"], broker_url=OTHER_BROKER.url)
+    applications["shop"] = replace(applications["shop"], broker_url=OTHER_BROKER.url)
     world.pass_time(10)
     assert world.status("w1").restarts == 1
     assert world.supervisor._managed["w1"].broker.url == OTHER_BROKER.url
@@ -359,17 +359,17 @@ def test_many_instances_let_timers_run(world, monkeypatch):
     stop_hub = get_original("time", "sleep")
     monkeypatch.setattr(decide, "decide", lambda _, memory: stop_hub(0.003) or Decision(memory))
     world.supervisor.stop(1)  # its own passes would give turns as well
-    turns = []
+    rounds = []
 
-    def count_turns():
+    def count_rounds():
         while True:
             gevent.sleep(0.001)
-            turns.append(1)
+            rounds.append(1)
 
-    counting = gevent.spawn(count_turns)
+    counting = gevent.spawn(count_rounds)
     world.supervisor.reconcile()
     counting.kill()
-    assert len(turns) >= 10
+    assert len(rounds) >= 10
 
 
 def test_reconciles_by_itself(world):
@@ -407,8 +407,8 @@ def test_the_events_of_an_instance_tell_of_every_state_that_it_was_in(world):
 
 def ours(name, **fields):
     """An instance of this branch, as another one would send it."""
-    said = {"spec": WorkerSpec(), **fields}
-    return Instance(name=InstanceName(name), app=APP.name, home=BRANCH, owner=BRANCH, **said)
+    values = {"spec": WorkerSpec(), **fields}
+    return Instance(name=InstanceName(name), app=APP.name, home=BRANCH, owner=BRANCH, **values)
 
 
 def test_an_instance_that_cannot_be_understood_costs_no_other_its_worker(world, caplog):

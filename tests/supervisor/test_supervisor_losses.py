@@ -19,7 +19,7 @@ def test_what_moves_away_is_stopped_gracefully_exactly_once(world, home):
     assert world.workers.signalled == [("w1", "TERM")]
     assert world.workers.discarded == ["w1"]
     assert world.kinds("w1").count("instance.moved-away") == 1
-    moved = next(said for said in world.said_of("w1") if said.startswith("instance.moved-away"))
+    moved = next(each for each in world.events_of("w1") if each.startswith("instance.moved-away"))
     assert "'branch2'" in moved
 
 

@@ -52,8 +52,8 @@ def test_a_worker_that_ended_meanwhile_is_not_said_to_be_new():
     first.workers.kill("w1")
     second = first.restarted()
     running(second, "w1")
-    told = second.said_of("w1")[0]
-    assert told == "instance.starting: its worker ended while this branch was not running"
+    event = second.events_of("w1")[0]
+    assert event == "instance.starting: its worker ended while this branch was not running"
 
 
 def test_the_worker_of_a_home_that_comes_back_is_prepared_without_a_restart(back):

@@ -45,7 +45,7 @@ def test_an_abandoned_worker_is_stopped_gracefully_and_forgotten(world):
     assert world.workers.signalled == [("w1", "TERM")]
     assert world.workers.discarded == ["w1"]
     assert world.supervisor.standby() == []
-    assert "branch2" in str(world.said_of("w1")[-1])
+    assert "branch2" in str(world.events_of("w1")[-1])
     assert "instance.moved-away" not in world.kinds("w1")
 
 
@@ -105,7 +105,7 @@ def test_a_standby_worker_that_is_deleted_is_stopped(world):
 
 
 @pytest.mark.parametrize(
-    ("record", "app", "told"),
+    ("record", "app", "expected"),
     [
         ({"deleted": True, "version": 2}, {}, (False, "it was deleted")),
         (
@@ -117,7 +117,7 @@ def test_a_standby_worker_that_is_deleted_is_stopped(world):
         ({"spec": WorkerSpec(is_enabled=False), "stamp": APP.stamp.next(2, OTHER)}, {}, (True, "")),
     ],
 )
-def test_says_why_there_is_nothing_to_run(world, record, app, told):
+def test_says_why_there_is_nothing_to_run(world, record, app, expected):
     wanted = replace(world.foreign("w1"), **record)
     if wanted.name == "w1":
         world.arrive(wanted)
@@ -125,8 +125,8 @@ def test_says_why_there_is_nothing_to_run(world, record, app, told):
     world.supervisor.prepare(wanted)
     world.pass_time(1)
     ((_, *came_to),) = world.prepared
-    assert came_to[0] is told[0]
-    assert told[1] in came_to[1]
+    assert came_to[0] is expected[0]
+    assert expected[1] in came_to[1]
     assert world.workers.launches == []
 
 

@@ -10,12 +10,12 @@ from tests.supervisor.world import BRANCH, OTHER, running
 def quiet(world):
     """A branch whose worker runs, and of which everything was told."""
     running(world, "w1")
-    world.told.clear()
+    world.statuses.clear()
     return world
 
 
 def states(world):
-    return [status.state for _, status in world.told]
+    return [status.state for _, status in world.statuses]
 
 
 def test_tells_of_every_state_that_an_instance_comes_into(world):
@@ -26,12 +26,12 @@ def test_tells_of_every_state_that_an_instance_comes_into(world):
     assert [str(state) for state in passed] == [
         *("pending", "starting", "running", "stopping", "stopped")
     ]
-    assert world.told[-1] == ("w1", world.status("w1"))
+    assert world.statuses[-1] == ("w1", world.status("w1"))
 
 
 def test_tells_nothing_while_nothing_changes(quiet):
     quiet.pass_time(60)
-    assert quiet.told == []
+    assert quiet.statuses == []
 
 
 def test_tells_of_its_processes_once_a_second_at_most(quiet, monkeypatch):
@@ -40,9 +40,9 @@ def test_tells_of_its_processes_once_a_second_at_most(quiet, monkeypatch):
         quiet.workers.of("w1").children = (child,)
         quiet.clock.advance(0.1)
         quiet.supervisor.reconcile()
-    assert len(quiet.told) == 4
+    assert len(quiet.statuses) == 4
     quiet.pass_time(1)
-    assert quiet.told[-1][1].pids == (10_001, 139)
+    assert quiet.statuses[-1][1].pids == (10_001, 139)
 
 
 def test_tells_of_a_new_state_at_once(quiet):
@@ -55,16 +55,16 @@ def test_tells_of_a_standby_worker_and_again_when_it_becomes_ours(world):
     world.supervisor.prepare(world.foreign("w1"))
     world.pass_time(5)
     assert states(world)[-1] is InstanceState.RUNNING
-    world.told.clear()
+    world.statuses.clear()
     world.hand_to("w1", BRANCH)
     world.pass_time(1)
-    assert world.told == [("w1", world.status("w1"))]
+    assert world.statuses == [("w1", world.status("w1"))]
 
 
 def test_tells_nothing_more_of_what_moved_away(quiet):
     quiet.hand_to("w1", OTHER)
     quiet.pass_time(5)
-    assert quiet.told == []
+    assert quiet.statuses == []
     quiet.hand_to("w1", BRANCH)
     quiet.pass_time(5)
     assert states(quiet)[-1] is InstanceState.RUNNING

@@ -17,14 +17,18 @@ def test_tells_what_workers_take(world, monkeypatch):
     world.pass_time(1)
     world.workers.of("w1").cpu_s += 2.0
     world.pass_time(1)
-    told = {each.name: each for each in world.supervisor.vitals()}
+    reported = {each.name: each for each in world.supervisor.vitals()}
 
-    assert told["w1"].cpu == pytest.approx(2.0)
-    assert told["w1"].memory_bytes == 3 * 50_000_000
-    assert told["w1"].processes == 3
-    assert told["w1"].uptime_s == pytest.approx(12.0, abs=1.5)
-    assert told["w1"].slots == 3
-    assert (told["w2"].processes, told["w2"].cpu, told["w2"].memory_bytes) == (0, None, None)
+    assert reported["w1"].cpu == pytest.approx(2.0)
+    assert reported["w1"].memory_bytes == 3 * 50_000_000
+    assert reported["w1"].processes == 3
+    assert reported["w1"].uptime_s == pytest.approx(12.0, abs=1.5)
+    assert reported["w1"].slots == 3
+    assert (reported["w2"].processes, reported["w2"].cpu, reported["w2"].memory_bytes) == (
+        0,
+        None,
+        None,
+    )
     world.workers.of("w1").cpu_s = 0.0  # what a child used that nobody reaped is lost with it
     world.pass_time(1)
     assert {each.name: each.cpu for each in world.supervisor.vitals()} == {"w1": 0.0, "w2": None}
@@ -46,8 +50,8 @@ def test_a_worker_that_is_gone_takes_nothing(world):
     world.workers.kill("w1")
     world.pass_time(2)
 
-    (told,) = world.supervisor.vitals()
-    assert (told.processes, told.memory_bytes, told.uptime_s) == (0, None, None)
+    (reported,) = world.supervisor.vitals()
+    assert (reported.processes, reported.memory_bytes, reported.uptime_s) == (0, None, None)
 
 
 def test_counts_restarts_and_polls(world):
@@ -81,8 +85,8 @@ def test_tells_for_how_long_a_worker_has_run_whoever_owns_it(world):
     world.workers.kill("w2")
     world.pass_time(2)
 
-    told = world.supervisor.uptimes(("w1", "w2", "w9", "unknown"))
-    assert told == pytest.approx({"w1": 32.0, "w9": 32.0}, abs=2.5)
+    reported = world.supervisor.uptimes(("w1", "w2", "w9", "unknown"))
+    assert reported == pytest.approx({"w1": 32.0, "w9": 32.0}, abs=2.5)
 
 
 def test_a_worker_that_finishes_its_task_beside_its_successor_still_runs(world):

@@ -77,7 +77,7 @@ class World:
         is_unfenced: Whether the branch may act.
         kept: Instances that the branch is about to own again.
         prepared: What was told of preparations: the instance, whether it runs, why.
-        told: The instances whose status was told, and that.
+        statuses: The instances whose status was told, and that.
         broken_off: The applications whose loading was given up.
         stretch: By how much full polls are rarer.
     """
@@ -88,7 +88,7 @@ class World:
         self.is_unfenced = is_unfenced
         self.kept = set()
         self.prepared = []
-        self.told = []
+        self.statuses = []
         self.broken_off = []
         self.stretch = 1.0
         self.clock = clock if clock is not None else FakeClock()
@@ -126,7 +126,7 @@ class World:
             applications=self,
             policy=POLICY,
             parallel_starts=2,
-            on_status=lambda name, status: self.told.append((name, status)),
+            on_status=lambda name, status: self.statuses.append((name, status)),
         )
         self.memory_monitor = MemoryMonitor(instances)
         parts = ControllerParts(
@@ -220,7 +220,7 @@ class World:
         )
         return self.record(name)
 
-    def said_of(self, name):
+    def events_of(self, name):
         """Return why, for every event of an instance."""
         return [f"{event.kind}: {event.reason}" for event in self.journal.of_instance(name)]
 

@@ -69,8 +69,8 @@ def test_says_why_instances_do_not_run_where_their_reasons_have_no_room():
     assert "! w0 is unknown: unknown it is" in lines
     assert "! w2 is backoff: backoff it is" in lines
     assert "! and 1 more: cyme status" in lines
-    told = {"kind": "instance-disabled", "subject": "w0", "reason": "it is"}
-    lines = lines_of(replace(seen, alerts=[told]), height=40)
+    alert = {"kind": "instance-disabled", "subject": "w0", "reason": "it is"}
+    lines = lines_of(replace(seen, alerts=[alert]), height=40)
     assert sum("w0" in line for line in lines) == 2, "in the alert and in the table"
     lines = lines_of(seen, None, 160, 40)
     assert not any(line.startswith("! w") for line in lines)

@@ -89,16 +89,16 @@ def test_schedules_of_which_nothing_is_said_stay():
     hourly = {"task": "t", "every": 3600.0}
     current = Fleet({"a": FleetApp(schedules={"x": hourly, "y": hourly})})
 
-    def told(schedules):
+    def found(schedules):
         return plan(current, Fleet({"a": FleetApp(schedules=schedules)}), Prune.ALL).text()
 
-    assert told(None) == ""
-    assert told({"x": {**hourly, "every": 5400.0}}) == (
+    assert found(None) == ""
+    assert found({"x": {**hourly, "every": 5400.0}}) == (
         "~ update schedule a/x\n"
         '~     every: "1h" -> "1h30m"\n'
         "- delete schedule a/y"
     )  # fmt: skip
-    assert told({}) == "- delete schedule a/x\n- delete schedule a/y"
+    assert found({}) == "- delete schedule a/x\n- delete schedule a/y"
     assert plan(current, Fleet(), Prune.ALL).text() == (
         "- delete schedule a/x\n- delete schedule a/y\n- delete app a"
     )
@@ -119,9 +119,9 @@ def test_a_pin_is_set_and_removed_only_where_the_file_says_so():
     assert changes(kept={"pinned": False}, free={"pinned": True}) == [
         ("free", {"pinned": True}), ("kept", {"pinned": False}),
     ]  # fmt: skip
-    told = plan(current, Fleet({"a": FleetApp({}, {}, {"kept": {"pinned": False}})}))
-    assert told.text() == "~ update instance a/kept\n~     pinned: true -> false"
-    assert told.restarts == ()
+    found = plan(current, Fleet({"a": FleetApp({}, {}, {"kept": {"pinned": False}})}))
+    assert found.text() == "~ update instance a/kept\n~     pinned: true -> false"
+    assert found.restarts == ()
 
 
 def test_an_instance_goes_from_one_app_before_it_comes_in_another():
@@ -193,8 +193,8 @@ def test_tells_whose_worker_restarts_for_it(changes, restarting):
     }
     current = Fleet({"shop": FleetApp(**fields)})  # type: ignore[arg-type]
     wanted = Fleet({"shop": FleetApp(**{**fields, **changes})})  # type: ignore[arg-type]
-    told = plan(current, wanted, Prune.ALL).restarts
-    assert sorted(told) == sorted(f"shop/{name}" for name in restarting)
+    found = plan(current, wanted, Prune.ALL).restarts
+    assert sorted(found) == sorted(f"shop/{name}" for name in restarting)
 
 
 def test_beat_is_taken_over_last_and_once_and_is_never_given_back():

@@ -70,12 +70,12 @@ def speaker():
 
 
 def test_a_beacon_tells_the_endpoint_to_who_has_the_secret():
-    told = _signature("c").beacon(ENDPOINT)
+    beacon = _signature("c").beacon(ENDPOINT)
     other = _signature("c")
-    assert other.is_of_cluster(told)
-    assert other.endpoint(told) == ENDPOINT
-    assert len(told) <= DATAGRAM_BYTES_MAX
-    assert SECRET not in told
+    assert other.is_of_cluster(beacon)
+    assert other.endpoint(beacon) == ENDPOINT
+    assert len(beacon) <= DATAGRAM_BYTES_MAX
+    assert SECRET not in beacon
 
 
 def test_another_cluster_is_passed_over_and_another_secret_is_not_believed():
@@ -86,22 +86,22 @@ def test_another_cluster_is_passed_over_and_another_secret_is_not_believed():
     assert signature.endpoint(forged) is None
 
 
-@pytest.mark.parametrize("place", [b"", b"ipc:///tmp/x", b"tcp://10.0.0.1:0", b"tcp://\xff:1"])
-def test_what_is_no_endpoint_is_not_believed_though_it_is_signed(place):
+@pytest.mark.parametrize("address", [b"", b"ipc:///tmp/x", b"tcp://10.0.0.1:0", b"tcp://\xff:1"])
+def test_what_is_no_endpoint_is_not_believed_though_it_is_signed(address):
     signature = _signature("c")
-    said = signature._head + secrets.token_bytes(8) + bytes([len(place)]) + place
-    assert signature.endpoint(said + signature._code(said)) is None
+    payload = signature._head + secrets.token_bytes(8) + bytes([len(address)]) + address
+    assert signature.endpoint(payload + signature._code(payload)) is None
 
 
 def test_no_changed_bit_and_no_cut_is_believed():
-    told, signature = _signature("c").beacon(ENDPOINT), _signature("c")
-    for bit in range(len(told) * 8):
-        changed = bytearray(told)
+    beacon, signature = _signature("c").beacon(ENDPOINT), _signature("c")
+    for bit in range(len(beacon) * 8):
+        changed = bytearray(beacon)
         changed[bit // 8] ^= 1 << bit % 8
         datagram = bytes(changed)
         assert not signature.is_of_cluster(datagram) or signature.endpoint(datagram) is None
-    for length in range(len(told)):
-        cut = told[:length]
+    for length in range(len(beacon)):
+        cut = beacon[:length]
         assert not signature.is_of_cluster(cut) or signature.endpoint(cut) is None
 
 
@@ -181,9 +181,9 @@ def test_a_network_that_comes_later_is_used(beacons, monkeypatch, caplog):
 
 def test_loopback_is_a_place_of_its_own():
     for host in ("127.0.0.1", "127.0.0.5", "::1"):
-        assert {place.address for place in interfaces(host)} == {"127.0.0.1"}
-    assert "127.0.0.1" in {place.address for place in interfaces("0.0.0.0")}
-    assert {place.family for place in interfaces("0.0.0.0")} == {socket.AF_INET}
+        assert {each.address for each in interfaces(host)} == {"127.0.0.1"}
+    assert "127.0.0.1" in {each.address for each in interfaces("0.0.0.0")}
+    assert {each.family for each in interfaces("0.0.0.0")} == {socket.AF_INET}
     assert interfaces("192.0.2.77") == set()
 
 

@@ -119,14 +119,14 @@ def test_the_advertised_host_is_what_others_are_told():
         links.stop(0.0)
 
 
-@pytest.mark.parametrize(("host", "is_told"), [("web1", True), ("localhost", False)])
-def test_a_name_that_is_this_machine_alone_is_told(host, is_told, monkeypatch, caplog):
+@pytest.mark.parametrize(("host", "is_logged"), [("web1", True), ("localhost", False)])
+def test_a_name_that_is_this_machine_alone_is_told(host, is_logged, monkeypatch, caplog):
     answer = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.1.1", 0))
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [answer])
     links = _links(host=host)
     links.open()
     links.stop(0.0)
-    assert (f"{host} resolves to 127.0.1.1 on this machine" in caplog.text) == is_told
+    assert (f"{host} resolves to 127.0.1.1 on this machine" in caplog.text) == is_logged
 
 
 @pytest.mark.parametrize("taken", [0, 1])

@@ -55,12 +55,12 @@ def heartbeats_at(host):
     return f"tcp://{host}:2"
 
 
-def profile(host, nonce=None, **said):
+def profile(host, nonce=None, **more):
     return Profile(
         calls_at=calls_at(host),
         heartbeats_at=heartbeats_at(host),
         nonce=host if nonce is None else nonce,
-        **said,
+        **more,
     )
 
 
@@ -93,7 +93,7 @@ def gossip(branch, *gossip_items, number=1):
     return Gossip(sender=sender(branch), number=number, gossip_items=gossip_items)
 
 
-def told_items(branch, *items):
+def gossiped_items(branch, *items):
     """Return what a branch tells when it syncs."""
     return Items(sender=sender(branch), items=items)
 
@@ -173,13 +173,13 @@ class Branch:
         """Return its actions of one kind."""
         return of(kind, (action for at, action in self.actions if at >= since))
 
-    def said(self, kind, since=0.0):
+    def sent(self, kind, since=0.0):
         """Return its messages of one kind."""
         return messages(kind, (action for at, action in self.actions if at >= since))
 
-    def told(self, since=0.0):
+    def event_kinds(self, since=0.0):
         """Return the kinds of the events that it told its journal of."""
-        return [tell.kind for tell in self.did(ReportEvent, since)]
+        return [event.kind for event in self.did(ReportEvent, since)]
 
     @property
     def statement(self):
@@ -191,7 +191,7 @@ class Branch:
 
     def sees(self):
         """Return what it holds all to be."""
-        return {said.branch: said.state for said in self.cluster.statements()}
+        return {each.branch: each.state for each in self.cluster.statements()}
 
     @property
     def halted(self):
@@ -225,7 +225,7 @@ class Network:
     ):
         """Return a branch that is not up yet."""
         host = at or id_
-        told = NodeSettings(
+        settings = NodeSettings(
             branch=id_,
             boot=boot,
             profile=profile(host, nonce, url=url),
@@ -234,7 +234,7 @@ class Network:
             known=dict(known),
             **settings,
         )
-        return Branch(self, host, told, records)
+        return Branch(self, host, settings, records)
 
     def start(self, branch):
         """Bring a branch up."""
@@ -403,11 +403,11 @@ def agree(branches):
     )
 
 
-def hello(branch, *, boot=1, at=None, **said):
+def hello(branch, *, boot=1, at=None, **more):
     """Return the greeting of a branch."""
-    checked = said.pop("checked", False)
+    checked = more.pop("checked", False)
     return Hello(
-        sender=sender(branch, boot), profile=profile(at or branch, **said), checked=checked
+        sender=sender(branch, boot), profile=profile(at or branch, **more), checked=checked
     )
 
 

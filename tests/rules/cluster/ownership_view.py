@@ -60,9 +60,11 @@ class Seat:
             del self.view.members._members[branch]
         else:
             member = self.view.members.get(branch)
-            said = nodes.statement(branch) if member is None else member.statement
-            said = replace(said, state=state, by=by or branch, incarnation=said.incarnation + 1)
-            self.view.members.take(self.now, said)
+            stated = nodes.statement(branch) if member is None else member.statement
+            stated = replace(
+                stated, state=state, by=by or branch, incarnation=stated.incarnation + 1
+            )
+            self.view.members.take(self.now, stated)
         return self
 
     def delete(self, *branches):
@@ -71,13 +73,13 @@ class Seat:
             self.fate(branch, LEFT, by="somebody")
         return self
 
-    def change(self, branch, **said):
+    def change(self, branch, **changes):
         """Have a branch say something else of itself."""
         if branch == self.view.me:
-            self.view.local.profile = replace(self.view.profile, **said)
+            self.view.local.profile = replace(self.view.profile, **changes)
         else:
             member = self.view.members[branch]
-            profile = replace(member.statement.profile, **said)
+            profile = replace(member.statement.profile, **changes)
             member.statement = replace(member.statement, profile=profile)
         return self
 
@@ -132,9 +134,9 @@ def only(kind, actions):
     return action
 
 
-def told(actions):
+def event_kinds(actions):
     """Return the kinds of the events."""
-    return [tell.kind for tell in of(ReportEvent, actions)]
+    return [event.kind for event in of(ReportEvent, actions)]
 
 
 def edited(record, time_ms=5, **fields):

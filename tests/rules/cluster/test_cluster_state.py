@@ -59,11 +59,11 @@ records = st.builds(
 
 
 @given(st.lists(records, max_size=20))
-def test_instances_are_found_by_owner_and_by_home_whatever_happened(said):
+def test_instances_are_found_by_owner_and_by_home_whatever_happened(changes):
     cluster = state()
     cluster.members.take(NOW, statement("b", FAILED))
     latest = {}
-    for record in said:
+    for record in changes:
         after = merged(latest.get(record.name), record)
         latest[record.name] = after
         cluster.put(NOW, after)

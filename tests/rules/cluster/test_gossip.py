@@ -36,11 +36,11 @@ def _names(message):
 
 def _all(outbox):
     """Return all messages that are due, one after the other."""
-    told, now = [], NOW
+    gossiped, now = [], NOW
     while outbox.due(now):
-        told.append(outbox.flush(now))
+        gossiped.append(outbox.flush(now))
         now += FLUSH_S
-    return told
+    return gossiped
 
 
 @pytest.mark.parametrize("receivers", [1, 4])
@@ -88,17 +88,17 @@ def test_gossip_replaces_older_gossip_of_the_same_thing_that_still_waits():
     outbox.enqueue(known.app("a", 1))
     outbox.enqueue(known.queue("a", 1))
     outbox.enqueue(known.app("a", 2))
-    (told,) = _all(outbox)
-    assert _items(told) == [known.app("a", 2), known.queue("a", 1)]
+    (gossiped,) = _all(outbox)
+    assert _items(gossiped) == [known.app("a", 2), known.queue("a", 1)]
 
 
 def test_a_message_holds_so_many_and_the_others_follow_in_order():
     outbox = _outbox()
     for number in range(GOSSIP_ITEMS_MAX + 50):
         outbox.enqueue(known.app(f"a{number}"))
-    told = _all(outbox)
-    assert [len(each.gossip_items) for each in told] == [GOSSIP_ITEMS_MAX, 50]
-    assert [name[2] for each in told for name in _names(each)] == list(
+    gossiped = _all(outbox)
+    assert [len(each.gossip_items) for each in gossiped] == [GOSSIP_ITEMS_MAX, 50]
+    assert [name[2] for each in gossiped for name in _names(each)] == list(
         range(1, GOSSIP_ITEMS_MAX + 51)
     )
 
@@ -119,9 +119,9 @@ def test_a_message_is_not_larger_than_it_may_be(passed_on):
             outbox.pass_on(gossip_item("x", number, item))
         else:
             outbox.enqueue(item)
-    told = _all(outbox)
-    assert [len(each.gossip_items) for each in told] == [2, 2, 1]
-    assert all(sum(map(weight_of, _items(each))) <= MESSAGE_BYTES_MAX for each in told)
+    gossiped = _all(outbox)
+    assert [len(each.gossip_items) for each in gossiped] == [2, 2, 1]
+    assert all(sum(map(weight_of, _items(each))) <= MESSAGE_BYTES_MAX for each in gossiped)
 
 
 def test_gossip_that_is_too_much_is_left_to_sync_unless_it_replaces_some(monkeypatch):
@@ -131,10 +131,10 @@ def test_gossip_that_is_too_much_is_left_to_sync_unless_it_replaces_some(monkeyp
         outbox.enqueue(known.status_update(f"w{number}"))
     outbox.enqueue(known.status_update("late"))
     outbox.enqueue(known.status_update("w7", seq=2))
-    told = [item for each in _all(outbox) for item in _items(each)]
-    assert len(told) == 100
-    assert told[7] == known.status_update("w7", seq=2)
-    assert known.status_update("late") not in told
+    gossiped = [item for each in _all(outbox) for item in _items(each)]
+    assert len(gossiped) == 100
+    assert gossiped[7] == known.status_update("w7", seq=2)
+    assert known.status_update("late") not in gossiped
 
 
 def test_of_too_much_gossip_of_others_the_latest_are_passed_on(monkeypatch):
@@ -143,8 +143,8 @@ def test_of_too_much_gossip_of_others_the_latest_are_passed_on(monkeypatch):
     item = known.app("a")
     for number in range(103):
         outbox.pass_on(gossip_item("x", number, item))
-    told = [name[2] for each in _all(outbox) for name in _names(each)]
-    assert told == list(range(3, 103))
+    gossiped = [name[2] for each in _all(outbox) for name in _names(each)]
+    assert gossiped == list(range(3, 103))
 
 
 def test_a_flood_of_others_holds_up_no_gossip_of_ones_own():
@@ -164,8 +164,8 @@ def test_gossip_that_wait_are_bounded_by_their_bytes(monkeypatch):
     outbox = _outbox()
     for number in range(5):
         outbox.pass_on(gossip_item("x", number, item))
-    told = [name for message in _all(outbox) for name in _names(message)]
-    assert told == [("x", 1, 2), ("x", 1, 3), ("x", 1, 4)]
+    gossiped = [name for message in _all(outbox) for name in _names(message)]
+    assert gossiped == [("x", 1, 2), ("x", 1, 3), ("x", 1, 4)]
     for number in range(5, 8):
         outbox.pass_on(gossip_item("x", number, item))
     assert _names(outbox.flush(NOW)) == [("x", 1, 5), ("x", 1, 6)]

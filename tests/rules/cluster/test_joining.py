@@ -82,7 +82,7 @@ def test_who_is_greeted_again_has_time_to_answer_before_the_start_is_over():
 def test_of_many_that_were_known_a_few_are_greeted_at_a_time_and_all_in_turn():
     known = [f"tcp://k{number}:1" for number in range(2 * GREETED_MAX + 1)]
     joining = _started(["tcp://named:1"], known)
-    greeted = [joining.greetings(float(turn), []) for turn in range(3)]
+    greeted = [joining.greetings(float(round_), []) for round_ in range(3)]
     assert all(each[0] == "tcp://named:1" for each in greeted)
     assert greeted[0][1:] == known[:GREETED_MAX]
     assert greeted[1][1:] == known[GREETED_MAX:-1]

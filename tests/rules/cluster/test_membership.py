@@ -61,13 +61,13 @@ statements = st.builds(
 
 
 @given(st.lists(statements, max_size=12), st.randoms(use_true_random=False))
-def test_statements_in_whatever_order_and_however_often_come_to_the_same(said, chance):
+def test_statements_in_whatever_order_and_however_often_come_to_the_same(stated, chance):
     def orders(members):
         return {member.statement.branch: member.statement.order for member in members}
 
-    again = [*said, *said]
+    again = [*stated, *stated]
     chance.shuffle(again)
-    assert orders(_members(*said)) == orders(_members(*again))
+    assert orders(_members(*stated)) == orders(_members(*again))
 
 
 def test_a_branch_that_nobody_spoke_of_is_not_known():
@@ -147,7 +147,7 @@ def test_whoever_is_heard_at_first_hand_has_not_failed_by_hearsay(state):
 
 
 @pytest.mark.parametrize(
-    ("said", "at"),
+    ("stated", "at"),
     [
         (statement("a", FAILED, by="b"), NOW + SILENCE_S + 0.1),  # it was heard too long ago
         (statement("a", SUSPECT, by="b"), NOW),  # a suspicion it can refute itself
@@ -156,8 +156,8 @@ def test_whoever_is_heard_at_first_hand_has_not_failed_by_hearsay(state):
         (statement("a", FAILED, by="b", boot=2), NOW),  # a life that was not heard
     ],
 )
-def test_any_other_statement_is_taken_though_the_branch_was_heard(said, at):
-    assert _heard().take(at, said).taken
+def test_any_other_statement_is_taken_though_the_branch_was_heard(stated, at):
+    assert _heard().take(at, stated).taken
 
 
 def _others(count):
@@ -186,13 +186,13 @@ def test_a_suspicion_that_is_known_or_of_another_time_is_not_worth_telling():
         statement("a", incarnation=1), *_others(5), statement("a", SUSPECT, by="b", incarnation=1)
     )
     before = _about(members)
-    for said in (
+    for stated in (
         statement("a", SUSPECT, by="b", incarnation=1),
         statement("a", SUSPECT, by="c", incarnation=0),
         statement("a", SUSPECT, by="c", incarnation=1, nonce=""),
         statement("a", LEAVING, by="c", incarnation=1),
     ):
-        assert members.take(NOW, said) == MembershipChange(before, before)
+        assert members.take(NOW, stated) == MembershipChange(before, before)
     assert _suspected_s(members) == SUSPICION_S_MAX
 
 
@@ -228,8 +228,8 @@ def _forgetful(*known):
 def test_whoever_was_forgotten_is_not_brought_back_by_those_who_remember(last):
     members = _forgetful(last)
     earlier = statement("a", FAILED, by="c", incarnation=0)
-    for said in (last, earlier):
-        assert members.take(NOW, said) == MembershipChange(None, said)
+    for stated in (last, earlier):
+        assert members.take(NOW, stated) == MembershipChange(None, stated)
     assert members.get("a") is None
 
 

@@ -12,11 +12,11 @@ from tests.rules.cluster.ownership_view import (
     Seat,
     but,
     edited,
+    event_kinds,
     home,
     instance,
     of,
     only,
-    told,
 )
 
 THEIRS = instance("w", home="b2", epoch=4, pinned=True)
@@ -50,7 +50,7 @@ def test_a_move_ends_when_the_worker_does_not_run():
     ended = seat.prepared(THEIRS, running=False)
     assert only(Abandon, ended).instance == THEIRS
     assert only(ReportEvent, ended).reason == "its worker does not start here: no python"
-    assert told(ended) == ["instance.not-moved"]
+    assert event_kinds(ended) == ["instance.not-moved"]
     assert not seat.ownership.keeps("w")
     assert seat.wait(1000) == []
 
@@ -59,7 +59,7 @@ def test_a_move_ends_at_its_deadline():
     seat = target(THEIRS)
     seat.take(THEIRS)
     assert seat.wait(119) == []
-    assert told(seat.wait(2)) == ["instance.not-moved"]
+    assert event_kinds(seat.wait(2)) == ["instance.not-moved"]
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def test_a_move_is_refused_at_once_where_it_cannot_be(why):
         seat.fate("b1", LEAVING)
     ended = seat.take(THEIRS)
     assert len(of(Abandon, ended)) == 1
-    assert told(ended) == ["instance.not-moved"]
+    assert event_kinds(ended) == ["instance.not-moved"]
     assert not seat.ownership.keeps("w")
     assert seat.wait(100) == []
 
@@ -103,10 +103,10 @@ def test_a_move_waits_for_its_app_until_its_deadline():
     seat = target(THEIRS)
     seat.view.table.drop(("app", "shop"))
     seat.take(THEIRS)
-    assert told(seat.wait(125)) == ["instance.not-moved"]
+    assert event_kinds(seat.wait(125)) == ["instance.not-moved"]
     seat.take(THEIRS)
     seat.change("b1", instances_max=0)
-    assert told(seat.wait(5)) == ["instance.not-moved"], "it is full by now"
+    assert event_kinds(seat.wait(5)) == ["instance.not-moved"], "it is full by now"
 
 
 def test_a_move_waits_for_its_turn():
@@ -117,9 +117,9 @@ def test_a_move_waits_for_its_turn():
     seat.prepared(theirs[0], running=False)
     assert seat.wait(0.2) == [Prepare(theirs[8])]
     ended = seat.wait(125)
-    assert {tell.instance for tell in of(ReportEvent, ended)} == {f"w{n}" for n in range(1, 10)}
+    assert {event.instance for event in of(ReportEvent, ended)} == {f"w{n}" for n in range(1, 10)}
     assert "it waited too long behind other moves" in {
-        tell.reason for tell in of(ReportEvent, ended)
+        event.reason for event in of(ReportEvent, ended)
     }
 
 
@@ -137,7 +137,7 @@ def test_moving_to_where_it_runs_makes_that_its_home():
     assert seat.take(interim) == [Write(MOVED)]
     assert seat.learn(MOVED) == []
     assert seat.take(MOVED) == []
-    assert told(Seat("b1").know(interim).take(interim)) == ["instance.not-moved"]
+    assert event_kinds(Seat("b1").know(interim).take(interim)) == ["instance.not-moved"]
 
 
 def test_a_move_of_what_is_being_taken_back_goes_on_with_it():
@@ -145,7 +145,7 @@ def test_a_move_of_what_is_being_taken_back_goes_on_with_it():
     seat.wait(1)
     assert seat.take(AWAY) == []
     assert seat.prepared(AWAY) == [Write(MINE)]
-    assert told(seat.learn(MINE)) == ["instance.moved"]
+    assert event_kinds(seat.learn(MINE)) == ["instance.moved"]
 
 
 def test_a_move_of_what_was_made_again_begins_anew():

@@ -36,7 +36,7 @@ def test_all_hear_of_it_and_show_the_branch_no_more():
         assert dead.id not in branch.sees()
         assert branch.cluster.statement_of(dead.id) is None
         assert branch.cluster.deleted() == [dead.id]
-        assert branch.told()[-1] == "branch.deleted"
+        assert branch.event_kinds()[-1] == "branch.deleted"
         assert calls_at(dead.host) not in branch.known
     assert agree(others)
 
@@ -68,7 +68,7 @@ def test_nothing_happens_to_one_that_is_there(state):
 
 
 def readmissions(branch):
-    return [told.reason for told in branch.did(ReportEvent) if told.kind == "branch.readmitted"]
+    return [event.reason for event in branch.did(ReportEvent) if event.kind == "branch.readmitted"]
 
 
 def test_one_that_comes_back_joins_anew_and_is_told_what_became_of_it():
@@ -78,7 +78,7 @@ def test_one_that_comes_back_joins_anew_and_is_told_what_became_of_it():
     back = network.restart(dead)
     network.until(lambda: agree([*others, back]), 30.0)
     assert all(branch.state(back) is ALIVE for branch in others)
-    assert others[1].told()[-1] == "branch.joined"
+    assert others[1].event_kinds()[-1] == "branch.joined"
     (reason,) = readmissions(back)
     assert "branch 'b0' deleted this branch from the cluster" in reason
     assert "cyme move INSTANCE b3" in reason

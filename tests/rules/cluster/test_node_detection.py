@@ -17,9 +17,9 @@ from tests.rules.cluster.nodes import (
 def test_a_heartbeat_tells_who_it_is_what_was_told_and_what_is_known():
     network, me = lone("a")
     network.run(2.0)
-    latest = me.said(Heartbeat)[-1]
+    latest = me.sent(Heartbeat)[-1]
     assert latest.sender == sender("me")
-    assert latest.head == me.said(Gossip)[-1].number > 1
+    assert latest.head == me.sent(Gossip)[-1].number > 1
     assert latest.digest == me.cluster.table.digest
     assert latest.lag_ms == 0
 
@@ -41,7 +41,7 @@ def test_whoever_is_silent_is_pinged_directly_and_through_three_others():
     ][:1] == [(calls_at("b7"), "b7")]
     assert len({request.endpoint for request in requests}) == HELPERS == 3
     assert calls_at("b7") not in {request.endpoint for request in requests}
-    assert all(asked.about == statement("b7") for asked in one.said(PingRequest, began))
+    assert all(asked.about == statement("b7") for asked in one.sent(PingRequest, began))
 
 
 def test_whoever_one_alone_cannot_hear_is_not_suspected():
@@ -52,7 +52,7 @@ def test_whoever_one_alone_cannot_hear_is_not_suspected():
     assert all(
         branch.sees() == dict.fromkeys(["b0", "b1", "b2", "b3"], ALIVE) for branch in branches
     )
-    assert not any("branch.suspect" in branch.told() for branch in branches)
+    assert not any("branch.suspect" in branch.event_kinds() for branch in branches)
 
 
 def test_a_ping_is_answered_under_its_number_by_whom_it_means_alone():
@@ -71,8 +71,8 @@ def test_a_branch_pings_for_another_and_passes_the_answer_on_under_its_number():
     assert asked.endpoint == calls_at("b")
     assert (asked.message.target, asked.message.about) == ("b", statement("b"))
     answer = Pong(sender=sender("b"), number=asked.message.number, about=statement("b"))
-    told = SendBack(b"to a", Pong(sender=sender("me"), number=70, about=statement("b")))
-    assert me.hear(answer, b"to b") == [told]
+    reply = SendBack(b"to a", Pong(sender=sender("me"), number=70, about=statement("b")))
+    assert me.hear(answer, b"to b") == [reply]
     assert me.hear(answer, b"to b") == []
 
 
@@ -83,7 +83,7 @@ def test_the_answer_that_another_passes_on_is_a_sign_of_life():
         for other in "abc":
             me.overhear(beat(other))
     network.run(0.5)
-    request = me.said(PingRequest)[-1]
+    request = me.sent(PingRequest)[-1]
     me.hear(Pong(sender=sender("a"), number=request.number, about=statement("d")))
     for _ in range(2):
         network.run(1.0)

@@ -42,7 +42,7 @@ def test_a_branch_that_was_restarted_acts_when_it_knows_what_another_one_does():
     assert _down(network, again) < 1.0
     assert again.disk == others[0].disk
     assert again.cluster.joined_at == network.now
-    assert again.told()[-1] == "branch.acts"
+    assert again.event_kinds()[-1] == "branch.acts"
 
 
 def test_it_does_not_act_before_what_it_learnt_is_durable():
@@ -65,7 +65,7 @@ def test_only_the_branch_that_it_syncs_with_can_let_it_act():
     one.hear(
         Welcome(sender=sender("a"), admitted=True, statements=(statement("a"), statement("b")))
     )
-    (first,) = one.said(Ping)
+    (first,) = one.sent(Ping)
     assert first.target == "a"
     differing = tuple(digest ^ 1 for digest in one.cluster.table.digests())
     # Another branch has begun a comparison of its own, which changes nothing.
@@ -103,7 +103,7 @@ def test_a_branch_that_stood_still_for_long_syncs_before_it_acts():
     began = network.now
     network.wake(one)
     assert one.cluster.fenced
-    assert one.told(began) == ["branch.stalled"]
+    assert one.event_kinds(began) == ["branch.stalled"]
     assert _down(network, one) < 0.5
     assert ("app", "a") in one.disk
     assert one.cluster.joined_at > began
@@ -115,10 +115,10 @@ def test_the_reason_says_for_how_long_it_stood_still():
     network.pause(one)
     network.run(60.0)
     network.wake(one)
-    assert [tell.reason for tell in one.did(ReportEvent)] == [
+    assert [event.reason for event in one.did(ReportEvent)] == [
         "this branch was unresponsive for 59.8 s"
     ]
-    assert one.said(Heartbeat)[-1].lag_ms == 59750
+    assert one.sent(Heartbeat)[-1].lag_ms == 59750
 
 
 def test_a_branch_whose_machine_slept_syncs_before_it_acts():

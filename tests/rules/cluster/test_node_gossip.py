@@ -17,11 +17,11 @@ from tests.rules.cluster.nodes import (
     calls_at,
     gossip,
     gossip_item,
+    gossiped_items,
     hello,
     lone,
     sender,
     statement,
-    told_items,
 )
 
 APP = ("app", "a")
@@ -37,14 +37,14 @@ def test_gossip_reaches_all_within_a_second_and_everybody_passes_it_on_once(coun
     network.until(lambda: all(APP in branch.disk for branch in branches), 1.0)
     network.run(30.0)
     assert agree(branches)
-    told = [
+    gossiped = [
         (branch.id, each.origin)
         for branch in branches
-        for message in branch.said(Gossip, began)
+        for message in branch.sent(Gossip, began)
         for each in message.gossip_items
         if each.item == known.app("a")
     ]
-    assert Counter(told) == {(branch.id, branches[-1].id): 1 for branch in branches}
+    assert Counter(gossiped) == {(branch.id, branches[-1].id): 1 for branch in branches}
 
 
 def test_gossip_of_an_earlier_life_of_ones_own_is_taken_in_as_any_other():
@@ -57,7 +57,7 @@ def test_gossip_of_an_earlier_life_of_ones_own_is_taken_in_as_any_other():
     me.overhear(gossip("a", old))
     network.run(0.1)
     assert APP in me.disk
-    assert me.said(Gossip)[-1].gossip_items == (old,)
+    assert me.sent(Gossip)[-1].gossip_items == (old,)
 
 
 @pytest.mark.parametrize("record", [known.app("a"), known.schedule("a")])
@@ -76,11 +76,11 @@ def test_a_difference_that_stays_is_looked_at_once():
     for digest in (1, 2, 2, 2, 2, 3, 3):
         me.overhear(replace(beat("a"), digest=digest))
         network.run(0.6)
-    assert len(me.said(Digest, began)) == 2
+    assert len(me.sent(Digest, began)) == 2
     me.overhear(replace(beat("stranger"), digest=4))
     me.hear(Missed(sender=sender("a"), first=1, last=2))  # as older branches ask
     network.run(0.6)
-    assert len(me.said(Digest, began)) == 3
+    assert len(me.sent(Digest, began)) == 3
 
 
 def test_branches_that_may_know_more_are_asked_in_turn():
@@ -97,24 +97,24 @@ def test_branches_that_may_know_more_are_asked_in_turn():
 def test_what_is_learnt_of_a_branch_by_an_answer_is_made_gossip():
     _, me = lone("a")
     me.hear(Pong(sender=sender("a"), number=0, about=statement("b")))
-    told = me.said(Gossip)[-1].gossip_items
-    assert [(each.origin, each.item) for each in told] == [("me", statement("b"))]
+    gossiped = me.sent(Gossip)[-1].gossip_items
+    assert [(each.origin, each.item) for each in gossiped] == [("me", statement("b"))]
     assert me.state("b") is ALIVE
 
 
 def test_what_is_learnt_by_a_sync_is_told_to_nobody():
     network, me = lone("a")
     began = network.now
-    me.hear(told_items("a", statement("b"), known.status_update("w"), known.app("a")))
+    me.hear(gossiped_items("a", statement("b"), known.status_update("w"), known.app("a")))
     network.run(1.0)
     assert me.state("b") is ALIVE
     assert APP in me.disk
-    assert me.said(Gossip, began) == []
+    assert me.sent(Gossip, began) == []
 
 
 def test_what_is_learnt_of_a_branch_by_gossip_is_only_passed_on():
     _, me = lone("a")
-    said = gossip_item("a", 1, statement("b"))
-    actions = me.overhear(gossip("a", said))
+    heard = gossip_item("a", 1, statement("b"))
+    actions = me.overhear(gossip("a", heard))
     (published,) = [each for each in actions if isinstance(each, Publish)]
-    assert published.message.gossip_items == (said,)
+    assert published.message.gossip_items == (heard,)

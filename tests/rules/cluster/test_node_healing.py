@@ -15,11 +15,11 @@ from tests.rules.cluster.nodes import (
     calls_at,
     gossip,
     gossip_item,
+    gossiped_items,
     hello,
     lone,
     sender,
     statement,
-    told_items,
 )
 
 
@@ -27,12 +27,12 @@ def test_those_that_failed_are_tried_now_and_then_one_at_a_time():
     network, one = lone()
     for name in "abc":
         one.hear(hello(name))
-        said = gossip_item("a", 1, statement(name, FAILED, by=name))
-        one.overhear(gossip(name, said))
-        one.hear(told_items(name, statement(name, FAILED, by=name)))
+        heard = gossip_item("a", 1, statement(name, FAILED, by=name))
+        one.overhear(gossip(name, heard))
+        one.hear(gossiped_items(name, statement(name, FAILED, by=name)))
     began = network.now
     network.run(60.0)
-    tried = [ping for ping in one.said(Ping, began) if ping.target != "me"]
+    tried = [ping for ping in one.sent(Ping, began) if ping.target != "me"]
     assert 60.0 / TRY_FAILED_S[1] - 1 <= len(tried) <= 60.0 / TRY_FAILED_S[0] + 1
     assert {ping.target for ping in tried} == {"a", "b", "c"}
     assert all(ping.about == statement(ping.target, FAILED) for ping in tried)
@@ -44,8 +44,8 @@ def test_a_sync_tells_how_long_ago_others_were_heard_of():
     one.hear(hello("b"))
     network.run(2.0)
     one.overhear(beat("a"))
-    network.until(lambda: one.said(Digest, network.now) != [], 15.0)
-    (digest,) = one.said(Digest, network.now)
+    network.until(lambda: one.sent(Digest, network.now) != [], 15.0)
+    (digest,) = one.sent(Digest, network.now)
     (a, a_s), (b, b_s) = digest.ages_s
     assert (a, b) == ("a", "b")
     assert b_s == pytest.approx(a_s + 2.0, abs=0.11)
@@ -67,15 +67,15 @@ def test_those_that_come_back_are_synced_with_one_after_the_other():
     network, one = lone()
     names = [f"a{number}" for number in range(6)]
     for name in names:
-        one.hear(told_items("b", statement(name, FAILED)))
+        one.hear(gossiped_items("b", statement(name, FAILED)))
     began = network.now
     for name in names:
-        one.hear(told_items("b", statement(name, incarnation=1)))
-    one.hear(told_items("b", statement("a3", FAILED, incarnation=1)))
+        one.hear(gossiped_items("b", statement(name, incarnation=1)))
+    one.hear(gossiped_items("b", statement("a3", FAILED, incarnation=1)))
     network.run(2.2)
-    assert 3 <= len(one.said(Digest, began)) <= 5
+    assert 3 <= len(one.sent(Digest, began)) <= 5
     network.run(2.0)
-    assert len(one.said(Digest, began)) in (5, 6)  # all that are there, and one at its own time
+    assert len(one.sent(Digest, began)) in (5, 6)  # all that are there, and one at its own time
 
 
 def test_whoever_sends_many_items_at_once_is_asked_whether_it_has_more():
@@ -83,14 +83,14 @@ def test_whoever_sends_many_items_at_once_is_asked_whether_it_has_more():
     one.hear(hello("b"))
     few = tuple(known.app(f"a{number}", 1) for number in range(99))
     began = network.now
-    one.hear(told_items("b", *few))
+    one.hear(gossiped_items("b", *few))
     network.run(0.3)
-    assert one.said(Digest, began) == []
+    assert one.sent(Digest, began) == []
     many = tuple(known.app(f"b{number}", 1) for number in range(100))
-    one.hear(told_items("b", *many))
-    one.hear(told_items("x", *(known.app(f"c{n}", 1) for n in range(100))))
+    one.hear(gossiped_items("b", *many))
+    one.hear(gossiped_items("x", *(known.app(f"c{n}", 1) for n in range(100))))
     network.run(1.2)
-    assert len(one.said(Digest, began)) == 1  # nobody knows where the other one is
+    assert len(one.sent(Digest, began)) == 1  # nobody knows where the other one is
 
 
 def test_whoever_is_gone_for_days_is_forgotten_by_all_for_good(monkeypatch):

@@ -44,8 +44,8 @@ def test_one_seed_is_enough_to_know_all_and_be_known():
     network.until(lambda: late.node.joined, 0.1)
     network.until(lambda: agree([first, *others, late]), 1.0)
     assert late.disk.keys() == {("app", "a")}
-    assert late.told(began) == ["branch.joined"] * 5
-    assert all(each.told(began) == ["branch.joined"] for each in (first, *others))
+    assert late.event_kinds(began) == ["branch.joined"] * 5
+    assert all(each.event_kinds(began) == ["branch.joined"] for each in (first, *others))
 
 
 def test_a_seed_may_come_up_late():
@@ -165,9 +165,9 @@ def test_whoever_writes_without_being_known_is_asked_who_it_is():
     assert (ping.target, ping.about) == ("x", None)
     assert one.hear(stranger, b"way back") == []
     network.run(1.0)
-    assert one.said(Ping, network.now) == []
+    assert one.sent(Ping, network.now) == []
     one.hear(stranger, b"way back")
-    assert len(one.said(Ping, network.now)) == 1
+    assert len(one.sent(Ping, network.now)) == 1
 
 
 def test_whoever_writes_in_a_later_life_than_is_known_is_asked_who_it_is():
@@ -176,11 +176,11 @@ def test_whoever_writes_in_a_later_life_than_is_known_is_asked_who_it_is():
     network.run(1.0)
     one.hear(hello("x", boot=2))
     one.hear(Digest(sender=sender("x", boot=1), digest=one.cluster.table.digest))
-    assert one.said(Ping) == []
+    assert one.sent(Ping) == []
     one.hear(Digest(sender=sender("x", boot=2), digest=one.cluster.table.digest))
-    assert one.said(Ping) == []
+    assert one.sent(Ping) == []
     one.hear(Digest(sender=sender("x", boot=3), digest=one.cluster.table.digest))
-    assert [ping.about for ping in one.said(Ping)] == [None]
+    assert [ping.about for ping in one.sent(Ping)] == [None]
 
 
 def test_whoever_writes_though_it_has_failed_is_told_so():
@@ -190,7 +190,7 @@ def test_whoever_writes_though_it_has_failed_is_told_so():
     failed = statement("x", FAILED, by="b")
     one.hear(Welcome(sender=sender("b"), admitted=True, statements=(failed,)))
     one.hear(Digest(sender=sender("x"), digest=one.cluster.table.digest))
-    assert [ping.about for ping in one.said(Ping) if ping.target == "x"] == [failed]
+    assert [ping.about for ping in one.sent(Ping) if ping.target == "x"] == [failed]
 
 
 def test_whoever_is_named_by_its_own_address_does_not_greet_itself():

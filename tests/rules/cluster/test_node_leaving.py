@@ -27,8 +27,8 @@ def test_a_change_of_what_a_branch_says_of_itself_is_known_to_all():
     assert agree(branches)
     assert one.statement.incarnation == 1
     for branch in branches:
-        said = branch.cluster.statement_of("b0")
-        assert said.profile.drained
+        stated = branch.cluster.statement_of("b0")
+        assert stated.profile.drained
     assert one.cluster.profile == drained
 
 
@@ -39,17 +39,17 @@ def test_a_branch_that_is_about_to_stop_is_there_until_it_has_left():
     one.do(one.node.leave(network.now))
     network.run(5.0)
     assert all(branch.state(one) is LEAVING for branch in (*others, one))
-    assert "branch.suspect" not in others[0].told()
+    assert "branch.suspect" not in others[0].event_kinds()
     began = network.now
     actions = one.do(one.node.left(network.now))
     (last, again, once_more) = messages(Gossip, actions)
     assert last == again == once_more
     network.run(3.0)
-    assert one.said(Heartbeat, began) == []
+    assert one.sent(Heartbeat, began) == []
     network.kill(one)
     network.run(60.0)
     assert all(branch.state(one) is LEFT for branch in others)
-    assert all(branch.told()[-2:] == ["branch.leaving", "branch.left"] for branch in others)
+    assert all(branch.event_kinds()[-2:] == ["branch.leaving", "branch.left"] for branch in others)
     assert all(calls_at(one.host) not in branch.known for branch in others)
 
 

@@ -26,12 +26,12 @@ from tests.rules.cluster.nodes import (
     SUSPECT,
     Network,
     calls_at,
+    gossiped_items,
     hello,
     lone,
     messages,
     sender,
     statement,
-    told_items,
 )
 
 A = sender("a")
@@ -101,9 +101,9 @@ def _call(branch, now, target):
 @pytest.mark.parametrize("state", [ALIVE, SUSPECT, LEAVING])
 def test_a_branch_that_takes_part_is_asked_at_its_address_in_its_life(state):
     network, me = lone()
-    said = statement("a", boot=3)
-    me.hear(told_items("b", said))
-    me.hear(told_items("b", replace(said, state=state)))
+    heard = statement("a", boot=3)
+    me.hear(gossiped_items("b", heard))
+    me.hear(gossiped_items("b", replace(heard, state=state)))
     (sent,) = _call(me, network.now, "a")
     assert sent.endpoint == calls_at("a")
     assert (sent.message.target, sent.message.target_boot) == ("a", 3)
@@ -116,7 +116,7 @@ def test_a_branch_that_takes_part_is_asked_at_its_address_in_its_life(state):
 def test_a_call_to_a_branch_that_is_not_there_ends_at_once(state, why):
     network, me = lone()
     if state is not None:
-        me.hear(told_items("b", statement("a", state)))
+        me.hear(gossiped_items("b", statement("a", state)))
     assert _call(me, network.now, "a") == [
         Settle("1", ok=False, value=None, why=f"branch 'a' is {why}")
     ]
@@ -138,14 +138,14 @@ def test_a_call_ends_when_its_target_fails_leaves_or_begins_another_life():
     for end in (statement("a", FAILED), statement("a", LEFT), statement("a", boot=2)):
         network, me = lone("a")
         _call(me, network.now, "a")
-        me.hear(told_items("b", end))
+        me.hear(gossiped_items("b", end))
         (settled,) = me.did(Settle)
         assert settled.in_doubt
 
 
 def test_what_becomes_of_a_branch_is_told_once_in_words():
     _, me = lone()
-    for said in (
+    for heard in (
         statement("a"),
         statement("a", incarnation=1),
         statement("a", SUSPECT, by="b", incarnation=1),
@@ -155,8 +155,8 @@ def test_what_becomes_of_a_branch_is_told_once_in_words():
         statement("a", LEAVING, boot=2, incarnation=1, at="h2"),
         statement("a", LEFT, boot=2, incarnation=2, at="h2"),
     ):
-        me.hear(told_items("b", said))
-    assert [(tell.kind, tell.reason) for tell in me.did(ReportEvent)] == [
+        me.hear(gossiped_items("b", heard))
+    assert [(event.kind, event.reason) for event in me.did(ReportEvent)] == [
         ("branch.joined", "branch 'a' is in the cluster, at tcp://a:1"),
         ("branch.suspect", "branch 'a' is silent, according to 'b'"),
         ("branch.returned", "branch 'a' is back at tcp://a:1"),
@@ -165,4 +165,4 @@ def test_what_becomes_of_a_branch_is_told_once_in_words():
         ("branch.leaving", "branch 'a' is about to stop"),
         ("branch.left", "branch 'a' stopped on request"),
     ]
-    assert all(tell.data == {"branch": "a"} for tell in me.did(ReportEvent))
+    assert all(event.data == {"branch": "a"} for event in me.did(ReportEvent))

@@ -51,7 +51,7 @@ def test_the_instance_of_a_branch_that_failed_is_examined_and_taken_over():
     assert (write.instance.owner, write.instance.home, write.instance.epoch) == ("a", "b", 2)
     network.run(0.5)
     assert [each.name for each in one.cluster.owned_by(one.id)] == ["w"]
-    assert one.told()[-1] == "instance.claimed"
+    assert one.event_kinds()[-1] == "instance.claimed"
 
 
 def test_a_branch_that_is_still_starting_takes_nothing():

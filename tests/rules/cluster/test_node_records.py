@@ -11,19 +11,19 @@ from cyme.cluster.protocol.messages import ITEMS_MAX, Gossip
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.sync_items import PIDS_MAX, REASON_CHARS_MAX, StatusUpdate
 from tests.rules.cluster import known
-from tests.rules.cluster.nodes import gossip, gossip_item, lone, of, told_items
+from tests.rules.cluster.nodes import gossip, gossip_item, gossiped_items, lone, of
 
 
 def _send(branch, *items):
-    return of(MergeRecords, branch.hear(told_items("a", *items)))
+    return of(MergeRecords, branch.hear(gossiped_items("a", *items)))
 
 
-def _told(branch, since=0.0):
-    return [each.item for told in branch.said(Gossip, since) for each in told.gossip_items]
+def _gossiped(branch, since=0.0):
+    return [each.item for message in branch.sent(Gossip, since) for each in message.gossip_items]
 
 
 def _status_updates(branch, since=0.0):
-    return [item for item in _told(branch, since) if isinstance(item, StatusUpdate)]
+    return [item for item in _gossiped(branch, since) if isinstance(item, StatusUpdate)]
 
 
 def _mine(name="w", **fields):
@@ -37,7 +37,7 @@ def _status(state=InstanceState.RUNNING, **fields):
 def test_a_record_that_was_written_here_is_told_to_all():
     network, me = lone("a")
     me.write(known.app("a"), known.queue("q"))
-    assert _told(me, network.now) == [known.app("a"), known.queue("q")]
+    assert _gossiped(me, network.now) == [known.app("a"), known.queue("q")]
 
 
 def test_a_record_of_another_branch_is_not_told_when_it_is_applied():
@@ -47,7 +47,7 @@ def test_a_record_of_another_branch_is_not_told_when_it_is_applied():
     assert me.cluster.table.digest == digest
     network.run(0.1)
     assert me.cluster.table.digest != digest
-    assert _told(me, began) == []
+    assert _gossiped(me, began) == []
 
 
 def test_records_of_others_are_absorbed_in_bounded_batches():
@@ -61,8 +61,8 @@ def test_what_is_being_written_is_not_written_again():
     me.disk_s = None
     assert len(_send(me, known.app("a", 1))) == 1
     assert _send(me, known.app("a", 1)) == []
-    said = gossip("a", gossip_item("a", 1, known.app("a", 1)))
-    assert of(MergeRecords, me.overhear(said)) == []
+    heard = gossip("a", gossip_item("a", 1, known.app("a", 1)))
+    assert of(MergeRecords, me.overhear(heard)) == []
     network.run(MERGE_S + 1.0)
     assert len(_send(me, known.app("a", 1))) == 1
 
@@ -256,8 +256,8 @@ def test_an_older_status_update_is_ignored(gossiped):
         [(1, 1), (0, 1), (1, 1), (2, 2), (1, 2), (0, 2)]
     ):
         if gossiped:
-            told = (gossip_item("a", number, order[status_update]),)
-            me.overhear(gossip("a", *told, number=number))
+            arriving = (gossip_item("a", number, order[status_update]),)
+            me.overhear(gossip("a", *arriving, number=number))
         else:
             _send(me, order[status_update])
         assert me.cluster.status_update("w") == order[expected]

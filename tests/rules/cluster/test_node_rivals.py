@@ -17,12 +17,12 @@ from tests.rules.cluster.nodes import (
     beat,
     gossip,
     gossip_item,
+    gossiped_items,
     hello,
     messages,
     profile,
     sender,
     statement,
-    told_items,
 )
 
 
@@ -219,9 +219,9 @@ def test_where_another_life_may_be_alive_it_is_asked_once():
     one.hear(hello("y"))
     other = statement("x", boot=2, at="h2")
 
-    def hears_of(said, number):
-        told = gossip("y", gossip_item("y", number, said), number=number)
-        return messages(Ping, one.overhear(told))
+    def hears_of(heard, number):
+        gossiped = gossip("y", gossip_item("y", number, heard), number=number)
+        return messages(Ping, one.overhear(gossiped))
 
     (ping,) = hears_of(other, 1)
     assert (ping.target, ping.about) == ("x", None)
@@ -235,8 +235,8 @@ def test_where_another_life_may_be_alive_it_is_asked_once():
 def test_whoever_is_not_let_in_after_it_has_joined_makes_sure_of_the_other():
     network = Network()
     one = _joined(network, boot=3)
-    said = statement("x", boot=2, at="h2")
-    welcome = Welcome(sender=sender("y"), admitted=False, statements=(said, statement("z")))
+    heard = statement("x", boot=2, at="h2")
+    welcome = Welcome(sender=sender("y"), admitted=False, statements=(heard, statement("z")))
     (ping,) = messages(Ping, one.hear(welcome))
     assert ping.target == "x"
     assert one.state("z") is ALIVE
@@ -253,14 +253,14 @@ def test_a_rival_that_has_to_give_way_is_told_so_but_not_at_every_message(assert
     network = Network()
     one = _joined(network, boot=2)
     rival = statement("x", boot=1, at="h2")
-    said = Pong(sender=sender("x"), number=1, about=rival)
+    heard = Pong(sender=sender("x"), number=1, about=rival)
     if asserts:
-        said = Welcome(sender=sender("x"), admitted=False, statements=(rival,))
+        heard = Welcome(sender=sender("x"), admitted=False, statements=(rival,))
     mine = Welcome(sender=sender("x", 2), admitted=False, statements=(one.statement,))
-    assert one.hear(said) == [SendBack(LINK, mine)]
-    assert one.hear(said) == []
+    assert one.hear(heard) == [SendBack(LINK, mine)]
+    assert one.hear(heard) == []
     network.run(1.1)
-    assert len(one.hear(said)) == 1
+    assert len(one.hear(heard)) == 1
     assert one.halted is None
 
 
@@ -268,8 +268,8 @@ def test_who_is_asked_after_a_rival_may_find_this_branch():
     network = Network()
     one = _joined(network)
     one.hear(hello("y"))
-    one.hear(told_items("y", statement("x", boot=2, at="h2")))
-    (asked,) = one.said(PingRequest)
+    one.hear(gossiped_items("y", statement("x", boot=2, at="h2")))
+    (asked,) = one.sent(PingRequest)
     one.hear(Pong(sender=sender("y"), number=asked.number, about=one.statement))
     network.run(CHECK_S + 0.2)
     assert one.halted is None
@@ -277,22 +277,22 @@ def test_who_is_asked_after_a_rival_may_find_this_branch():
 
 
 @pytest.mark.parametrize(
-    ("said", "stays"),
+    ("heard", "stays"),
     [
         (beat("x", boot=2), False),
         (hello("x", boot=2, at="h2"), True),
         (Ping(sender=sender("x", 2), number=1, target="x", about=None), True),
     ],
 )
-def test_of_a_rival_that_was_met_nothing_is_believed_that_others_saw_before(said, stays):
+def test_of_a_rival_that_was_met_nothing_is_believed_that_others_saw_before(heard, stays):
     network = Network()
     one = _joined(network)
     one.hear(hello("y"))
     rival = statement("x", boot=2, at="h2")
-    one.hear(told_items("y", rival))
-    (asked,) = one.said(PingRequest)
+    one.hear(gossiped_items("y", rival))
+    (asked,) = one.sent(PingRequest)
     one.hear(Pong(sender=sender("y"), number=asked.number, about=rival))
-    one.hear(said)
+    one.hear(heard)
     network.run(CHECK_S + 0.3)
     assert (one.halted is None) is stays
 
@@ -302,8 +302,8 @@ def test_a_rival_is_alive_that_heard_that_it_was_outlived(by, stays):
     network = Network()
     one = _joined(network)
     one.hear(hello("y"))
-    for boot, told_by in ((2, "x"), (4, by)):
-        one.hear(told_items("y", statement("x", SUSPECT, by=told_by, boot=boot, at="h2")))
+    for boot, reporter in ((2, "x"), (4, by)):
+        one.hear(gossiped_items("y", statement("x", SUSPECT, by=reporter, boot=boot, at="h2")))
         network.run(CHECK_S + 0.3)
     assert (one.halted is None) is stays
 
@@ -334,5 +334,5 @@ def test_who_greets_is_let_in_where_it_is_sure_to_be_the_only_one(known, greetin
     (welcome,) = messages(Welcome, one.hear(greeting))
     assert welcome.admitted is admitted
     assert welcome.statements == ((one.statement,) if admitted else (known,))
-    said = one.cluster.statement_of("x")
-    assert said.profile == greeting.profile if admitted else said == known
+    heard = one.cluster.statement_of("x")
+    assert heard.profile == greeting.profile if admitted else heard == known

@@ -14,10 +14,10 @@ from tests.rules.cluster.nodes import (
     calls_at,
     gossip,
     gossip_item,
+    gossiped_items,
     lone,
     sender,
     statement,
-    told_items,
     unanimous,
 )
 
@@ -35,7 +35,9 @@ def test_a_suspect_is_told_at_once_and_refutes():
     assert agree(branches)
     assert paused.statement.incarnation == 1
     assert [other.cluster.statement_of(paused.id) for other in others] == [paused.statement] * 3
-    assert all(other.told()[-2:] == ["branch.suspect", "branch.returned"] for other in others)
+    assert all(
+        other.event_kinds()[-2:] == ["branch.suspect", "branch.returned"] for other in others
+    )
 
 
 def test_a_refutation_goes_back_at_once_and_to_all():
@@ -50,19 +52,19 @@ def test_a_refutation_goes_back_at_once_and_to_all():
         (0, refuted),
         (5, refuted),
     ]
-    (told,) = me.said(Gossip, network.now)
-    assert [each.item for each in told.gossip_items] == [refuted]
+    (gossiped,) = me.sent(Gossip, network.now)
+    assert [each.item for each in gossiped.gossip_items] == [refuted]
 
 
 def test_gossip_against_a_branch_is_refuted_by_gossip():
     network, me = lone("a")
     network.run(1.0)
-    said = statement("me", SUSPECT, by="b")
-    actions = me.overhear(gossip("a", gossip_item("b", 1, said), number=9))
+    stated = statement("me", SUSPECT, by="b")
+    actions = me.overhear(gossip("a", gossip_item("b", 1, stated), number=9))
     assert not [each for each in actions if isinstance(each, SendBack)]
     assert me.statement.incarnation == 1
-    (told,) = me.said(Gossip, network.now)
-    assert [each.item for each in told.gossip_items] == [said, me.statement]
+    (gossiped,) = me.sent(Gossip, network.now)
+    assert [each.item for each in gossiped.gossip_items] == [stated, me.statement]
 
 
 def test_whoever_learns_of_a_suspicion_asks_the_suspect_but_not_all_the_time():
@@ -103,12 +105,12 @@ def test_a_branch_whose_failure_is_disputed_is_told_of_it():
     network.run(1.0)
     me.overhear(beat("b"))
     network.run(1.0)
-    said = statement("b", FAILED, by="a")
-    actions = me.overhear(gossip("a", gossip_item("a", 1, said)))
+    stated = statement("b", FAILED, by="a")
+    actions = me.overhear(gossip("a", gossip_item("a", 1, stated)))
     assert me.state("b") is ALIVE
     (ping,) = [each.message for each in actions if isinstance(each, Send)]
-    assert (ping.target, ping.about) == ("b", said)
-    assert said in [each.item for message in me.said(Gossip) for each in message.gossip_items]
+    assert (ping.target, ping.about) == ("b", stated)
+    assert stated in [each.item for message in me.sent(Gossip) for each in message.gossip_items]
 
 
 def test_whoever_hears_nobody_doubts_itself_before_it_suspects():
@@ -119,13 +121,13 @@ def test_whoever_hears_nobody_doubts_itself_before_it_suspects():
     network.cut([one], others)
     began = network.now
     network.run(6.5)  # the last beat came before the cut, and the next one comes after it
-    assert "branch.suspect" not in one.told(began)
+    assert "branch.suspect" not in one.event_kinds(began)
     assert unanimous(others, one, SUSPECT) or unanimous(others, one, FAILED)
     network.heal()
     network.run(15.0)
     assert agree(branches)
-    assert "branch.suspect" not in one.told(began)
-    assert all(each.told(began).count("branch.suspect") == 1 for each in others)
+    assert "branch.suspect" not in one.event_kinds(began)
+    assert all(each.event_kinds(began).count("branch.suspect") == 1 for each in others)
 
 
 def test_whoever_was_suspected_in_vain_is_suspected_again_when_it_is_needed():
@@ -145,7 +147,7 @@ def test_whoever_was_suspected_in_vain_is_suspected_again_when_it_is_needed():
 
 def test_a_suspicion_lasts_longer_by_the_time_in_which_nobody_could_be_heard():
     network, me = lone("b")
-    me.hear(told_items("a", statement("b", SUSPECT, by="a")))
+    me.hear(gossiped_items("a", statement("b", SUSPECT, by="a")))
     network.pause(me)
     network.run(30.0)
     network.wake(me)

@@ -12,11 +12,11 @@ from tests.rules.cluster.ownership_view import (
     Seat,
     but,
     edited,
+    event_kinds,
     home,
     instance,
     of,
     only,
-    told,
 )
 
 
@@ -78,7 +78,7 @@ def test_pauses_double_where_the_worker_does_not_come_to_run():
             assert seat.now < waited + 700
         pauses.append(round(seat.now - waited))
         ended = seat.prepared(begun[0].instance, running=False)
-        assert told(ended) == ["instance.not-taken-back"]
+        assert event_kinds(ended) == ["instance.not-taken-back"]
         assert only(Abandon, ended).instance == AWAY
         assert not seat.ownership.keeps("w")
     assert pauses[1:] == pytest.approx([15, 30, 60, 120, 240, 480, 600], abs=2)
@@ -171,7 +171,7 @@ def test_a_write_that_fails_is_tried_again_while_the_worker_runs_on():
         assert seat.prepared(AWAY) == [Write(MINE)]
     ended = seat.not_written(MINE)
     assert only(Abandon, ended).instance == AWAY
-    assert told(ended) == ["instance.not-taken-back"]
+    assert event_kinds(ended) == ["instance.not-taken-back"]
     assert not seat.ownership.keeps("w")
     assert of(Prepare, seat.wait(590)) == []
     assert of(Prepare, seat.wait(20)) == [Prepare(AWAY)]
@@ -227,7 +227,7 @@ def test_a_home_that_ran_on_keeps_its_worker_and_is_the_owner_again_at_once():
     assert seat.ownership.keeps("w")
     assert seat.wait(0.1) == [Prepare(AWAY)]
     assert seat.prepared(AWAY) == [Write(MINE)]
-    assert told(seat.learn(MINE)) == ["instance.taken-back"]
+    assert event_kinds(seat.learn(MINE)) == ["instance.taken-back"]
 
 
 def test_a_home_that_ran_on_is_kept_while_its_worker_does_not_answer_yet():

@@ -19,11 +19,11 @@ from tests.rules.cluster.nodes import (
     calls_at,
     gossip,
     gossip_item,
+    gossiped_items,
     lone,
     of,
     sender,
     statement,
-    told_items,
 )
 
 JUMP = COUNT_JUMP_MAX
@@ -31,8 +31,8 @@ JUMP = COUNT_JUMP_MAX
 
 def _overheard(me, *items):
     """Return gossip that another branch publishes."""
-    told = tuple(gossip_item("a", number, item) for number, item in enumerate(items, start=1))
-    return gossip("a", *told)
+    gossiped = tuple(gossip_item("a", number, item) for number, item in enumerate(items, start=1))
+    return gossip("a", *gossiped)
 
 
 @pytest.mark.parametrize(
@@ -75,8 +75,8 @@ def test_what_cannot_be_true_is_not_passed_on():
     about_other = statement("b", boot=JUMP + 1)
     me.overhear(_overheard(me, leaps, about_me, about_other, good))
     network.run(1.0)
-    told = [each.item for message in me.said(Gossip, since) for each in message.gossip_items]
-    assert told == [good]
+    gossiped = [each.item for message in me.sent(Gossip, since) for each in message.gossip_items]
+    assert gossiped == [good]
 
 
 def test_a_stamp_whose_counter_is_at_its_end_is_followed_by_a_later_one():
@@ -89,14 +89,14 @@ def test_a_stamp_whose_counter_is_at_its_end_is_followed_by_a_later_one():
 
 def test_nobody_sends_a_branch_to_an_address_that_it_does_not_know():
     _network, me = lone("a", "b")
-    for said in (statement("stranger"), statement("b", at="elsewhere")):
-        actions = me.hear(PingRequest(sender=sender("a"), number=7, about=said))
+    for stated in (statement("stranger"), statement("b", at="elsewhere")):
+        actions = me.hear(PingRequest(sender=sender("a"), number=7, about=stated))
         targets = [each.endpoint for each in of(Send, actions) if isinstance(each.message, Ping)]
-        assert targets == ([] if said.branch == "stranger" else [calls_at("b")])
+        assert targets == ([] if stated.branch == "stranger" else [calls_at("b")])
 
 
 def _status_updates(me, *items):
-    me.hear(told_items("a", *items))
+    me.hear(gossiped_items("a", *items))
 
 
 def test_a_status_update_that_comes_before_its_record_counts_when_that_has_come():
@@ -106,19 +106,19 @@ def test_a_status_update_that_comes_before_its_record_counts_when_that_has_come(
     _status_updates(me, early, known.status_update("w", seq=1))
     assert me.cluster.status_update("w") is None
     assert me.cluster.table.digest == empty
-    me.hear(told_items("a", known.instance("w")))
+    me.hear(gossiped_items("a", known.instance("w")))
     network.run(1.0)
     assert me.cluster.status_update("w") == early
 
 
 def test_a_status_update_of_a_later_epoch_waits_for_that():
     network, me = lone("a")
-    me.hear(told_items("a", known.instance("w")))
+    me.hear(gossiped_items("a", known.instance("w")))
     network.run(1.0)
     _status_updates(me, known.status_update("w"))
     later, absurd = known.status_update("w", epoch=2), known.status_update("x", epoch=2**53 - 1)
     _status_updates(me, later, absurd)
     assert me.cluster.status_update("w") == known.status_update("w")
-    me.hear(told_items("a", known.instance("w", epoch=2)))
+    me.hear(gossiped_items("a", known.instance("w", epoch=2)))
     network.run(1.0)
     assert me.cluster.status_update("w") == later

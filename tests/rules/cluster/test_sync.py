@@ -77,8 +77,8 @@ class Network:
         waiting = [(begins.me.branch, action) for action in begun]
         while waiting:
             # Without faults in order, so that what is told in tests can be read.
-            place = self.chance.randrange(len(waiting)) if self.faults else 0
-            source, action = waiting.pop(place)
+            index = self.chance.randrange(len(waiting)) if self.faults else 0
+            source, action = waiting.pop(index)
             assert isinstance(action, Send | SendBack)
             if self.chance.random() < self.faults:
                 continue
@@ -91,7 +91,7 @@ class Network:
             assert len(answers) <= MESSAGES_MAX
             waiting += [(target, answer) for answer in answers]
 
-    def told(self, kind):
+    def sent(self, kind):
         return [message for message in self.carried if isinstance(message, kind)]
 
 
@@ -137,7 +137,7 @@ def test_branches_that_know_the_same_say_no_more_than_that():
     a, b = Branch("a", _apps(100)), Branch("b", _apps(100))
     network = Network([a, b])
     network.exchange(a, b)
-    assert network.told(Digest) == network.carried
+    assert network.sent(Digest) == network.carried
     assert len(network.carried) == 1
 
 
@@ -147,8 +147,8 @@ def test_an_exchange_about_one_item_tells_of_its_bucket_and_sends_it_once_each_w
     network = Network([a, b])
     network.exchange(a, b)
     bucket = bucket_of(key_of(mine))
-    assert [message.buckets for message in network.told(Summaries)] == [(bucket,)]
-    assert network.told(Items) == [
+    assert [message.buckets for message in network.sent(Summaries)] == [(bucket,)]
+    assert network.sent(Items) == [
         Items(sender=b.me, items=(theirs,), wanted=(key_of(mine),)),
         Items(sender=a.me, items=(mine,), wanted=()),
     ]
@@ -209,10 +209,10 @@ def test_much_that_differs_is_told_in_several_messages_of_whole_buckets(monkeypa
     a, b = Branch("a", _apps(1500)), Branch("b")
     network = Network([a, b])
     network.exchange(a, b)
-    told = network.told(Summaries)
-    assert len(told) in {4, 5}
-    assert sorted(bucket for message in told for bucket in message.buckets) == list(range(BUCKETS))
-    for message in told:
+    sent = network.sent(Summaries)
+    assert len(sent) in {4, 5}
+    assert sorted(bucket for message in sent for bucket in message.buckets) == list(range(BUCKETS))
+    for message in sent:
         assert 0 < len(message.summaries) <= 500
         assert sorted(message.summaries) == sorted(a.table.summaries(message.buckets))
 
@@ -224,8 +224,8 @@ def test_a_bucket_that_is_too_large_is_told_in_parts_that_hide_nothing_of_the_ot
     network = Network([a, b])
     for _ in range(ALL_BUCKETS):
         network.exchange(a, b)
-    assert {message.buckets for message in network.told(Summaries)} == {()}
-    assert max(len(message.summaries) for message in network.told(Summaries)) == 20
+    assert {message.buckets for message in network.sent(Summaries)} == {()}
+    assert max(len(message.summaries) for message in network.sent(Summaries)) == 20
     # Who began could not tell what it lacks: it is told of that when the other begins.
     assert b.known() == _join(mine + theirs)
     assert a.known() == _join(mine)
@@ -246,7 +246,7 @@ def test_items_go_in_messages_of_a_bounded_number_and_the_rest_with_the_next_exc
         rounds += 1
         assert rounds <= 4
     assert rounds > 1
-    assert max(len(message.items) for message in network.told(Items)) == 20
+    assert max(len(message.items) for message in network.sent(Items)) == 20
     assert a.known() == _join(items)
 
 
@@ -262,7 +262,7 @@ def test_keys_that_are_wanted_go_in_messages_of_a_bounded_number():
     a, b = Branch("a", _apps(3 * ITEMS_MAX)), Branch("b", _apps(10, 2))
     network = Network([a, b])
     network.exchange(a, b)
-    wanting = [message for message in network.told(Items) if message.wanted]
+    wanting = [message for message in network.sent(Items) if message.wanted]
     assert [len(message.wanted) for message in wanting] == [ITEMS_MAX] * 3
     assert [len(message.items) for message in wanting] == [10, 0, 0]
 

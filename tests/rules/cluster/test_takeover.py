@@ -11,10 +11,10 @@ from tests.rules.cluster.ownership_view import (
     Seat,
     but,
     edited,
+    event_kinds,
     instance,
     of,
     only,
-    told,
 )
 
 GONE = None
@@ -192,7 +192,7 @@ def test_a_worker_that_is_alive_is_left_alone_and_asked_again_later():
 @pytest.mark.parametrize(("verdict", "again_s"), [(Verdict.BROKER_AWAY, 15), (Verdict.UNFIT, 20)])
 def test_what_cannot_be_examined_or_run_here_is_tried_again_later(verdict, again_s):
     seat, record = examining()
-    assert told(seat.examined(record, verdict)) == ["instance.not-claimed"]
+    assert event_kinds(seat.examined(record, verdict)) == ["instance.not-claimed"]
     assert seat.wait(again_s - 1) == []
     only(Examine, seat.wait(2))
 
@@ -221,7 +221,7 @@ def test_a_later_candidate_asks_less_often():
 
 def test_an_examination_that_nobody_answers_is_repeated():
     seat, record = examining()
-    assert told(seat.wait(31)) == ["instance.not-claimed"]
+    assert event_kinds(seat.wait(31)) == ["instance.not-claimed"]
     assert seat.examined(record, Verdict.FREE) == [], "it comes too late"
     only(Examine, seat.wait(16))
 
@@ -269,7 +269,7 @@ def test_a_takeover_that_cannot_be_written_is_begun_again():
     assert seat.not_written(but(record, owner="b2", epoch=2)) == [], "nothing was written"
     written = only(Write, seat.examined(record, Verdict.FREE)).instance
     assert seat.not_written(but(written, epoch=7)) == []
-    assert told(seat.not_written(written)) == ["instance.not-claimed"]
+    assert event_kinds(seat.not_written(written)) == ["instance.not-claimed"]
     assert seat.wait(14) == []
     only(Examine, seat.wait(2))
 
@@ -277,7 +277,7 @@ def test_a_takeover_that_cannot_be_written_is_begun_again():
 def test_a_write_that_nobody_answers_is_begun_again():
     seat = orphaned()
     seat.examined(only(Examine, seat.wait(31)).instance, Verdict.FREE)
-    assert told(seat.wait(31)) == ["instance.not-claimed"]
+    assert event_kinds(seat.wait(31)) == ["instance.not-claimed"]
     only(Examine, seat.wait(15))
 
 
@@ -318,8 +318,8 @@ def test_takes_over_what_a_deleted_branch_owned_though_its_worker_answers():
 def test_it_is_known_why_an_instance_was_not_taken_over():
     seat, record = examining()
     assert seat.ownership.why_not_taken_over("w") == ""
-    said = only(ReportEvent, seat.examined(record, Verdict.ALIVE, "it answers"))
-    assert seat.ownership.why_not_taken_over("w") == said.reason
+    event = only(ReportEvent, seat.examined(record, Verdict.ALIVE, "it answers"))
+    assert seat.ownership.why_not_taken_over("w") == event.reason
 
 
 def test_deleted_branches_are_none_of_those_that_most_have_to_be_heard_of():

@@ -75,14 +75,14 @@ def test_the_order_of_queues_without_a_rank_changes_no_worker():
 def test_a_worker_is_told_once_and_believed_after_that():
     walk = running()
     walk.desired = replace(wants(a=""), limits=(2, 9))
-    told = (AddConsumer("a"), Autoscale(2, 9))
-    assert walk.see(sees()) == told
+    commands = (AddConsumer("a"), Autoscale(2, 9))
+    assert walk.see(sees()) == commands
     assert walk.hear() == (), "it is being told"
     walk.commanded()
     for later_s in (0.0, 0.9):
         asked_at = walk.now + later_s
         assert walk.see(sees(report=OK, asked_at=asked_at)) == (), "it may take a second to do it"
-    assert walk.hear() == told
+    assert walk.hear() == commands
 
 
 def test_what_it_consumes_from_is_not_known_after_a_command_that_failed():

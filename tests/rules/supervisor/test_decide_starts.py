@@ -85,11 +85,11 @@ def test_a_start_that_had_to_wait_is_told_with_its_cause():
         walk.see()
         return walk.last.events
 
-    told = "instance.starting"
-    assert cause_after(AWAY) == (PendingEvent(told, "it has not been started yet"),)
-    assert cause_after(AWAY, UNWANTED, DESIRED) == (PendingEvent(told, "it was enabled again"),)
+    expected = "instance.starting"
+    assert cause_after(AWAY) == (PendingEvent(expected, "it has not been started yet"),)
+    assert cause_after(AWAY, UNWANTED, DESIRED) == (PendingEvent(expected, "it was enabled again"),)
     asked = replace(DESIRED, restarts_asked=1)
-    assert cause_after(AWAY, asked) == (PendingEvent(told, "a restart was requested"),)
+    assert cause_after(AWAY, asked) == (PendingEvent(expected, "a restart was requested"),)
 
 
 def test_a_start_that_makes_no_process_is_a_failure():
@@ -280,19 +280,19 @@ def trouble(walk):
 
 def test_what_fails_twice_is_in_trouble_until_it_has_run_for_a_while():
     walk = Walk()
-    told = []
+    reported = []
     for _ in range(2):
         walk.start()
         walk.see(sees(FAILED))
-        told.append(trouble(walk))
+        reported.append(trouble(walk))
         walk.now += 10
     walk.start()
-    told.append(trouble(walk))
+    reported.append(trouble(walk))
     walk.hear()
-    told.append(trouble(walk))
+    reported.append(trouble(walk))
     walk.now += 60
-    told.append(trouble(walk))
-    assert told == ["", walk.memory.trouble, walk.memory.trouble, walk.memory.trouble, ""]
+    reported.append(trouble(walk))
+    assert reported == ["", walk.memory.trouble, walk.memory.trouble, walk.memory.trouble, ""]
     assert walk.memory.trouble.startswith("ImportError: no module named shop")
 
 
@@ -300,10 +300,10 @@ def test_a_worker_that_lacks_a_queue_says_so_while_it_answers():
     walk = running()
     walk.desired = wants(bad="v1")
     walk.take(decide.queue_refused(walk.desired, walk.memory, "bad", "no such type"))
-    told = "queue 'bad' was refused: no such type; change its declaration"
-    assert walk.reason == told, "it need not answer first"
+    expected = "queue 'bad' was refused: no such type; change its declaration"
+    assert walk.reason == expected, "it need not answer first"
     walk.hear()
-    assert (walk.reason, trouble(walk)) == (told, told)
+    assert (walk.reason, trouble(walk)) == (expected, expected)
     walk.desired = wants(bad="v2")
     walk.hear()
     assert (walk.reason, trouble(walk)) == (ANSWERS, "")

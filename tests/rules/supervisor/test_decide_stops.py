@@ -40,7 +40,7 @@ TWO = RunningTasks(2, 45.0)
 ASKED = replace(DESIRED, restarts_asked=1)
 
 
-def told(reason):
+def reported(reason):
     return (PendingEvent("instance.stopping", reason),)
 
 
@@ -59,7 +59,7 @@ def stopping_for(desired, tasks=None, *, before=DESIRED, policy=PATIENT):
 
 def test_stops_gracefully_then_by_force_then_kills():
     walk = stopping_for(UNWANTED, policy=POLICY)
-    assert walk.last.events == told("it is not enabled; its tasks have 60 s to finish")
+    assert walk.last.events == reported("it is not enabled; its tasks have 60 s to finish")
     for now, signal, why in (
         (60, "QUIT", "it has not ended within 60 s: QUIT, which drops its running tasks"),
         (70, "KILL", "it has not ended within 70 s: KILL"),
@@ -67,7 +67,7 @@ def test_stops_gracefully_then_by_force_then_kills():
     ):
         assert walk.see(sees(), at=now - 1) == ()
         assert walk.see(sees(), at=now) == (Signal(signal),)
-        assert (walk.last.events, walk.reason) == (told(why), why)
+        assert (walk.last.events, walk.reason) == (reported(why), why)
     assert walk.see(sees(KILLED), at=81) == (KillLeftovers(),)
     assert (walk.state, walk.reason) == (InstanceState.STOPPED, "it is not enabled")
 
@@ -144,7 +144,7 @@ def test_tasks_have_all_the_time_that_they_take():
     assert walk.reason == "it is not enabled; it finishes its tasks first"
     walk.take(stopping.counted(walk.memory, TWO))
     assert walk.reason.endswith("finishes its 2 tasks first, the longest has run for 45 s")
-    assert walk.last.events == told(walk.reason)
+    assert walk.last.events == reported(walk.reason)
     assert walk.see(sees(), at=100 * HOUR) == ()
     assert walk.see(sees(KILLED)) == (KillLeftovers(),)
 

@@ -86,10 +86,10 @@ def test_names_the_backups_of_a_damaged_database(sqlite_url, sqlite_path, databa
         database(sqlite_url)
 
 
-@pytest.mark.parametrize("place", ["{0}/file/x", "/proc/cyme.sqlite", "{0}/missing/x", "{0}"])
-def test_says_so_where_it_cannot_write(place, tmp_path, database):
+@pytest.mark.parametrize("location", ["{0}/file/x", "/proc/cyme.sqlite", "{0}/missing/x", "{0}"])
+def test_says_so_where_it_cannot_write(location, tmp_path, database):
     (tmp_path / "file").touch()
-    path = place.format(tmp_path)
+    path = location.format(tmp_path)
     with pytest.raises(DatabaseUnusable, match=f"{path} cannot be written"):
         database(f"sqlite://{path}")
 

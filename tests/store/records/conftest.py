@@ -21,6 +21,6 @@ def store():
 def record_store(store, clock):
     record_store = RecordStore(store, clock, "b1")
     record_store.load()
-    record_store.told = []
-    record_store.listen(lambda records, here: record_store.told.append((records, here)))
+    record_store.notified = []
+    record_store.listen(lambda records, here: record_store.notified.append((records, here)))
     return record_store

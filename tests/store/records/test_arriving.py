@@ -22,7 +22,7 @@ def test_what_is_new_is_made_durable_and_told_as_written_elsewhere(record_store,
     assert record_store.merge([new, APP, later, INSTANCE, older], 1.0) == []
     assert (record_store.app("new"), record_store.queue("shop", "tasks")) == (new, later)
     assert record_store.merge([new, APP, later, INSTANCE, older], 1.0) == []
-    assert (record_store.told, store.writes) == ([([new, later], False)], [(new, later)])
+    assert (record_store.notified, store.writes) == ([([new, later], False)], [(new, later)])
 
 
 def test_versions_of_one_record_that_arrive_together_are_one(record_store, store):
@@ -36,7 +36,7 @@ def test_what_another_branch_answered_with_is_known_at_once_and_written_later(re
     changed = replace(INSTANCE, stamp=Stamp(5, 0, "b1"), version=2)
     record_store.learn([changed, APP])
     assert (record_store.instance("w1"), store.writes) == (changed, [])
-    assert record_store.told == [([changed], False)]
+    assert record_store.notified == [([changed], False)]
     later = replace(changed, stamp=record_store.next_stamp(), version=3)
     record_store.learn([later, records.app("new")])
     store.failure = StorageFull("The disk is full.")
@@ -62,11 +62,13 @@ def test_a_bounded_number_of_each_kind_is_held(record_store, clock, monkeypatch,
     assert record_store.merge([*apps, instance, *queues], 1.0) == [apps[1], instance, *queues[2:]]
     assert [record_store.count(kind, deleted=False) for kind in (App, Instance, Queue)] == [2, 1, 3]
     assert record_store.merge([TAKEN], 1.0) == [], "what is known may change"
-    told = "records of other branches are dropped: the limit on the number of records is reached"
-    assert caplog.messages == [told]
+    expected = (
+        "records of other branches are dropped: the limit on the number of records is reached"
+    )
+    assert caplog.messages == [expected]
     clock.advance(DROPPED_LOG_PERIOD_S)
     assert record_store.merge([apps[1]], 1.0) == [apps[1]]
-    assert caplog.messages == [told, told]
+    assert caplog.messages == [expected, expected]
 
 
 def test_tombstones_take_no_room_of_what_is_there_and_make_room_when_forgotten(

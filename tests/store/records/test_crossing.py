@@ -104,11 +104,11 @@ _versions = st.lists(_recent, min_size=1, max_size=3)
 def test_whatever_crosses_memory_and_store_come_to_the_same(actions, switches):
     store = MemoryStore()
     record_store = RecordStore(store, FakeClock(), "b1")
-    told, turns = [], iter(switches)
-    record_store.listen(lambda heard, _here: told.extend(heard))
+    notified, remaining = [], iter(switches)
+    record_store.listen(lambda heard, _here: notified.extend(heard))
 
     def dawdle(_records):
-        for _ in range(next(turns, 0)):
+        for _ in range(next(remaining, 0)):
             gevent.sleep(0)
 
     store.before_write = dawdle
@@ -120,4 +120,4 @@ def test_whatever_crosses_memory_and_store_come_to_the_same(actions, switches):
     record_store.keep_learned()
     together = reduce(merged, [version for _, versions in actions for version in versions])
     assert [record_store.same(together)] == [together] == store.load()
-    assert (told[-1], record_store._being_written) == (together, set())
+    assert (notified[-1], record_store._being_written) == (together, set())

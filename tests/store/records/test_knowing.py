@@ -78,7 +78,7 @@ def test_a_commit_is_durable_then_applied_then_told(record_store, store):
     assert record_store.commit([changed], 1.0) == [both]
     assert record_store.commit([INSTANCE], 1.0) == [both]
     assert store.writes == [(both,)]
-    assert record_store.told == [([both], True)] * 2
+    assert record_store.notified == [([both], True)] * 2
 
 
 @pytest.mark.parametrize("failure", [StorageFull("The disk is full."), DeadlineExceeded("slow")])
@@ -86,7 +86,7 @@ def test_what_the_store_refuses_is_not_applied(record_store, store, failure):
     new, store.failure = records.app("new"), failure
     with pytest.raises(type(failure)):
         record_store.commit([new], 1.0)
-    assert (record_store.app("new"), record_store.told) == (None, [])
+    assert (record_store.app("new"), record_store.notified) == (None, [])
     is_full = isinstance(failure, StorageFull)
     assert record_store.storage_fault() == ("The disk is full." if is_full else None)
     store.failure = None

@@ -26,7 +26,7 @@ def shared(tmp_path_factory, redis_url):
     wanted = launch(redis_url, env={"MINE": "it's 100 %"})
     ground.multi.log(wanted.instance, "its directory is made for this")
     # It names a stranger, beside which Celery would not start.
-    (ground.place(wanted.instance) / "worker.pid").write_text("1\n")
+    (ground.directory_of(wanted.instance) / "worker.pid").write_text("1\n")
     ground.instance, ground.process = ground.start_ready(wanted)
     yield ground
     ground.clear()

@@ -56,7 +56,7 @@ class Ground:
     def send(self, instance, task, *args):
         self.app.send_task(task, args=args, queue=f"dq.{instance}")
 
-    def place(self, instance):
+    def directory_of(self, instance):
         return self.directory / instance
 
     def clear(self):
@@ -64,7 +64,7 @@ class Ground:
         processes = Processes()
         root = f"{self.directory.resolve()}/"
         processes.kill_all(
-            lambda: processes.carrying("CYME_WORKER", lambda mark: mark.startswith(root))
+            lambda: processes.carrying("CYME_WORKER", lambda marker: marker.startswith(root))
         )
 
 

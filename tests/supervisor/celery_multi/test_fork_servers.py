@@ -55,19 +55,19 @@ def report(path):
 
 
 class Shop:
-    def __init__(self, ground, place):
-        self.ground, self.multi, self.place = ground, ground.multi, place
-        place.mkdir()
-        (place / "sample_app.py").write_text(APPLICATION)
-        (place / "letters").write_text("abc")
+    def __init__(self, ground, directory):
+        self.ground, self.multi, self.directory = ground, ground.multi, directory
+        directory.mkdir()
+        (directory / "sample_app.py").write_text(APPLICATION)
+        (directory / "letters").write_text("abc")
         self.write("PRICE = 1")
 
     def write(self, prices):
-        (self.place / "prices.py").write_text(prices + "\n")
+        (self.directory / "prices.py").write_text(prices + "\n")
         time.sleep(0.02)  # the start time of a process is exact to 10 ms
 
     def launch(self, name, **more):
-        more = {"workdir": str(self.place), "python": PYTHON, "pool": "solo", **more}
+        more = {"workdir": str(self.directory), "python": PYTHON, "pool": "solo", **more}
         wanted = launch(self.ground.broker_url, instance=name, **more)
         return replace(wanted, config=(("task_time_limit", "(int)99"),))
 
@@ -85,14 +85,14 @@ class Shop:
 
     def report(self, name):
         eventually(lambda: READY in self.ground.log(name), WAIT_S)
-        path = self.place.parent / f"{name}.json"
+        path = self.directory.parent / f"{name}.json"
         self.ground.send(name, "report", str(path))
         eventually(path.exists, WAIT_S)
         return json.loads(path.read_text())
 
     def servers(self):
         """Return the pids of all processes that have loaded the application."""
-        return [int(pid) for pid in (self.place / "loads").read_text().split()]
+        return [int(pid) for pid in (self.directory / "loads").read_text().split()]
 
 
 @pytest.fixture
@@ -131,7 +131,7 @@ def test_a_forked_worker_is_like_a_cold_one(shop, ground):
     forked, _, cold = (sum(ground.multi.proportional_memory(pids).values()) for pids in trees)
     assert forked == pytest.approx(cold, rel=0.25)
 
-    (ground.place("w1") / "worker.json").unlink()
+    (ground.directory_of("w1") / "worker.json").unlink()
     assert ground.branch().find("w1").pid == workers["w1"].pid
     ground.multi.signal("w1", workers["w1"], "TERM")
     ground.multi.signal("w2", workers["w2"], "KILL")
@@ -152,15 +152,15 @@ def test_a_pool_patches_before_the_application_is_imported(shop, pool):
 
 def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
     assert shop.why_cold() == ""
-    (shop.place / "new.log").touch()
+    (shop.directory / "new.log").touch()
     assert (shop.why_cold(), len(shop.servers())) == ("", 1)
-    before = (shop.place / "prices.py").stat()
+    before = (shop.directory / "prices.py").stat()
     shop.write("PRICE = 22")
-    os.utime(shop.place / "prices.py", ns=(before.st_atime_ns, before.st_mtime_ns))
+    os.utime(shop.directory / "prices.py", ns=(before.st_atime_ns, before.st_mtime_ns))
     time.sleep(0.02)  # a change in the tick in which a server starts counts as a later one
     shop.start("w")
     assert shop.report("w")["price"] == 22
-    (shop.place / "local_settings.py").touch()
+    (shop.directory / "local_settings.py").touch()
     time.sleep(0.02)
     assert (shop.why_cold(), len(shop.servers())) == ("", 3)
     asked = CodeVersion(not_before=time.monotonic())
@@ -173,25 +173,25 @@ def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
     [
         (
             "from threading import *; Thread(target=Event().wait, name='tick').start()",
-            "importing prices (at {place}/prices.py, line 1) starts the thread 'tick'",
+            "importing prices (at {directory}/prices.py, line 1) starts the thread 'tick'",
         ),
         (
             "import _thread, time; _thread.start_new_thread(time.sleep, (99,))",
-            "importing prices (imported at {place}/sample_app.py, line 5) starts a thread",
+            "importing prices (imported at {directory}/sample_app.py, line 5) starts a thread",
         ),
         (
             "import os, redis\nr = redis.from_url(os.environ['CELERY_BROKER_URL']); r.ping()",
-            "importing prices (at {place}/prices.py, line 2) opens a connection to ",
+            "importing prices (at {directory}/prices.py, line 2) opens a connection to ",
         ),
         ("import multiprocessing; lock = multiprocessing.Lock()", "line 5) creates memory that"),
-        ("import fcntl; f = open('x', 'a'); fcntl.flock(f, 2)", "locks the file {place}/x"),
+        ("import fcntl; f = open('x', 'a'); fcntl.flock(f, 2)", "locks the file {directory}/x"),
         ("raise KeyError('open sesame')", "as it loaded the application: KeyError: '****"),
     ],
     ids=["thread", "native thread", "connection", "semaphore", "lock", "error"],
 )
 def test_a_refusal_names_its_cause(shop, code, why):
     shop.write(code)
-    assert why.format(place=shop.place) in shop.why_cold(env={"PASSWORD": "open sesame"})
+    assert why.format(directory=shop.directory) in shop.why_cold(env={"PASSWORD": "open sesame"})
 
 
 def test_a_refusal_is_remembered_until_the_code_changes(shop):

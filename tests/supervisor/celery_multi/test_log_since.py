@@ -53,7 +53,7 @@ def fill(log, numbers, form, *, noted=True):
         at = BEGAN + number * STEP_S
         log.write(form(at, f"task {number}"), at=at)
         if noted:
-            record_size(log.place)
+            record_size(log.directory)
 
 
 def since(log, seconds):
@@ -112,14 +112,14 @@ def test_what_is_written_after_a_log_was_opened_is_left_for_later(log, later):
 
 def test_a_size_is_noted_only_when_the_log_has_grown(log):
     fill(log, [0, 0, 0], lambda *_: "")
-    assert list(noted_sizes(log.place).values()) == [[(BEGAN, 0)]]
-    assert (log.place / TIMES_FILE).stat().st_mode & 0o777 == 0o600
+    assert list(noted_sizes(log.directory).values()) == [[(BEGAN, 0)]]
+    assert (log.directory / TIMES_FILE).stat().st_mode & 0o777 == 0o600
 
 
 def test_the_noted_sizes_are_bounded_and_the_latest_stay_close(log, monkeypatch):
     monkeypatch.setattr(log_since, "TIMES_BYTES_MAX", 2_000)
     fill(log, range(400), TIMELESS["no time"])
-    (noted,) = noted_sizes(log.place).values()
+    (noted,) = noted_sizes(log.directory).values()
     assert len(noted) < 100
     assert [at for at, _ in noted[-20:]] == [BEGAN + number * STEP_S for number in range(380, 400)]
 
@@ -135,5 +135,5 @@ def test_the_noted_sizes_are_bounded_and_the_latest_stay_close(log, monkeypatch)
 )
 def test_a_size_counts_only_for_the_file_that_had_it(log, noted, found):
     lines = [f"{at} {inode} {size}\n" for at, (inode, size) in enumerate(noted)]
-    (log.place / TIMES_FILE).write_bytes("".join([*lines, "17738\nx y z\n"]).encode() + b"\xff")
-    assert noted_sizes(log.place) == found
+    (log.directory / TIMES_FILE).write_bytes("".join([*lines, "17738\nx y z\n"]).encode() + b"\xff")
+    assert noted_sizes(log.directory) == found

@@ -133,20 +133,24 @@ def test_a_reader_waits_while_the_files_are_gone(log):
 
 
 def test_only_a_large_log_is_rotated_and_only_so_many_are_kept(log):
-    tend(log.place, LogLimits(bytes_max=1))
+    tend(log.directory, LogLimits(bytes_max=1))
     log.write("12")
-    tend(log.place, LogLimits(bytes_max=2))
-    tend(log.place, LogLimits(bytes_max=0))
-    assert {each.name for each in log.place.iterdir()} == {"worker.log", TIMES_FILE}
+    tend(log.directory, LogLimits(bytes_max=2))
+    tend(log.directory, LogLimits(bytes_max=0))
+    assert {each.name for each in log.directory.iterdir()} == {"worker.log", TIMES_FILE}
     for _ in range(4):
         log.write("123")
-        tend(log.place, LogLimits(bytes_max=2, kept=3))
-    assert sorted(each.name for each in log.place.iterdir()) == [
+        tend(log.directory, LogLimits(bytes_max=2, kept=3))
+    assert sorted(each.name for each in log.directory.iterdir()) == [
         *("worker.log", "worker.log.1", "worker.log.2", "worker.log.3", TIMES_FILE)
     ]
     log.write("123")
-    tend(log.place, LogLimits(bytes_max=2, kept=1))
-    assert {each.name for each in log.place.iterdir()} == {"worker.log", "worker.log.1", TIMES_FILE}
+    tend(log.directory, LogLimits(bytes_max=2, kept=1))
+    assert {each.name for each in log.directory.iterdir()} == {
+        "worker.log",
+        "worker.log.1",
+        TIMES_FILE,
+    }
     assert log.path.stat().st_mode & 0o777 == 0o600
 
 
@@ -154,45 +158,45 @@ def test_only_a_large_log_is_rotated_and_only_so_many_are_kept(log):
 
 
 def test_what_a_worker_prints_is_added_to_its_log_once(log):
-    output = open_output(log.place)
+    output = open_output(log.directory)
     log.write("logged\n")
     os.write(output, b"printed\n")
-    tend(log.place, LogLimits())
-    tend(log.place, LogLimits())
+    tend(log.directory, LogLimits())
+    tend(log.directory, LogLimits())
     os.write(output, b"no end")
-    assert tail(log.place, 9) == ("logged", "printed", "no end")
-    tend(log.place, LogLimits())
+    assert tail(log.directory, 9) == ("logged", "printed", "no end")
+    tend(log.directory, LogLimits())
     assert log.path.read_text() == "logged\nprinted\nno end\n"
-    assert tail(log.place, 2) == ("printed", "no end")
+    assert tail(log.directory, 2) == ("printed", "no end")
 
 
 def test_a_line_that_a_worker_is_printing_is_not_broken(log):
-    output = open_output(log.place)
+    output = open_output(log.directory)
     os.write(output, b"Traceback\n    ^^")
-    tend(log.place, LogLimits())
+    tend(log.directory, LogLimits())
     os.write(output, b"^^\nKeyError")
-    tend(log.place, LogLimits())
+    tend(log.directory, LogLimits())
     assert log.path.read_text() == "Traceback\n    ^^^^\n"
-    os.utime(log.place / "worker.out", (0, 0))
-    tend(log.place, LogLimits())
-    assert tail(log.place, 2) == ("    ^^^^", "KeyError")
+    os.utime(log.directory / "worker.out", (0, 0))
+    tend(log.directory, LogLimits())
+    assert tail(log.directory, 2) == ("    ^^^^", "KeyError")
 
 
 def test_what_a_worker_printed_before_it_ended_outlives_its_successor(log):
-    os.write(open_output(log.place), b"last words\n")
-    os.write(open_output(log.place), b"first words\n")
+    os.write(open_output(log.directory), b"last words\n")
+    os.write(open_output(log.directory), b"first words\n")
     assert log.path.read_text() == "last words\n"
-    assert tail(log.place, 9) == ("first words",)
+    assert tail(log.directory, 9) == ("first words",)
 
 
 def test_the_last_lines_are_those_of_the_present_worker(log):
     log.write("1\n")
-    open_output(log.place)
+    open_output(log.directory)
     log.write("2\n")
-    assert tail(log.place, 9) == ("2",)
+    assert tail(log.directory, 9) == ("2",)
     log.rotate()
     log.write("3\n")
-    assert tail(log.place, 9) == ("2", "3")
+    assert tail(log.directory, 9) == ("2", "3")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk, which takes root")
@@ -211,24 +215,24 @@ def test_a_full_disk_is_told_before_a_worker_ends_of_it(tmp_path):
 
 
 def test_a_worker_that_prints_and_prints_fills_no_disk(log):
-    output = open_output(log.place)
+    output = open_output(log.directory)
     os.write(output, b"flood\n" * 500_000)
-    tend(log.place, LogLimits())
-    assert (log.place / "worker.out").stat().st_size == 0
+    tend(log.directory, LogLimits())
+    assert (log.directory / "worker.out").stat().st_size == 0
     assert log.path.stat().st_size <= 300_000
     os.write(output, b"after\n")
-    tend(log.place, LogLimits())
-    assert tail(log.place, 1) == ("after",)
+    tend(log.directory, LogLimits())
+    assert tail(log.directory, 1) == ("after",)
 
 
 def test_a_log_that_cannot_be_tended_is_told_of_once(log, caplog):
-    multi = CeleryMulti(log.place.parent, Interpreter(log.place, {}))
-    told = []
+    multi = CeleryMulti(log.directory.parent, Interpreter(log.directory, {}))
+    reported = []
     for is_broken in (True, True, False, True):
         if is_broken:
-            (log.place / "worker.out").mkdir(exist_ok=True)
+            (log.directory / "worker.out").mkdir(exist_ok=True)
         else:
-            (log.place / "worker.out").rmdir()
+            (log.directory / "worker.out").rmdir()
         multi.tend_logs()
-        told.append(caplog.text.count("cannot rotate the log of w1: "))
-    assert told == [1, 1, 1, 2]
+        reported.append(caplog.text.count("cannot rotate the log of w1: "))
+    assert reported == [1, 1, 1, 2]

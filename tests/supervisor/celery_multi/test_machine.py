@@ -32,8 +32,8 @@ def test_names_what_a_worker_would_lack(tmp_path, monkeypatch, python, workdir, 
     access = os.access
     monkeypatch.setattr(os, "access", lambda at, how: "closed" not in str(at) and access(at, how))
     python, workdir = (each and str(tmp_path / each) for each in (python, workdir))
-    told = LocalMachine().lacks(python, workdir)
-    assert (lacks in told) if lacks else not told
+    lack = LocalMachine().lacks(python, workdir)
+    assert (lacks in lack) if lacks else not lack
 
 
 @pytest.mark.parametrize(("option", "has_beat"), [("-B", True), ("--beat", True), ("-E", False)])

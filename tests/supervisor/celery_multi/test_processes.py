@@ -37,20 +37,20 @@ def processes():
 
 
 class Children:
-    def __init__(self, mark):
-        self.mark = mark
+    def __init__(self, marker):
+        self.marker = marker
         self._children = []
 
     def start(self, code=SLEEPER):
         child = subprocess.Popen(
-            [sys.executable, "-c", code], env={**os.environ, "CYME_TEST_MARK": self.mark}
+            [sys.executable, "-c", code], env={**os.environ, "CYME_TEST_MARK": self.marker}
         )
         self._children.append(child)
         return child
 
     def end(self):
         processes = Processes()
-        processes.kill_all(lambda: processes.carrying("CYME_TEST_MARK", self.mark.__eq__))
+        processes.kill_all(lambda: processes.carrying("CYME_TEST_MARK", self.marker.__eq__))
         for child in self._children:
             child.wait(5)
 
@@ -132,13 +132,13 @@ def test_finds_whoever_carries_a_mark(processes, children):
     family = eventually(lambda: len(each := processes.descendants(child.pid)) == 2 and each)
     assert not processes.leads_session(family[0].pid)
     eventually(lambda: processes.leads_session(family[1].pid))
-    found = processes.carrying("CYME_TEST_MARK", children.mark.__eq__)
+    found = processes.carrying("CYME_TEST_MARK", children.marker.__eq__)
     assert {process.pid for process in found} == {
         child.pid,
         *(member.pid for member in processes.descendants(child.pid)),
     }
-    assert set(found.values()) == {children.mark}
-    assert processes.variable(child.pid, "CYME_TEST_MARK") == children.mark
+    assert set(found.values()) == {children.marker}
+    assert processes.variable(child.pid, "CYME_TEST_MARK") == children.marker
     assert processes.variable(child.pid, "CYME_TEST_MAR") is None
 
 
@@ -146,15 +146,15 @@ def test_others_run_while_all_processes_are_looked_at(processes, children):
     children.start()
     begun, (reading, writing) = [], os.pipe()
 
-    def accepts(mark):
-        begun.append(mark)
+    def accepts(marker):
+        begun.append(marker)
         return os.read(reading, 1) == b"x"
 
     looking = gevent.spawn(processes.carrying, "CYME_TEST_MARK", accepts)
     # What kept the others waiting would wait for ever for this byte.
     eventually(lambda: begun)
     os.write(writing, b"x" * 1000)
-    assert children.mark in looking.get(timeout=30).values()
+    assert children.marker in looking.get(timeout=30).values()
     os.close(reading)
     os.close(writing)
 
@@ -186,10 +186,12 @@ while os.fork():
 time.sleep(600)
 """
     children.start(code)
-    eventually(lambda: len(processes.carrying("CYME_TEST_MARK", children.mark.__eq__)) > 2)
-    killed = processes.kill_all(lambda: processes.carrying("CYME_TEST_MARK", children.mark.__eq__))
+    eventually(lambda: len(processes.carrying("CYME_TEST_MARK", children.marker.__eq__)) > 2)
+    killed = processes.kill_all(
+        lambda: processes.carrying("CYME_TEST_MARK", children.marker.__eq__)
+    )
     assert killed > 2
-    assert not processes.carrying("CYME_TEST_MARK", children.mark.__eq__)
+    assert not processes.carrying("CYME_TEST_MARK", children.marker.__eq__)
 
 
 def test_reads_a_command_name_full_of_parentheses(processes, children):

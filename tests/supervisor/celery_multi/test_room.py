@@ -8,13 +8,13 @@ from cyme.supervisor.celery_multi import room
 def test_nothing_stands_in_the_way_and_nothing_is_left(ground):
     launch = ground.launch_idle()
     assert ground.multi.obstacle(launch) == ""
-    assert list(ground.place(launch.instance).iterdir()) == []
+    assert list(ground.directory_of(launch.instance).iterdir()) == []
 
 
 def test_a_full_disk_stands_in_the_way(ground):
     launch = ground.launch_idle()
-    ground.place(launch.instance).mkdir(parents=True)
-    (ground.place(launch.instance) / "room.probe").symlink_to("/dev/full")
+    ground.directory_of(launch.instance).mkdir(parents=True)
+    (ground.directory_of(launch.instance) / "room.probe").symlink_to("/dev/full")
     assert "No space left on device" in ground.multi.obstacle(launch)
 
 

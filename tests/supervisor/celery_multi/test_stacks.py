@@ -62,16 +62,18 @@ def test_a_machine_without_py_spy_says_how_to_get_it(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("said", "told"),
+    ("output", "expected"),
     [
         ("Permission Denied: Try running again with elevated permissions", "ptrace_scope"),
         ("Error: Operation not permitted (os error 1)", "SYS_PTRACE"),
         ("Error: it is no Python", "it is no Python"),
     ],
 )
-def test_who_may_not_read_hears_what_the_machine_must_allow(tmp_path, monkeypatch, said, told):
-    refusing(tmp_path, monkeypatch, f"echo '{said}' >&2; exit 1")
-    with pytest.raises(NotSupported, match=told):
+def test_who_may_not_read_hears_what_the_machine_must_allow(
+    tmp_path, monkeypatch, output, expected
+):
+    refusing(tmp_path, monkeypatch, f"echo '{output}' >&2; exit 1")
+    with pytest.raises(NotSupported, match=expected):
         read_stacks(1, 10.0)
 
 

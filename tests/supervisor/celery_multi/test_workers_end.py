@@ -79,7 +79,7 @@ def test_what_a_dead_worker_left_behind_is_not_taken_for_it_but_killed(ground, t
     eventually(lambda: not is_alive(process))
     assert ground.branch().find(instance) is None
     for name in ("worker.json", "worker.pid"):
-        (ground.place(instance) / name).unlink()
+        (ground.directory_of(instance) / name).unlink()
     assert ground.branch().find(instance) is None
     assert is_alive(escaped)
     assert ground.branch().kill_leftovers(instance) >= 1
@@ -120,7 +120,7 @@ def test_signals_reach_the_worker_behind_a_script(ground, tmp_path):
     script.write_text(f'#!/bin/sh\nexport SOMETHING=1\n{sys.executable} "$@"\n')
     script.chmod(0o755)
     instance, process = ground.start_ready(launch(ground.broker_url, python=str(script)))
-    written = int((ground.place(instance) / "worker.pid").read_text())
+    written = int((ground.directory_of(instance) / "worker.pid").read_text())
     assert ground.multi.observe(process).pids[0] == written
     assert written != process.pid
     # Whoever comes next knows the worker too, and not only the script.

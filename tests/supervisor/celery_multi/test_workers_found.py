@@ -24,17 +24,17 @@ pytestmark = pytest.mark.redis
 # --- find -------------------------------------------------------------------------------------
 
 
-def lose_record(place):
-    (place / "worker.json").unlink()
+def lose_record(directory):
+    (directory / "worker.json").unlink()
 
 
-def damage_record(place):
-    (place / "worker.json").write_text('{"pid": ')
+def damage_record(directory):
+    (directory / "worker.json").write_text('{"pid": ')
 
 
-def lose_all(place):
-    lose_record(place)
-    (place / "worker.pid").unlink()
+def lose_all(directory):
+    lose_record(directory)
+    (directory / "worker.pid").unlink()
 
 
 def test_a_branch_that_starts_anew_finds_its_workers(ground):
@@ -43,7 +43,7 @@ def test_a_branch_that_starts_anew_finds_its_workers(ground):
     assert ground.branch().find("never-started") is None
     unknown = replace(process, digest="")
     for lose in (lose_record, damage_record, lose_all):
-        lose(ground.place(instance))
+        lose(ground.directory_of(instance))
         branch = ground.branch()
         assert branch.find(instance) == unknown
         assert ground.branch().find(instance) == unknown, "what was found is written down again"
@@ -77,16 +77,16 @@ def test_what_a_worker_was_told_of_is_kept_beside_who_it_is(ground):
 
 def test_a_worker_that_never_was_has_a_log_that_says_why(ground):
     ground.multi.log("w1", "it has no\nbroker")
-    lines = (ground.place("w1") / "worker.log").read_text().splitlines()
+    lines = (ground.directory_of("w1") / "worker.log").read_text().splitlines()
     assert re.fullmatch(r"\[[-\d]{10} [:,\d]{12}: ERROR/cyme\] it has no broker", *lines)
-    ground.place("w2").write_text("no directory")
+    ground.directory_of("w2").write_text("no directory")
     ground.multi.log("w2", "nothing is raised")
 
 
 def test_no_files_are_removed_while_logs_are_written(ground, monkeypatch):
-    place = ground.place("w1")
-    place.mkdir(parents=True)
-    (place / "worker.out").write_text("last words\n")
+    directory = ground.directory_of("w1")
+    directory.mkdir(parents=True)
+    (directory / "worker.out").write_text("last words\n")
     written, goes_on = os.pipe()
     begun = []
 
@@ -100,43 +100,43 @@ def test_no_files_are_removed_while_logs_are_written(ground, monkeypatch):
     eventually(lambda: begun)
     removing = gevent.spawn(ground.multi.discard, "w1")
     removing.join(0.2)
-    is_there = (place / "worker.out").exists()
+    is_there = (directory / "worker.out").exists()
     os.write(goes_on, b"1")
     gevent.joinall([tending, removing], timeout=10, raise_error=True)
     assert is_there
-    assert not place.exists()
+    assert not directory.exists()
     os.close(written)
     os.close(goes_on)
 
 
 def test_discards_the_files_of_one_instance_alone(ground):
     for name in ("w1", "w2"):
-        ground.place(name).mkdir(parents=True)
-        (ground.place(name) / "worker.log").touch()
+        ground.directory_of(name).mkdir(parents=True)
+        (ground.directory_of(name) / "worker.log").touch()
     ground.multi.discard("w1")
-    assert not ground.place("w1").exists()
-    assert ground.place("w2").exists()
+    assert not ground.directory_of("w1").exists()
+    assert ground.directory_of("w2").exists()
     with pytest.raises(InvalidRequest):
         ground.multi.discard("..")
-    assert ground.place("w2").exists()
+    assert ground.directory_of("w2").exists()
 
 
 def test_the_log_of_what_moved_away_is_kept_for_a_week_or_until_it_is_back(ground, monkeypatch):
     wanted = ground.launch_idle()
     instance, process = ground.start(wanted)
-    place = ground.place(instance)
+    directory = ground.directory_of(instance)
     ground.multi.signal(instance, process, "KILL")
     ground.multi.discard(instance, keep_log=True)
-    assert {path.name for path in place.iterdir()} == {"worker.log", "worker.left"}
+    assert {path.name for path in directory.iterdir()} == {"worker.log", "worker.left"}
     ground.multi.tend_logs()
-    assert (place / "worker.log").exists()
+    assert (directory / "worker.log").exists()
     _, process = ground.start(wanted)
-    assert not (place / "worker.left").exists()
+    assert not (directory / "worker.left").exists()
     ground.multi.signal(instance, process, "KILL")
     ground.multi.discard(instance, keep_log=True)
     monkeypatch.setattr(log_rotation, "LEFT_S", -1.0)
     ground.multi.tend_logs()
-    assert not place.exists()
+    assert not directory.exists()
 
 
 def test_observing_costs_next_to_nothing(shared):
@@ -149,22 +149,22 @@ def test_observing_costs_next_to_nothing(shared):
 
 
 def test_a_worker_and_its_pool_go_on_logging_when_the_log_is_rotated(shared):
-    instance, place = shared.instance, shared.place(shared.instance)
+    instance, directory = shared.instance, shared.directory_of(shared.instance)
     small = CeleryMulti(
         shared.directory, Interpreter(shared.directory, {}), log_limits=LogLimits(bytes_max=1)
     )
     small.tend_logs()
-    assert READY in (place / "worker.log.1").read_text()
-    assert (place / "worker.log").read_text() == ""
+    assert READY in (directory / "worker.log.1").read_text()
+    assert (directory / "worker.log").read_text() == ""
     shared.send(instance, "say", "hello")  # the main process logs its receipt, a child the words
-    eventually(lambda: "said hello" in (place / "worker.log").read_text(), 20)
-    text = (place / "worker.log").read_text()
+    eventually(lambda: "said hello" in (directory / "worker.log").read_text(), 20)
+    text = (directory / "worker.log").read_text()
     assert "received" in text
     assert "ForkPoolWorker" in text
     shared.send(instance, "print_raw", "bare words")
-    eventually(lambda: "bare words" in (place / "worker.out").read_text(), 20)
+    eventually(lambda: "bare words" in (directory / "worker.out").read_text(), 20)
     shared.multi.tend_logs()
-    assert "bare words" in (place / "worker.log").read_text()
+    assert "bare words" in (directory / "worker.log").read_text()
 
 
 def test_those_of_many_instances_that_never_ran_are_looked_for_at_once(tmp_path, monkeypatch):

@@ -21,19 +21,19 @@ pytestmark = pytest.mark.redis
 
 
 def test_starts_a_worker_in_a_session_of_its_own(shared):
-    process, place = shared.process, shared.place(shared.instance)
+    process, directory = shared.process, shared.directory_of(shared.instance)
     assert os.getsid(process.pid) == process.pid
     process_status = shared.multi.observe(process)
     assert process_status.state is ProcessState.ALIVE
     assert process_status.pids[0] == process.pid
     assert len(process_status.pids) == 2  # one pool process
     assert process_status.cpu_s > 0.1
-    assert (place / "worker.pid").read_text().strip() == str(process.pid)
-    record = place / "worker.json"
+    assert (directory / "worker.pid").read_text().strip() == str(process.pid)
+    record = directory / "worker.json"
     assert json.loads(record.read_text())["digest"] == "d1"
     assert stat.S_IMODE(record.stat().st_mode) == 0o600
-    assert stat.S_IMODE((place / "worker.log").stat().st_mode) == 0o600
-    assert stat.S_IMODE(place.stat().st_mode) == 0o700
+    assert stat.S_IMODE((directory / "worker.log").stat().st_mode) == 0o600
+    assert stat.S_IMODE(directory.stat().st_mode) == 0o700
 
 
 def test_gives_a_worker_the_branchs_environment_without_what_is_its_own(shared):

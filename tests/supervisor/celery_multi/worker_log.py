@@ -8,9 +8,9 @@ from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 
 class Log:
     def __init__(self, directory):
-        self.place = directory / "w1"
-        self.place.mkdir()
-        self.path = self.place / "worker.log"
+        self.directory = directory / "w1"
+        self.directory.mkdir()
+        self.path = self.directory / "worker.log"
         self.files = WorkerLogFiles(directory)
 
     def write(self, data, *, at=None):
@@ -21,7 +21,7 @@ class Log:
             os.utime(self.path, (at, at))
 
     def rotate(self, kept=5):
-        tend(self.place, LogLimits(bytes_max=1, kept=kept))
+        tend(self.directory, LogLimits(bytes_max=1, kept=kept))
 
     def begin(self, lines=None, since=None, *, whole=False):
         return self.files.begin("w1", lines=lines, since=since, whole=whole)
