@@ -226,7 +226,7 @@ def test_labels_are_taken_as_text_or_json_and_shown_as_an_object(client):
     assert (wrong.status_code, "zone=a,disk=ssd" in wrong.json["detail"]) == (400, True)
 
 
-def test_tells_nothing_of_an_error_nobody_foresaw_but_its_id(branch, caplog):
+def test_reveals_nothing_of_an_error_nobody_foresaw_but_its_id(branch, caplog):
     def broken(_records):
         raise IndexError("within")
 

@@ -50,7 +50,7 @@ def answers(branch, **answers):
     branch.members.answer = answer
 
 
-def test_a_branch_tells_all_about_itself(branch, here):
+def test_a_branch_reports_all_about_itself(branch, here):
     assert branch.client.get("/branches/").json == ["branch1", "branch2"]
     reply = branch.client.get("/branches/branch1/")
     assert "age" not in reply.headers
@@ -99,7 +99,7 @@ def test_the_cluster_is_shown_as_this_branch_sees_it(branch, here):
     }  # fmt: skip
 
 
-def test_vitals_tell_of_branches_instances_queues_and_tasks(branch):
+def test_vitals_report_branches_instances_queues_and_tasks(branch):
     branch.client.put("/shop/instances/w1/?branch=branch1")
     worker = {"cpu": 0.123, "memory_bytes": 7, "processes": 2, "uptime_s": 60.0, "slots": 4}
     branch.supervisor.told = [InstanceVitals(name="w1", **worker | {"cpu": 0.12345})]

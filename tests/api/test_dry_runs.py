@@ -23,7 +23,7 @@ def tried(client, *changes, **headers):
     }
 
 
-def test_all_that_would_be_refused_is_told_and_nothing_is_changed(branch, client):
+def test_all_that_would_be_refused_is_reported_and_nothing_is_changed(branch, client):
     for kind, parameters, faults in (
         ("app", {}, {}),
         ("app", {"broker": "amqp://u:s3/cret@h", "polo": 1},

@@ -23,7 +23,7 @@ from tests.waiting import eventually
 AS_VIEWER, AS_OPERATOR = (f"Authorization: {each['Authorization']}" for each in (VIEWER, OPERATOR))
 
 
-def test_a_stream_says_hello_and_then_what_happens(branch, served):
+def test_a_stream_sends_hello_and_then_what_happens(branch, served):
     record(branch, "before")
     with served.follow() as follower:
         assert (follower.status, follower.headers["content-type"]) == (200, "text/event-stream")
@@ -53,7 +53,7 @@ def test_only_what_is_wanted_is_sent(branch, served):
         assert follower.reasons(2) == ["wanted", "wanted too"]
 
 
-def test_what_is_told_of_tasks_is_sent_to_those_who_want_it(branch, served):
+def test_what_is_reported_of_tasks_is_sent_to_those_who_want_it(branch, served):
     feed = branch.service.feed
     with served.follow() as plain, served.follow("/events/?tasks=1") as curious:
         eventually(lambda: feed.wants_tasks)
@@ -116,7 +116,7 @@ def test_as_a_list_it_is_the_past_alone(branch, query, headers):
         assert [event["reason"] for event in listed] == [f"{n}" for n in range(120 - shown, 120)]
 
 
-def test_what_makes_no_sense_is_told(branch):
+def test_what_makes_no_sense_is_reported(branch):
     for query in ("kind=Instance", "kind=instance.*.x", "limit=1001", "since=yesterday"):
         reply = branch.client.get("/events/", query_string=query)
         assert (reply.status_code, query.partition("=")[0] in reply.text) == (400, True)
@@ -188,7 +188,7 @@ def test_who_is_gone_before_the_first_frame_leaves_nothing_behind(branch):
     streams.stop(1.0)
 
 
-def test_what_was_among_the_past_is_not_told_again():
+def test_what_was_among_the_past_is_not_sent_again():
     listener = listener_of(position=10, known={"b2": Cursor(1, 5)})
     for branch, seq, position, is_new in (
         ("b1", 9, 11, True),
@@ -200,7 +200,7 @@ def test_what_was_among_the_past_is_not_told_again():
         assert listener.lacks(Arrival(position, event)) is is_new
 
 
-def test_rows_tell_of_what_changed_and_of_what_is_gone(branch, served, monkeypatch):
+def test_rows_report_what_changed_and_of_what_is_gone(branch, served, monkeypatch):
     monkeypatch.setattr(rows, "ROWS_S", 0.05)
     branch.client.put("/shop/instances/w0/")
     with served.follow("/events/?rows=1&kind=nothing.at-all") as follower:
@@ -267,7 +267,7 @@ def slow_client(served, context=None):
 
 @pytest.mark.usefixtures("narrow")
 @pytest.mark.parametrize("secured", [False, True])
-def test_a_slow_client_is_told_how_much_it_lost_and_holds_up_nobody(branch, certificate, secured):
+def test_a_slow_client_learns_how_much_it_lost_and_holds_up_nobody(branch, certificate, secured):
     options = {"tls": tls_context(*certificate)} if secured else {}
     context = ssl.create_default_context(cafile=certificate[0]) if secured else None
     with serving(branch, **options) as served, slow_client(served, context) as slow:

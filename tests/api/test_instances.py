@@ -78,7 +78,7 @@ def test_waits_for_the_worker_when_asked_to(branch):
     assert branch.client.get("/instances/").json == ["i1"], "what is refused is not done"
 
 
-def test_creates_and_deletes_later_and_tells_the_name_at_once(client):
+def test_creates_and_deletes_later_and_returns_the_name_at_once(client):
     for path in ("/foo/instances/!/i1/", "/foo/instance/!/i1", "/foo/instances/!/"):
         reply = client.put(path)
         name = reply.json["name"]
@@ -164,7 +164,7 @@ def test_shows_nobody_the_secrets_of_a_workers_broker(branch, monkeypatch):
         assert reply.json == {"pid": 1, "broker": shown}
 
 
-def test_tells_what_a_worker_finishes_and_takes_a_limit_for_it(branch):
+def test_reports_what_a_worker_finishes_and_takes_a_limit_for_it(branch):
     client, find = branch.client, branch.service.find
     client.put(ONE)
     assert client.post(f"{ONE}restart/").json == {"ok": "ok"}

@@ -113,7 +113,7 @@ def silent(ledger, now, *nodes):
         ledger.take(WorkerEvent(node, now, online=False), now)
 
 
-def test_what_is_told_is_in_the_table_with_its_type_help_and_labels(filled):
+def test_what_is_reported_is_in_the_table_with_its_type_help_and_labels(filled):
     text = filled.get("/metrics").text
     assert "hush" not in text
     families = {family.name: family for family in text_string_to_metric_families(text)}
@@ -133,7 +133,7 @@ def test_what_is_told_is_in_the_table_with_its_type_help_and_labels(filled):
     assert {family.name for family in openmetrics(reply.text) if family.samples} >= scraped
 
 
-def test_tells_what_it_is_given(filled):
+def test_reports_what_it_is_given(filled):
     scraped = samples(filled)
     runtime = {"name": "shop.add", "queue_name": ""}
     for name, labels, expected in (
@@ -158,7 +158,7 @@ def test_tells_what_it_is_given(filled):
         assert value(scraped, name, **labels) == expected, name
 
 
-def test_failures_are_told_from_0_on_of_tasks_that_a_worker_took(branch, ledger):
+def test_failures_are_reported_from_0_on_of_tasks_that_a_worker_took(branch, ledger):
     ledger.take(event(TaskEventKind.SENT, node="gen1@web", queue="orders"), 1.0)
     assert not up(branch.client, "celery_task_failed_total")
     ledger.take(event(TaskEventKind.RECEIVED), 1.0)
@@ -220,7 +220,7 @@ def test_a_queue_is_one_however_its_apps_log_in_to_the_broker(branch, filled):
     assert value(scraped, "celery_queue_length", queue_name="mails", broker=KEY) == 3
 
 
-def test_beyond_a_bound_the_rest_is_told_together(branch, filled, ledger, monkeypatch):
+def test_beyond_a_bound_the_rest_is_counted_together(branch, filled, ledger, monkeypatch):
     for bound in ("INSTANCES_MAX", "QUEUES_MAX", "WORKERS_MAX", "TASK_ROWS_MAX"):
         monkeypatch.setattr(collector, bound, 1)
     for name in ("w2", "w3"):
@@ -274,7 +274,7 @@ def test_however_many_samples_there_are_others_have_their_turn(filled, ledger, m
     assert rounds() >= before + 2 * 3, "where they are counted, and where they are written"
 
 
-def test_the_dashboard_has_a_place_for_every_panel(client):
+def test_the_dashboard_has_a_position_for_every_panel(client):
     panels = client.get("/metrics/dashboard/").json["panels"]
     assert len({(each["gridPos"]["x"], each["gridPos"]["y"]) for each in panels}) == len(PANELS)
     by_sample = {sample: metric for metric in METRICS.values() for sample in metric.samples}

@@ -62,7 +62,7 @@ def test_names_what_is_wrong(name, values):
         assert list(faults_of(INSTANCE, (name, value))) == [name]
 
 
-def test_tells_all_faults_at_once():
+def test_reports_all_faults_at_once():
     found = faults_of(INSTANCE, ("prot", "1"), ("pool", "x"), ("max_concurrency", "x"))
     assert list(found) == ["prot", "pool", "max_concurrency"]
     assert found["prot"] == "is not known; did you mean port?"

@@ -12,7 +12,7 @@ from cyme.models.status import InstanceState
 from tests.api.branch import ADMIN
 
 
-def test_health_is_told_to_anybody_and_minds_no_stale_token(branch):
+def test_health_is_shown_to_anybody_and_minds_no_stale_token(branch):
     stale = {"Authorization": "Bearer stale"}
     for verb in ("GET", "PUT", "POST"):
         assert branch.closed.request(verb, "/ping/", headers=stale).json == {"ok": "pong"}

@@ -123,7 +123,7 @@ def test_a_mask_outside_a_url_is_never_stored(branch, client):
 
 
 @pytest.mark.parametrize("other", [{"hostname": "elsewhere"}, {"port": 1}, {"userid": "me"}])
-def test_a_password_does_not_follow_its_mask_to_another_place(client, other):
+def test_a_password_does_not_follow_its_mask_to_another_address(client, other):
     fields = client.get("/shop/").json["broker"] | {"url": None} | other
     for path in ("/shop/", W1, "/shop/instances/new/", "/blog/"):
         refused = client.put(path, json={"broker": fields})

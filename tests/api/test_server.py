@@ -129,7 +129,7 @@ def test_an_application_that_breaks_is_answered_and_logged(caplog):
     assert "LookupError" in caplog.text
 
 
-def test_the_access_log_tells_no_query_and_no_queued_url(branch, api, caplog):
+def test_the_access_log_has_no_query_and_no_queued_url(branch, api, caplog):
     branch.client.put("/foo/queues/q/")
     with caplog.at_level(logging.DEBUG, logger="cyme.http"):
         api.request("PUT /bar/?hostname=h&password=s3cret HTTP/1.1")
@@ -226,7 +226,7 @@ def test_a_flood_of_connections_is_left_to_wait_in_the_kernel(monkeypatch):
             each.close()
 
 
-def test_an_address_that_cannot_be_listened_on_is_told(echoing):
+def test_an_address_that_cannot_be_listened_on_is_reported(echoing):
     for address, expected in (
         (echoing.address, "another port"),
         (("192.0.2.1", 0), "not an address of this machine"),
@@ -269,7 +269,7 @@ def test_requests_under_way_finish_before_it_stops():
         stopping.join(5.0)
 
 
-def test_what_does_not_finish_is_told_that_the_branch_stops():
+def test_what_does_not_finish_is_notified_that_the_branch_stops():
     def stuck(env, start):
         threading.Event().wait(60)
 
@@ -357,7 +357,7 @@ def test_a_certificate_that_was_renewed_is_shown_at_once(tmp_path, caplog):
         assert serial(server) != first
 
 
-def test_a_certificate_that_cannot_be_used_is_told(tmp_path):
+def test_a_certificate_that_cannot_be_used_is_reported(tmp_path):
     file = tmp_path / "none.pem"
     with pytest.raises(SettingsError, match="--tls-cert"):
         tls_context(file, None)

@@ -199,7 +199,7 @@ def test_what_cannot_be_chosen_by_is_refused(client):
         assert (reply.status_code, parameter in reply.text) == (400, True)
 
 
-def test_a_task_shows_all_that_its_events_tell(branch, seen):
+def test_a_task_shows_all_that_its_events_report(branch, seen):
     shown = branch.client.get("/cluster/tasks/u0/").json
     where = {"app": "foo", "instance": "w1", "queue": "q", "worker": "w1@branch1"}
     when = {"sent_at": "2011-08-15T22:06:43Z", "started_at": None, "runtime_s": 0.5}

@@ -56,7 +56,7 @@ def loads(project):
     return (project / "loads").read_text().split()
 
 
-def test_says_what_there_is_to_say(project):
+def test_reports_what_is_known(project):
     application = applications(project).load(source(project))
     assert application.broker_url == "redis://:pw@127.0.0.1:1/0"
     assert (
@@ -128,7 +128,7 @@ def test_a_project_may_have_any_name(project, name, path):
     assert (application.tasks, application.has_own_tasks) == (("pay",), True)
 
 
-def test_settings_and_a_broker_that_cyme_was_told_are_told_apart(project):
+def test_settings_and_a_broker_set_in_cyme_are_distinguished(project):
     env = (("CELERY_BROKER_URL", "amqp://told"), ("CYME_SETS_BROKER", "1"))
     configured = source(project, env=env, settings=("worker_concurrency=(int)9",))
     application = applications(project).load(configured)
@@ -336,7 +336,7 @@ def test_what_keeps_the_settings_of_django_from_loading_is_the_reason(project):
         applications(project).load(source(project))
 
 
-def test_a_broker_without_remote_control_is_refused_unless_cyme_was_told_another(project):
+def test_a_broker_without_remote_control_is_refused_unless_another_is_set_in_cyme(project):
     (project / "shop.py").write_text(
         "from celery import Celery\napp = Celery('shop', broker='sqs://key:s3cret@')\n"
     )

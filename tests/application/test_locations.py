@@ -48,7 +48,7 @@ def test_a_rejected_target_is_avoided_only_while_the_link_leads_to_it(srv):
     assert redirected_spec(spec, [(f"{srv}/43", f"{srv}/deleted")]) is spec
 
 
-def test_the_place_of_a_worker_is_read_from_its_process(srv):
+def test_the_location_of_a_worker_is_read_from_its_process(srv):
     launch = resolved_launch(
         Launch(instance="w", node="w@b", options=(), python=f"{srv}/current/venv/bin/python")
     )

@@ -27,7 +27,7 @@ def test_the_secret_comes_from_its_file_or_the_environment_and_is_forgotten(tmp_
     assert "CYME_ALERT_SECRET" not in os.environ
 
 
-def test_a_secret_that_is_none_is_refused_and_not_told(tmp_path):
+def test_a_secret_that_is_none_is_refused_and_not_shown(tmp_path):
     for settings, words in [
         (in_file(tmp_path / "short", b"hush"), "openssl rand"),
         (in_file(tmp_path / "open", mode=0o640), "chmod 600"),
@@ -47,7 +47,7 @@ def test_depths_are_for_all_queues_and_for_those_of_a_name():
     assert thresholds_of(Settings(alert_depths=(("big", 500),))).of("other") == 10_000
 
 
-def test_the_log_says_when_alerts_are_not_signed(caplog):
+def test_the_log_warns_when_alerts_are_not_signed(caplog):
     caplog.set_level("INFO")
     sender_of("http://a.example/x", secret=SECRET)
     assert caplog.text == ""

@@ -14,7 +14,7 @@ FACTS = BranchFacts(
 )
 
 
-def test_it_says_what_runs_where_and_how_to_go_on_and_fits_the_terminal():
+def test_it_shows_what_runs_where_and_how_to_go_on_and_fits_the_terminal():
     text = banner(FACTS, "its workers keep running", 80)
     for words in (
         "branch 'branch1' is ready (process 4711)",

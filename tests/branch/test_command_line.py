@@ -72,7 +72,7 @@ def test_nothing_heavy_is_loaded_before_a_branch_starts(home, arguments):
     assert ended(home, *arguments)[1] == set()
 
 
-def test_a_database_that_cannot_be_reached_is_told_by_its_driver(home):
+def test_a_database_that_cannot_be_reached_is_reported_by_its_driver(home):
     url = "postgresql://user:hushhush@127.0.0.1:1/cyme"
     done, loaded = ended(home, ":0", "-D", "branch", "-b", NO_BROKER, variables={"CYME_DB": url})
     refused(done, 7, "port 1 failed: Connection refused")

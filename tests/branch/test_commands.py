@@ -47,7 +47,7 @@ def test_the_directory_may_come_from_the_environment(command, directory, monkeyp
     ],
 )
 @pytest.mark.usefixtures("directory")
-def test_what_cannot_be_done_is_told(command, arguments, exit_code, words):
+def test_what_cannot_be_done_is_reported(command, arguments, exit_code, words):
     command("token", "create", "x", "-D", "branch")
     refused(command("token", *arguments), exit_code, *words)
 

@@ -74,7 +74,7 @@ def test_it_becomes_another_user_for_good(home):
 
 
 @needs_root
-def test_a_user_who_may_not_read_what_a_branch_runs_is_told_so(home):
+def test_a_user_who_may_not_read_what_a_branch_runs_is_warned(home):
     closed, opened = home / "closed", home / "opened"
     home.chmod(0o755)
     for directory, mode in ((closed, 0o700), (opened, 0o755)):

@@ -55,7 +55,7 @@ class Embedded:
         (EmbeddedBrokerFailed("no room"), "the embedded broker is unavailable: no room"),
     ],
 )
-def test_a_broker_that_runs_is_not_worth_a_word_and_all_else_is_told(answer, expected, caplog):
+def test_a_broker_that_runs_is_not_worth_a_word_and_all_else_is_reported(answer, expected, caplog):
     EmbeddedBrokerMonitor(Embedded(answer), HERE, FakeClock()).look()
     assert expected in caplog.text
     assert bool(caplog.text) is bool(expected)

@@ -66,7 +66,7 @@ def test_the_path_is_absolute_and_without_links(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     "path", ["{file}", "{file}/instances", "/proc/instances", "{loop}", "{loop}/instances"]
 )
-def test_says_what_to_do_where_no_directory_can_be(path, tmp_path):
+def test_explains_what_to_do_where_no_directory_can_be(path, tmp_path):
     (tmp_path / "file").touch()
     (tmp_path / "loop").symlink_to(tmp_path / "loop")
     refused = Path(path.format(file=tmp_path / "file", loop=tmp_path / "loop"))

@@ -56,7 +56,7 @@ def test_a_record_is_a_line_with_time_level_and_name(value, expected):
     assert text == f"INFO cyme.x: got {expected}"
 
 
-def test_a_traceback_stands_indented_and_no_password_or_token_is_told():
+def test_a_traceback_stands_indented_and_no_password_or_token_is_shown():
     text = formatted("to %s with %s", URL, TOKEN, failing=True)
     first, *others = text.splitlines()
     assert first.endswith("cyme.x: to amqp://user:********@host// with cyme_a_********")
@@ -98,7 +98,7 @@ def test_a_log_file_is_private_and_opened_anew_when_it_was_moved(root, tmp_path)
     assert (tmp_path / "log.1").stat().st_mode & 0o777 == 0o600
 
 
-def test_a_log_file_that_cannot_be_written_is_told_of(tmp_path):
+def test_a_log_file_that_cannot_be_written_is_reported(tmp_path):
     with pytest.raises(SettingsError, match="--logfile"):
         logs.log_to_file(tmp_path / "missing" / "log")
 

@@ -92,7 +92,7 @@ def test_a_branch_that_does_not_run_has_left_and_takes_instances_all_the_same(di
             assert reader.instances["w1"].state == "unknown"
 
 
-def test_a_worker_is_told_to_be_there_only_if_it_is(directory):
+def test_a_worker_is_reported_to_be_there_only_if_it_is(directory):
     worker_dir = directory / WORKERS_DIR / "w1"
     worker_dir.mkdir(parents=True)
     with open_directory(directory) as client, subprocess.Popen(["sleep", "60"]) as process:
@@ -172,7 +172,7 @@ def test_only_one_writes_and_the_others_read_a_copy(directory):
         client.delete("foo")
 
 
-def test_no_branch_or_no_records_are_told_and_nothing_is_made(directory, tmp_path):
+def test_no_branch_or_no_records_are_reported_and_nothing_is_made(directory, tmp_path):
     with pytest.raises(DirectoryUnusable, match="is not the directory of a branch"):
         open_directory(tmp_path / "nowhere")
     assert not (tmp_path / "nowhere").exists()
@@ -183,7 +183,7 @@ def test_no_branch_or_no_records_are_told_and_nothing_is_made(directory, tmp_pat
     BranchDirectory(directory).open()
 
 
-def test_records_that_cannot_be_read_are_told(directory):
+def test_records_that_cannot_be_read_are_reported(directory):
     files = BranchDirectory(directory)
     files.open()
     try:

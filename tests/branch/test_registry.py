@@ -91,7 +91,7 @@ def test_a_branch_removes_no_file_that_is_another_s(tmp_path, branch):
     assert running(tmp_path) == [successor]
 
 
-def test_the_state_directory_is_where_the_environment_says(tmp_path, monkeypatch):
+def test_the_state_directory_is_where_the_environment_specifies(tmp_path, monkeypatch):
     assert state_dir({"CYME_STATE_DIR": f"{tmp_path}\r", "XDG_STATE_HOME": "/x"}) == tmp_path
     assert state_dir({"XDG_STATE_HOME": "/x"}) == Path("/x/cyme")
     monkeypatch.setenv("HOME", str(tmp_path))

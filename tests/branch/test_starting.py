@@ -74,7 +74,7 @@ def test_what_only_a_start_finds_out_is_refused(home):
     assert not (home / "branch").exists()
 
 
-def test_a_directory_in_which_a_file_cannot_be_written_is_told_as_any_other(home):
+def test_a_directory_in_which_a_file_cannot_be_written_is_reported_as_any_other(home):
     (home / "branch").mkdir(mode=0o700)
     (home / "branch" / "cluster.json").mkdir()
     start_refused(home, 3, "cluster.json cannot be written")

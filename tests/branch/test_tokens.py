@@ -59,7 +59,7 @@ def _mode(path):
     return stat.S_IMODE(path.stat().st_mode)
 
 
-def test_a_token_says_who_asks_and_the_file_holds_its_hash_for_its_owner_alone(file, path):
+def test_a_token_identifies_who_asks_and_the_file_has_its_hash_for_its_owner_alone(file, path):
     for role in Role:
         token = file.create(role.label, role)
         assert re.fullmatch(rf"cyme_{role.label[0]}_[A-Za-z0-9_-]{{43}}", token)
@@ -146,7 +146,7 @@ def test_gives_up_where_another_command_holds_the_lock(file, path, monkeypatch):
     file.create("ci", Role.VIEWER)
 
 
-def test_says_so_where_the_file_cannot_be_written(file, path, tmp_path, monkeypatch):
+def test_reports_where_the_file_cannot_be_written(file, path, tmp_path, monkeypatch):
     with pytest.raises(StorageUnavailable, match=r"tokens\.lock cannot be written"):
         TokenFile(tmp_path / "nowhere" / "tokens.json").create("ci", Role.VIEWER)
     token = file.create("ci", Role.VIEWER)

@@ -40,7 +40,7 @@ def register(tmp_path, url, *, id_="b1", token=ADMIN_TOKEN, cluster="default"):
     registry.register(tmp_path / "state", running)
 
 
-def test_says_how_to_name_a_branch_if_it_finds_none(cli):
+def test_explains_how_to_name_a_branch_if_it_finds_none(cli):
     assert shown(cli)["urls"] == []
     ran = cli("status", code=Exit.UNREACHABLE)
     assert "no branch of this user runs with the state directory" in ran.err
@@ -80,7 +80,7 @@ def test_another_program_on_the_usual_port_gets_only_a_ping(cli, monkeypatch, re
     assert requests == [("/ping/", None)]
 
 
-def test_says_in_one_line_that_a_branch_cannot_be_reached(cli):
+def test_reports_in_one_line_that_a_branch_cannot_be_reached(cli):
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"http://127.0.0.1:{server.getsockname()[1]}"
     ran = cli("--url", url, "status", code=Exit.UNREACHABLE)
@@ -213,7 +213,7 @@ def test_login_tries_and_keeps_a_token(cli, branch, monkeypatch):
 
 
 @pytest.mark.parametrize("token", ["cyme_a_hush\nhush", "hush\N{SNOWMAN}", "hush hush"])
-def test_what_can_be_no_token_is_not_sent_and_not_told(token, cli, url, monkeypatch):
+def test_what_can_be_no_token_is_not_sent_and_not_shown(token, cli, url, monkeypatch):
     monkeypatch.setenv("CYME_TOKEN", token)
     ran = cli("--url", url, "get", "apps", code=Exit.USAGE)
     assert "The token from CYME_TOKEN contains invalid characters." in ran.err
@@ -239,7 +239,7 @@ def test_login_takes_no_token_that_is_none(token, cli, monkeypatch):
     assert "Name the branch." in cli("login", code=2).err
 
 
-def test_a_reader_who_leaves_early_is_told_nothing(url, branch):
+def test_a_reader_who_leaves_early_gets_no_error(url, branch):
     """The exit code is that of a program that SIGPIPE ended."""
     branch.client.simulate_put("/shop/")
     command = [sys.executable, "-m", "cyme.cli", "get", "apps", "-o", "name"]
@@ -263,7 +263,7 @@ def test_a_reader_who_leaves_early_is_told_nothing(url, branch):
         ('ulimit -f 0; exec "$@" >"$OUT"', "File too large"),  # it is noticed by the last flush
     ],
 )
-def test_a_disk_that_is_full_is_told(full, why, url, branch, tmp_path):
+def test_a_disk_that_is_full_is_reported(full, why, url, branch, tmp_path):
     branch.client.simulate_put("/shop/")
     ran = in_shell(full, "get", "apps", "-o", "name", OUT=str(tmp_path / "out"))
     assert ran.returncode == Exit.FAILED

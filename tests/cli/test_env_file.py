@@ -31,7 +31,7 @@ def test_a_value_is_what_a_shell_would_make_of_it(tmp_path, text, variables):
         ("1A=s3cret", "line 1"),
     ],
 )
-def test_tells_the_line_that_is_wrong_and_no_value(tmp_path, text, expected):
+def test_reports_the_line_that_is_wrong_and_no_value(tmp_path, text, expected):
     (tmp_path / "x.env").write_text(text)
     with pytest.raises(BadUsage) as caught:
         read_variables(str(tmp_path / "x.env"))

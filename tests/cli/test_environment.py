@@ -55,7 +55,7 @@ def test_a_person_is_asked_even_about_one_thing(answer, meant, monkeypatch):
     assert terminal.getvalue() == "Delete w1? [y/N] "
 
 
-def test_nobody_is_asked_where_nothing_happens_or_yes_was_said():
+def test_nobody_is_asked_where_nothing_happens_or_yes_was_given():
     session = Session(Given())
     session.confirm("Delete nothing", 0)
     session.confirm("Delete one", 1)

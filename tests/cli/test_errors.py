@@ -91,7 +91,7 @@ diff -f nope.toml | 2 | cannot be read: no such file
 
 @pytest.mark.usefixtures("still_branch")
 @pytest.mark.parametrize("line", CASES.strip().split("\n"))
-def test_tells_what_to_do(line, cli):
+def test_explains_what_to_do(line, cli):
     words, code, expected = line.split(" | ")
     ran = cli(words, code=int(code))
     assert expected in " ".join(ran.err.split())

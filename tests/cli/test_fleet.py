@@ -84,7 +84,7 @@ def test_an_empty_file_deletes_nothing(cli, file, branch):
     assert shown(branch, "/") == []
 
 
-def test_what_failed_half_way_is_told(cli, file, branch):
+def test_what_failed_half_way_is_reported(cli, file, branch):
     file.write_text("[apps.blog]\n[apps.shop]\n[apps.shop.instances.w1]\n")
 
     def is_full(records):
@@ -101,7 +101,7 @@ def test_what_failed_half_way_is_told(cli, file, branch):
     assert shown(branch, "/") == ["blog"]
 
 
-def test_what_the_branch_would_refuse_is_told_before_anything_is_changed(cli, file, branch):
+def test_what_the_branch_would_refuse_is_reported_before_anything_is_changed(cli, file, branch):
     file.write_text("""
         [apps.first.instances]
         w1 = { min_concurrency = 3, max_concurrency = 2 }
@@ -190,7 +190,7 @@ def test_an_export_without_secrets_leaves_a_file_of_variables_for_diff(cli, file
     assert (tmp_path / "out.env").read_text() == "OTHER=kept\n"
 
 
-def test_a_secret_that_is_not_told_is_exported_as_no_secret(cli, file, tmp_path):
+def test_a_secret_that_is_not_shown_is_exported_as_no_secret(cli, file, tmp_path):
     """An empty one in its place would be set where the file is applied."""
     cli("apply -f fleet.toml")
     cli("set app shop result_backend=redis://:hush@h/1")
@@ -266,7 +266,7 @@ def workers(cli, url, branch, file):
 
 
 @pytest.mark.usefixtures("workers")
-def test_whose_worker_restarts_is_told_before(cli, file):
+def test_whose_worker_restarts_is_reported_before(cli, file):
     restarting = [f"~ restart instance shop/{name}" for name in ("w1", "w2", "w3")]
     for words in (["diff"], ["apply", "--dry-run"], ["apply", "--dry-run", "--rolling"]):
         ran = cli(*words, "-f", "fleet.toml", code=None)
@@ -376,7 +376,7 @@ def test_a_release_prints_no_secret_of_the_environment(cli, monkeypatch):
 
 
 @pytest.mark.usefixtures("workers")
-def test_whom_a_change_of_the_app_does_not_reach_is_told(cli):
+def test_whom_a_change_of_the_app_does_not_reach_is_reported(cli):
     cli("set instance w1 w2 pool=threads")
     expected = (
         "This does not apply to w1, w2, where pool is set on the instance; 'cyme set instance w1 "

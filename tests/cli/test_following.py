@@ -73,14 +73,14 @@ def test_marks_the_lines_of_several(cli):
     assert "no instance" in cli("logs nope", code=Exit.NOT_FOUND).err
 
 
-def test_some_logs_that_cannot_be_had_are_told(cli, branch):
+def test_some_logs_that_cannot_be_had_are_reported(cli, branch):
     branch.give_away("w1", "gone")
     ran = cli("logs -a shop", code=Exit.PARTLY)
     assert "1 of 2 logs could not be read." in ran.err
     assert len(ran.lines) == 2
 
 
-def test_ctrl_c_ends_it_while_a_branch_says_nothing(branch, monkeypatch):
+def test_ctrl_c_ends_it_while_a_branch_sends_nothing(branch, monkeypatch):
     asked, is_over = threading.Event(), threading.Event()
     in_time = branch.logs.begin
 
@@ -136,7 +136,7 @@ def test_goes_on_after_a_break_with_all_that_was_logged_meanwhile(cli, monkeypat
     assert ages_s[2] >= ages_s[1] + 0.1 >= ages_s[0] + 0.1, "since the last line, not the last try"
 
 
-def test_a_log_that_does_not_come_is_told_once(cli, branch, monkeypatch):
+def test_a_log_that_does_not_come_is_reported_once(cli, branch, monkeypatch):
     monkeypatch.setattr(logs_command, "_PAUSE_S", 0.02)
     branch.members.change("branch2", state=BranchState.FAILED)
     branch.give_away("w1")

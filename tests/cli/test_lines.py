@@ -58,7 +58,7 @@ DEEP = {"kind": "queue-deep", "subject": "orders", "app": "shop"}
          [{"instance": "w1", "pid": 8}], [{"instance": "w1", "pid": 7, "state": "gone"}]),
     ],
 )  # fmt: skip
-def test_tells_what_matters_of_what_changed(kind, before, after, expected):
+def test_reports_what_matters_of_what_changed(kind, before, after, expected):
     seen, now = (watching.by_name(kind, rows) for rows in (before, after))
     assert list(watching.differences(kind, seen, now)) == expected
 
@@ -73,7 +73,7 @@ def test_what_is_watched_in_a_narrow_terminal_has_its_state_and_reason(capfd, mo
     assert lines[2].split() == ["w1", "-", "unresponsive", "branch1", "why", "so"]
 
 
-def test_a_table_tells_what_is_gone_also_where_things_have_no_state(capfd):
+def test_a_table_shows_what_is_gone_also_where_things_have_no_state(capfd):
     watching.printer(Session(Given()), kinds.ALERTS)([{**DEEP, "state": "gone"}])
     assert capfd.readouterr().out.splitlines()[1].split()[:2] == ["queue-deep", "gone"]
 

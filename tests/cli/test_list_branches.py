@@ -72,7 +72,7 @@ def test_lists_those_that_own_instances_on_a_broker(monkeypatch, capsys):
         ("refusing", [], 1, "Ask somebody."),
     ],
 )
-def test_says_what_went_wrong(url, arguments, code, expected, monkeypatch, capsys):
+def test_explains_what_went_wrong(url, arguments, code, expected, monkeypatch, capsys):
     with serving(problem(403, "Ask somebody.")) as server:
         monkeypatch.setenv("CYME_URL", server.url if url == "refusing" else url)
         assert run(arguments) == code

@@ -104,7 +104,7 @@ def test_what_a_terminal_would_obey_stays_in_its_line_and_reaches_none(branch, c
     assert cli("get", "tasks", "-o", template).out == "u\\x1b[2J\ntask/other\n"
 
 
-def test_more_tasks_are_listed_than_a_branch_tells_at_once(branch, cli):
+def test_more_tasks_are_listed_than_a_branch_reports_at_once(branch, cli):
     branch.client.simulate_put("/shop/instances/w1/?branch=branch1")
     received = [
         TaskEvent(TaskEventKind.RECEIVED, f"u{number}", "w1@branch1", WALL_S + number)
@@ -130,7 +130,7 @@ def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(b
     assert shown[-1].split() == ["u2", "add", "RECEIVED"]
 
 
-def test_a_queue_on_two_brokers_is_told_as_the_fuller(cli, branch):
+def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):
     branch.watching.told = (
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7, consumers=2),
         QueueVitals(app="shop", name="orders", broker="redis://h/0", depth=0, consumers=1),
@@ -257,7 +257,7 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
     assert "orders has a backlog: so many." in cli("status", code=Exit.FAILED).out
 
 
-def test_status_tells_what_is_not_well(cli, branch):
+def test_status_reports_what_is_not_well(cli, branch):
     branch.supervisor.runs("w3")
     out = cli("status").out
     assert "1 pending, 2 running" in out
@@ -270,7 +270,7 @@ def test_status_tells_what_is_not_well(cli, branch):
     assert cli("status w1").code == 0
 
 
-def test_status_tells_of_a_lost_broker_before_the_instances_that_are_unknown_for_it(cli, branch):
+def test_status_reports_a_lost_broker_before_the_instances_that_are_unknown_for_it(cli, branch):
     put_in_state(branch, "w3", "unknown", "why")
     lost = Alert(id="a", kind=AlertKind.BROKER_LOST, subject="mq", app=None, reason="", since=1.0)
     branch.alerts = (lost,)

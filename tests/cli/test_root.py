@@ -76,7 +76,7 @@ def test_completes_commands_without_loading_them():
     assert completions.split() == ["plain,restart", "plain,restart-all", "plain,resume"]
 
 
-def test_tells_its_version(cli):
+def test_prints_its_version(cli):
     assert cli("--version").out.startswith("cyme ")
 
 

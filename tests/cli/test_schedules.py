@@ -24,7 +24,7 @@ def columns_of(ran):
     return [row[start:end].strip() for start, end in pairwise(starts)]
 
 
-def test_what_runs_once_says_when(cli):
+def test_what_runs_once_shows_when(cli):
     cli("delete schedule sync -a shop")
     when = "2100-12-24 18:00"
     cli("create", "schedule", "sync", "-a", "shop", "task=x", "queue=reports", f"at={when}")
@@ -62,7 +62,7 @@ def test_a_schedule_is_paused_resumed_and_run(cli, branch):
     assert (task.id, task.headers["task"]) == (ran.out.strip(), "shop.sync")
 
 
-def test_runs_are_told_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
+def test_runs_are_shown_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
     def next_runs():
         lines = cli("describe schedule sync").lines
         return [" ".join(line.split()) for line in lines[lines.index("next runs") + 1 :]]
@@ -90,7 +90,7 @@ def test_runs_are_told_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
         ([], "- -", "-"),
     ],
 )  # fmt: skip
-def test_what_went_wrong_with_the_last_run_is_told(printed, shown, trouble, cli, branch, here):
+def test_what_went_wrong_with_the_last_run_is_reported(printed, shown, trouble, cli, branch, here):
     here("UTC")
     cli("create instance w1 -a shop --branch branch1")
     branch.send_task_events("shop")

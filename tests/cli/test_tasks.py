@@ -51,7 +51,7 @@ def test_runs_failed_tasks_again(cli, failed, monkeypatch):
 
 
 @pytest.mark.parametrize("command", ["retry", "cancel"])
-def test_a_search_says_that_it_skips_arguments(cli, failed, command):
+def test_a_search_warns_that_it_skips_arguments(cli, failed, command):
     assert "does not search arguments" in cli(f"{command} -a foo -q 4711 --dry-run").err
 
 
@@ -70,7 +70,7 @@ def test_cancels_tasks(cli, branch, failed):
     assert "has already ended" in cli("cancel a elsewhere --terminate", code=8).err
 
 
-def test_a_purge_says_how_many_tasks_workers_have_taken_already(cli, branch, failed):
+def test_a_purge_reports_how_many_tasks_workers_have_taken_already(cli, branch, failed):
     branch.supervisor.runs("w1", 7)
     branch.surveys.held["w1@branch1"] = Holdings(tasks=(OpenTask("d", "shop.add", "orders"),))
     for depth in (0, 5):

@@ -104,7 +104,7 @@ def test_a_branch_may_be_restarted_meanwhile(cli, branch, monkeypatch):
     assert cli("wait instance w1", code=Exit.UNREACHABLE).err == "cyme: Nobody answers.\n"
 
 
-def test_a_branch_that_tells_of_a_task_may_be_restarted_meanwhile(cli, branch, monkeypatch):
+def test_a_branch_that_reports_a_task_may_be_restarted_meanwhile(cli, branch, monkeypatch):
     wait = Task.wait
     asked = count(1)
 
@@ -120,7 +120,7 @@ def test_a_branch_that_tells_of_a_task_may_be_restarted_meanwhile(cli, branch, m
     assert "Nobody answers. Trying again." in ran.err
 
 
-def test_says_that_a_worker_ended_again_and_again(cli, branch):
+def test_reports_that_a_worker_ended_again_and_again(cli, branch):
     put_in_state(branch, "w1", "starting", "started")
     soon(lambda: put_in_state(branch, "w1", "starting", "started", restarts=2), 0.3)
     ran = cli("wait instance w1 --wait-timeout 1", code=Exit.TIMED_OUT)
@@ -176,7 +176,7 @@ def test_a_queued_url_is_a_task_whose_answer_can_be_waited_for(cli, branch):
     assert (printed["method"], printed["queue"]) == ("GET", "orders")
 
 
-def test_a_task_that_is_not_done_is_told_with_how_to_go_on(cli):
+def test_a_task_that_is_not_done_is_reported_with_how_to_go_on(cli):
     ran = cli("queue shop orders http://t/ --wait --wait-timeout 0.2", code=Exit.TIMED_OUT)
     assert "is not done after 0.2 s; it is PENDING. 'cyme wait task" in ran.err
 
@@ -242,7 +242,7 @@ def test_several_restart_in_turn_until_one_does_not_come_back(cli, branch, on_re
     cli("restart w1 --at-a-time 0", code=Exit.USAGE)
 
 
-def test_whoever_is_refused_a_restart_is_not_told_to_be_restarting(cli, branch, monkeypatch):
+def test_whoever_is_refused_a_restart_is_not_reported_to_be_restarting(cli, branch, monkeypatch):
     cli("create instance w2 -a shop")
 
     def refuse(name):
@@ -254,7 +254,7 @@ def test_whoever_is_refused_a_restart_is_not_told_to_be_restarting(cli, branch, 
     assert ran.err.splitlines()[-3:-1] == ["restarted: none", "not restarted: w1, w2"]
 
 
-def test_a_branch_that_knows_no_stop_is_told_in_older_words(cli, branch, monkeypatch):
+def test_a_branch_that_knows_no_stop_is_answered_in_older_words(cli, branch, monkeypatch):
     def is_unknown(*_, **__):
         raise NotFound("There is nothing at that path.")
 

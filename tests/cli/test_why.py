@@ -31,7 +31,7 @@ def worker(branch, url):
     branch.stacks.threads = (Thread(name="T1", frames=frames), Thread(name="T2"))
 
 
-def test_says_the_cause_first_then_what_speaks_for_it_and_what_mends_it(cli, branch):
+def test_gives_the_cause_first_then_what_speaks_for_it_and_what_mends_it(cli, branch):
     branch.watching.depths["orders"] = 5
     lines = cli("why orders", code=Exit.FAILED).lines
     assert lines[:4] == [
@@ -57,7 +57,7 @@ def test_what_could_not_be_asked_is_not_taken_for_well(cli, branch, monkeypatch)
     assert lines[-1].startswith("Not known: the state of amqp://mq//")
 
 
-def test_what_is_only_concluded_says_so(cli, branch):
+def test_what_is_only_concluded_is_labelled_so(cli, branch):
     branch.client.simulate_put("/shop/queues/lonely/")
     branch.watching.depths["lonely"] = 5
     lines = cli("why lonely", code=Exit.FAILED).lines

@@ -262,7 +262,7 @@ def test_tokens_are_made_listed_and_revoked(cli, branch):
         assert "Did you mean" not in cli("get token grafana", code=3).err
 
 
-def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_told(
+def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
     cli, branch, monkeypatch
 ):
     def away(*_):

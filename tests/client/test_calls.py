@@ -40,7 +40,9 @@ BUSY = problem(503, Retry_After="0")
         ),
     ],
 )
-def test_tries_again_as_it_is_told_to_and_never_what_has_an_effect_each_time(answers, do, attempts):
+def test_tries_again_as_it_is_asked_to_and_never_what_has_an_effect_each_time(
+    answers, do, attempts
+):
     with serving(*answers) as server:
         with pytest.raises((ConnectionFailed, Unavailable)):
             do(Client(server.url, retries=2, timeout_s=5))
@@ -104,14 +106,14 @@ def test_what_is_not_there_is_a_key_error_with_words():
         assert server.targets() == ["GET /b%20%3F%C3%A9/"]
 
 
-def test_an_error_without_a_problem_document_says_what_there_is_to_say():
+def test_an_error_without_a_problem_document_reports_what_is_known():
     page = b"HTTP/1.1 502 Bad\r\nContent-Type: text/html\r\nContent-Length: 6\r\n\r\n<html>"
     with serving(sends(page)) as server, pytest.raises(ClientError, match="GET / with 502"):
         Client(server.url).all()
 
 
 @pytest.mark.parametrize("body", [b"<html>", b"", b'{"a"', b'{"a": 1}', b'"text"', b"[" * 100_000])
-def test_an_answer_that_is_none_is_told_as_that(body):
+def test_an_answer_that_is_none_is_reported_as_that(body):
     sent = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
     with serving(sends(sent)) as server, pytest.raises(BadReply, match="branch"):
         Client(server.url).all()

@@ -136,7 +136,7 @@ def test_the_deadline_holds_however_slowly_bytes_come(part):
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\nhello\r\n",
     ],
 )
-def test_what_is_no_answer_of_a_branch_is_told_as_that(sent):
+def test_what_is_no_answer_of_a_branch_is_reported_as_that(sent):
     with serving(sends(sent)) as server, pytest.raises((BadReply, ConnectionFailed)) as caught:
         Client(server.url, retries=0).all()
     assert isinstance(caught.value, BadReply) or b"zz" in sent
@@ -150,7 +150,7 @@ def test_a_body_that_is_cut_short_is_a_broken_connection():
         assert Client(server.url).all() == ["a"]
 
 
-def test_follows_no_redirect_and_tells_no_token():
+def test_follows_no_redirect_and_reveals_no_token():
     moved = head(301, {"Location": "http://127.0.0.1:1/", "Content-Length": "0"})
     with serving(sends(moved)) as server:
         client = Client(server.url, token="s3cret")
@@ -172,7 +172,7 @@ def test_takes_the_environment_only_when_asked_to():
     assert Client.from_environment({}).url == "http://127.0.0.1:8000"
 
 
-def test_an_error_tells_nothing_of_a_url_that_was_queued():
+def test_an_error_reveals_nothing_of_a_url_that_was_queued():
     url = "http://me:hush@host/hush?token=hush"
     with serving(closes) as server, Client(server.url, retries=0) as client:
         with pytest.raises(ConnectionFailed) as caught:
@@ -241,7 +241,7 @@ def test_a_url_of_a_branch_has_several_spellings(given, url):
     ["", "ftp://host/", "http://", "http://host:port/", "http://h/?a=1", "http://h/#x", "http://[h",
      "http://me:s3cret@host/", "gopher://me:s3cret@host/"],
 )  # fmt: skip
-def test_refuses_what_is_no_url_of_a_branch_and_tells_no_password(url):
+def test_refuses_what_is_no_url_of_a_branch_and_reveals_no_password(url):
     with pytest.raises(ValueError, match="URL") as caught:
         Client(url)
     assert "s3cret" not in str(caught.value)

@@ -77,7 +77,7 @@ def test_parameters_may_be_paths_and_nothing_else_that_json_cannot_hold(client):
         app.schedules.add("s", "mail", [datetime.now(UTC)], every=60)
 
 
-def test_an_app_tells_what_its_workers_run_with(client):
+def test_an_app_shows_what_its_workers_run_with(client):
     found = client.add("foo", pool="solo").application()
     assert ("worker_pool", "solo", "told") in [
         (each.name, each.value, each.origin) for each in found.settings

@@ -53,7 +53,7 @@ def test_a_schedule_is_made_changed_and_deleted(client, app):
         app.schedules.get("nightly")
 
 
-def test_a_schedule_tells_its_last_runs(branch, client, app):
+def test_a_schedule_lists_its_last_runs(branch, client, app):
     schedule = app.schedules.add("often", "shop.report", every=60, queue="reports")
     app.instances.add("w1", branch="branch1")
     branch.send_task_events("shop")

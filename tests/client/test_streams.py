@@ -99,7 +99,7 @@ def test_goes_on_at_another_branch_when_one_dies(done):
         stream.close()
 
 
-def test_what_happens_in_a_break_is_told_though_nothing_had_come_before(done):
+def test_what_happens_in_a_break_is_reported_though_nothing_had_come_before(done):
     with serving(sends(*events()), waits(done, *events(1))) as server:
         with Client(server.url).stream(kind="instance.failed", since=60, limit=5) as stream:
             assert next(stream).seq == 1
@@ -202,7 +202,7 @@ def test_what_trying_again_cannot_mend_is_raised_at_once():
 
 
 @pytest.mark.parametrize("data", ["[1]", "{", '{"id": "x"}', '{"at": "nonsense", "kind": "x"}'])
-def test_an_event_that_is_none_is_told_as_that(data):
+def test_an_event_that_is_none_is_reported_as_that(data):
     with serving(sends(EVENTS, chunk(f"data: {data}\n\n"))) as server, pytest.raises(BadReply):
         next(Client(server.url).stream())
 
@@ -244,7 +244,7 @@ def test_a_log_is_waited_for_as_long_as_it_is_silent(done, monkeypatch):
         assert log.next_line(1) is None
 
 
-def test_the_end_of_the_machine_that_tells_a_silent_log_is_noticed(monkeypatch):
+def test_the_end_of_the_machine_that_serves_a_silent_log_is_noticed(monkeypatch):
     monkeypatch.setattr(connections, "SILENCE_S", 1)
 
     def answer(taken, asked):

@@ -306,7 +306,7 @@ def test_any_bytes_are_a_value_or_a_protocol_error(data, type_):
         decode(data, type_)
 
 
-def test_no_fault_tells_of_the_content():
+def test_no_fault_reveals_the_content():
     broker = Broker(f"redis://:{SECRET}@127.0.0.1")
     spec = WorkerSpec(broker=broker, env=(("TOKEN", SECRET),), pool=5)
     for value, type_ in (

@@ -149,7 +149,7 @@ def test_a_machine_that_slept_acts_on_nothing_before_others_were_heard(driver, c
     ]
 
 
-def test_what_was_written_by_a_wrong_clock_is_told_anew_once_it_is_right(driver, clock, links):
+def test_what_was_written_by_a_wrong_clock_is_announced_anew_once_it_is_right(driver, clock, links):
     records, days_s = driver._records, 40 * 24 * 3600.0
     right_ms = int(clock.wall() * 1000)
 
@@ -183,7 +183,7 @@ def test_what_was_written_by_a_wrong_clock_is_told_anew_once_it_is_right(driver,
     assert driver.node.cluster.app("wrong") == records.app("wrong")
 
 
-def test_a_branch_that_does_not_tell_its_time_is_asked_for_it(driver, clock, links):
+def test_a_branch_that_does_not_report_its_time_is_asked_for_it(driver, clock, links):
     def answer(_endpoint, frames):
         message = wire.unpack(frames, cluster=TAG, published=False)
         if isinstance(message, Call) and message.method == "vitals_here":
@@ -206,7 +206,7 @@ def test_a_branch_that_does_not_tell_its_time_is_asked_for_it(driver, clock, lin
     assert records.app("wrong").stamp.time_ms <= 1000 * clock.wall()
 
 
-def test_who_moves_an_instance_is_told_why_it_did_not_come(driver):
+def test_who_moves_an_instance_learns_why_it_did_not_come(driver):
     deleted = replace(known.instance("w1"), deleted=True)
     assert driver.take(deleted, timeout_s=5.0) == "it was deleted"
 
@@ -216,7 +216,7 @@ def test_there_is_room_for_all_that_the_rules_write_at_once():
 
 
 @pytest.mark.parametrize("joins", [(), ("tcp://other:7700",)], ids=["nobody", "one"])
-def test_a_branch_that_the_user_named_and_that_does_not_answer_is_told(
+def test_a_branch_that_the_user_named_and_that_does_not_answer_is_reported(
     joins, driver, clock, caplog
 ):
     clock.advance(5.0)

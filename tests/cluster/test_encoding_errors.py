@@ -51,7 +51,7 @@ SPECIAL = {
 
 
 @pytest.mark.parametrize("cls", classes(), ids=lambda cls: cls.__name__)
-def test_an_error_arrives_with_all_that_it_says(cls):
+def test_an_error_arrives_with_all_its_details(cls):
     error = SPECIAL.get(cls) or cls("what to do about it")
     decoded = arrived(error)
     assert type(decoded) is cls

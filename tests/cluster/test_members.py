@@ -55,7 +55,7 @@ def members(
 
 
 @pytest.mark.parametrize("is_pinned", [False, True], ids=["free", "pinned"])
-def test_of_what_is_pinned_to_a_failed_branch_it_is_told_that_no_other_runs_it(is_pinned):
+def test_of_what_is_pinned_to_a_failed_branch_it_is_reported_that_no_other_runs_it(is_pinned):
     status, _ = members(BranchState.FAILED).status(replace(INSTANCE, pinned=is_pinned))
     assert status.state is InstanceState.UNKNOWN
     assert "has failed; it was running before that" in status.reason
@@ -75,13 +75,13 @@ def test_what_was_stopped_on_a_branch_that_failed_is_stopped():
     assert status.reason == f"it answers; its branch {INSTANCE.owner!r} has failed"
 
 
-def test_of_a_branch_that_nobody_knows_that_is_told():
+def test_of_a_branch_that_nobody_knows_that_is_reported():
     status, age_s = members(None).status(INSTANCE)
     assert status.reason.startswith(f"its branch {INSTANCE.owner!r} is unknown")
     assert age_s == 0.0, "no longer than this branch runs"
 
 
-def test_of_a_branch_that_was_deleted_it_is_told_what_to_do_with_what_is_pinned_to_it():
+def test_of_a_branch_that_was_deleted_it_is_explained_what_to_do_with_what_is_pinned_to_it():
     branches = members(None, deleted=[INSTANCE.owner])
     status, _ = branches.status(INSTANCE)
     assert status.reason.startswith(f"its branch {INSTANCE.owner!r} was deleted")

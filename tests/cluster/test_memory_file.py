@@ -45,7 +45,7 @@ def test_the_file_is_for_its_owner_alone(tmp_path):
     assert stat.S_IMODE((tmp_path / MEMORY_FILE).stat().st_mode) == 0o600
 
 
-def test_a_file_that_cannot_be_written_is_told_and_nothing_is_lost(tmp_path, monkeypatch):
+def test_a_file_that_cannot_be_written_is_reported_and_nothing_is_lost(tmp_path, monkeypatch):
     memory = ClusterMemory(tmp_path)
     memory.begin_life()
     monkeypatch.setattr(Path, "replace", Mock(side_effect=PermissionError(13, "no")))
@@ -54,7 +54,7 @@ def test_a_file_that_cannot_be_written_is_told_and_nothing_is_lost(tmp_path, mon
     assert not ClusterMemory(tmp_path)._read().drained
 
 
-def test_a_disk_without_room_is_told_as_one(tmp_path):
+def test_a_disk_without_room_is_reported_as_one(tmp_path):
     memory = ClusterMemory(tmp_path)
     memory.begin_life()
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)

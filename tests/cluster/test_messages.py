@@ -145,7 +145,7 @@ def test_a_sync_of_queues_that_only_applications_name_so_holds_up_nothing_in_old
     assert set(read(message).items) == set(message.items)
 
 
-def test_what_has_no_row_has_no_place_in_a_message():
+def test_what_has_no_row_cannot_be_part_of_a_message():
     for stranger in (object(), Caller(Role.ADMIN, "x"), BranchState):
         with pytest.raises(TypeError, match="no place in a message"):
             messages.plain(stranger)
@@ -215,7 +215,7 @@ GOSSIP = Gossip(sender=SENDER, number=1, gossip_items=(GOSSIP_ITEM,))
     ],
     ids=lambda message: type(message).__name__,
 )
-def test_every_field_takes_its_own_values_and_a_fault_tells_none(message):
+def test_every_field_takes_its_own_values_and_a_fault_reveals_none(message):
     published = isinstance(message, Heartbeat)
     assert read(message, published=published) == message
     strange = [SECRET, [SECRET], SECRET.encode(), None, True, -1, 2**60, float("nan"), []]
@@ -265,7 +265,7 @@ def extended(message, path, *more):
         (known.release(), (5, 0)),
     ],
 )
-def test_the_fields_of_a_later_version_are_passed_on_in_their_places(record, path):
+def test_the_fields_of_a_later_version_are_passed_on_in_their_positions(record, path):
     sent, path = items(record), (*APP_PATH, *path)
     later = extended(sent, path, None, [["a", b"\xff"]], False, {"x": 1.5})
     received = unpack(frames_of(sent, later), cluster=TAG, published=False)

@@ -99,7 +99,7 @@ def test_a_group_reads_what_root_gives_it(mode, group, is_read, good, monkeypatc
             read_secret(good)
 
 
-def test_without_a_file_the_command_that_makes_one_is_told(tmp_path):
+def test_without_a_file_the_command_that_makes_one_is_shown(tmp_path):
     file = tmp_path / "a file"
     with pytest.raises(SettingsError, match=f"cyme-branch secret '{file}'"):
         read_secret(file)

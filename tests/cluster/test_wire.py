@@ -82,7 +82,7 @@ def test_what_is_sent_is_understood(message):
     assert read(message) == message
 
 
-def test_a_message_is_taken_only_in_the_way_it_is_said():
+def test_a_message_is_taken_only_in_the_way_it_is_meant_to_travel():
     with pytest.raises(ProtocolError, match="kind"):
         read(BEAT, published=False)
     with pytest.raises(ProtocolError, match="kind"):

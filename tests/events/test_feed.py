@@ -157,7 +157,7 @@ def test_only_what_is_wanted_is_heard(town):
     listening.hears("b2: wanted")
 
 
-def test_a_listener_that_does_not_look_loses_the_oldest_and_is_told(town, monkeypatch):
+def test_a_listener_that_does_not_look_loses_the_oldest_and_is_notified(town, monkeypatch):
     monkeypatch.setattr(subscription, "WAITING_MAX", 3)
     listening = Listening(town)
     record(town, "b1", *"abcde")
@@ -212,7 +212,7 @@ def test_the_past_of_a_branch_that_cannot_be_asked_is_left_out(town):
     assert calls(town, "find_events_here") == ["b2"]
 
 
-def test_what_one_branch_tells_another_fits_into_its_answers(town):
+def test_what_one_branch_sends_another_fits_into_its_answers(town):
     def record_many():
         for _ in range(400):
             town["b2"].journal.record("a.b", "x" * 3_000, notes="y" * 500)
@@ -234,7 +234,7 @@ def of_task(number):
     return Event(seq=number, at=1.0, kind="task.started", reason="", branch="b1", app="shop")
 
 
-def test_what_is_told_of_tasks_reaches_those_who_want_it_and_is_not_kept(town):
+def test_what_is_reported_of_tasks_reaches_those_who_want_it_and_is_not_kept(town):
     events = town["b1"].service.feed
     waiting = gevent.spawn(events.wait_until_tasks_are_wanted)
     events.put_task_events([of_task(1)])

@@ -108,7 +108,7 @@ def test_one_event_is_a_page_whatever_its_size(journal):
     assert [seqs(page.events), seqs(journal.after(page.cursor).events)] == [[1], [2]]
 
 
-def test_finds_the_place_of_a_moment(journal, clock):
+def test_finds_the_position_of_a_moment(journal, clock):
     assert journal.before(0.0) == journal.cursor
     for number in range(3):
         clock.advance(10.0)

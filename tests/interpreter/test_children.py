@@ -61,7 +61,7 @@ def test_a_child_gets_what_it_is_given_and_nothing_else(tmp_path):
     }
 
 
-def test_tells_by_which_signal_a_child_was_ended_and_calls_at_once(tmp_path):
+def test_reports_by_which_signal_a_child_was_ended_and_calls_at_once(tmp_path):
     child = start(tmp_path, "import time; time.sleep(60)")
     ends = []
     child.ended.rawlink(lambda ended: ends.append(ended.value))
@@ -78,7 +78,7 @@ def test_many_children_at_once_are_all_reaped(tmp_path):
     assert [wait.value for wait in waits] == list(range(10))
 
 
-def test_a_place_that_is_not_there_is_an_exit_and_says_so(tmp_path):
+def test_a_missing_path_is_an_exit_with_a_reason(tmp_path):
     child = start(tmp_path, "", cwd=tmp_path / "gone")
     assert child.ended.wait(10) not in {0, None}
     assert "gone" in (tmp_path / "log").read_text()

@@ -78,7 +78,7 @@ def launched(application, *queues, consumes=(), **spec):
 # --- what it says -----------------------------------------------------------------------------
 
 
-def test_what_the_reader_tells_becomes_a_value():
+def test_what_the_reader_reports_becomes_a_value():
     queue = {"name": "q", "exchange": "q", "exchange_type": "direct", "routing_key": "q"}
     answer = {
         **ANSWER,
@@ -105,7 +105,7 @@ def test_what_is_no_answer_is_refused(wrong):
         application_of({**ANSWER, **wrong})
 
 
-def test_a_queue_is_declared_as_cyme_was_told_else_as_the_application_does():
+def test_a_queue_is_declared_as_set_in_cyme_else_as_the_application_does():
     explicit = records.queue("mail", exchange_type="fanout")
     assert SHOP.declared(explicit) is explicit
     own = SHOP.declared(records.queue("mail"))
@@ -123,7 +123,7 @@ def test_a_queue_is_declared_as_cyme_was_told_else_as_the_application_does():
 # --- what follows from it ---------------------------------------------------------------------
 
 
-def test_its_broker_counts_where_cyme_was_told_none():
+def test_its_broker_counts_where_none_is_set_in_cyme():
     app = records.app(broker=None, celery_app="shop")
     assert broker_of(None, app, DEFAULT, lambda _: SHOP) == SHOP.broker
     assert broker_of(None, app, DEFAULT) == DEFAULT
@@ -135,7 +135,7 @@ def test_its_broker_counts_where_cyme_was_told_none():
     assert effective_spec(None, None, None, lambda _: Application()).broker is None
 
 
-def test_its_pool_and_concurrency_count_where_cyme_was_told_none():
+def test_its_pool_and_concurrency_count_where_none_is_set_in_cyme():
     threads = Application(pool="threads", concurrency=4)
     spec = effective_spec(records.instance(celery_app="shop"), None, DEFAULT, lambda _: threads)
     assert (spec.pool, spec.min_concurrency, spec.max_concurrency) == ("threads", 4, 4)
@@ -144,7 +144,7 @@ def test_its_pool_and_concurrency_count_where_cyme_was_told_none():
     assert (spec.pool, spec.min_concurrency, spec.max_concurrency) == ("prefork", 1, 2)
 
 
-def test_a_worker_is_given_no_option_for_what_its_application_says():
+def test_a_worker_is_given_no_option_for_what_its_application_sets():
     launch = launched(SHOP)
     assert "-P" not in dict(launch.options)
     assert "CELERY_BROKER_URL" not in launch.env
@@ -162,7 +162,7 @@ def test_a_worker_is_given_no_option_for_what_its_application_says():
     assert "--include" not in dict(launched(Application(has_own_tasks=False)).options)
 
 
-def test_a_broker_that_cyme_was_told_holds_for_applications_that_read_from_one_of_their_own():
+def test_a_broker_set_in_cyme_applies_for_applications_that_read_from_one_of_their_own():
     two = Application(broker_url="redis://in/1", said=("broker_read_url", "broker_write_url"))
     env = launched(two, broker=records.BROKER).env
     assert env["CELERY_BROKER_READ_URL"] == records.BROKER.url
@@ -171,11 +171,11 @@ def test_a_broker_that_cyme_was_told_holds_for_applications_that_read_from_one_o
     assert "CELERY_BROKER_READ_URL" not in launched(SHOP, broker=records.BROKER).env
 
 
-def test_celery_is_told_of_a_pool_that_it_has_to_prepare_for():
+def test_celery_is_given_a_pool_that_it_has_to_prepare_for():
     assert dict(launched(Application(pool="gevent")).options)["-P"] == "gevent"
 
 
-def test_the_broker_that_cyme_was_told_reaches_the_worker():
+def test_the_broker_set_in_cyme_reaches_the_worker():
     launch = launched(SHOP, broker=Broker("amqp://told"))
     assert launch.env["CELERY_BROKER_URL"] == "amqp://told"
     own = {"env": (("CELERY_BROKER_URL", "redis://own:6379/1"),)}
@@ -197,7 +197,7 @@ def test_a_first_quorum_queue_restarts_the_worker():
     assert launched(SHOP).digest != launched(SHOP, quorum).digest
 
 
-def test_workers_that_are_told_no_queue_consume_as_their_application_says():
+def test_workers_that_are_given_no_queue_consume_as_their_application_specifies():
     names = [each.name for each in consumed_queues(records.instance(), [], SHOP)]
     assert names == ["mail"]
     assert consumed_queues(records.instance(), [], None) == []
@@ -220,7 +220,7 @@ def test_queues_are_watched_that_an_application_consumes_from_by_itself():
 # --- from where it is loaded ------------------------------------------------------------------
 
 
-def test_what_cyme_was_told_goes_into_the_loading():
+def test_what_is_set_in_cyme_goes_into_the_loading():
     explicit = explicit_spec(
         records.instance(env=(("A", "1"),), extra_config="task_acks_late=1"),
         records.app(celery_app="shop", workdir="/srv", python="/venv/python"),

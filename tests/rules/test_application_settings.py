@@ -31,7 +31,7 @@ def shown_settings(application, **spec):
     return {each.name: (each.value, each.origin.value) for each in found}
 
 
-def test_what_the_application_says_holds_and_is_shown_as_its_word():
+def test_what_the_application_sets_applies_and_is_shown_as_its_word():
     found = shown_settings(SHOP)
     assert found["broker_url"] == ("redis://:********@own:6379/1", "application")
     assert found["result_backend"] == ("redis://:********@own:6379/2", "application")
@@ -49,7 +49,7 @@ def test_what_the_application_says_holds_and_is_shown_as_its_word():
     assert found["broker_connection_max_retries"] == ("null", "default")
 
 
-def test_what_cyme_was_told_counts_first():
+def test_what_is_set_in_cyme_counts_first():
     found = shown_settings(
         SHOP,
         broker=Broker("amqp://u:hush@h//"),
@@ -69,7 +69,7 @@ def test_what_cyme_was_told_counts_first():
     assert not [value for value, _ in found.values() if "hush" in (value or "")]
 
 
-def test_what_nobody_says_is_the_default():
+def test_what_nobody_sets_is_the_default():
     found = shown_settings(None, celery_app=None)
     assert {origin for _, origin in found.values()} == {Origin.DEFAULT.value}
     assert found["broker_url"][0] == DEFAULT.masked_url

@@ -51,7 +51,7 @@ def test_other_brokers_stay_as_they_are(url):
     assert worker_settings(Broker(url)) == {}
 
 
-def test_workers_are_told_by_settings():
+def test_workers_are_configured_by_settings():
     assert worker_settings(Broker("amqps://h?ssl_ca_certs=/c")) == {
         "broker_use_ssl": '(json){"ca_certs": "/c"}'
     }
@@ -70,5 +70,5 @@ def test_workers_are_told_by_settings():
         ("sentinel://a/0?master_name=m;sentinel://b/0", "sentinel://a/0;sentinel://b/0"),
     ],
 )
-def test_a_result_backend_is_told_whether_to_verify(url, result):
+def test_a_result_backend_is_given_whether_to_verify(url, result):
     assert result_url(Broker(url)) == result

@@ -17,7 +17,7 @@ def _check(**declaration):
 @pytest.mark.parametrize(
     "kind", [None, "direct", "fanout", "headers", "topic", "x-delayed-message"]
 )
-def test_a_declaration_may_say_little(kind):
+def test_a_declaration_may_leave_out_much(kind):
     assert _check(exchange_type=kind) is None
     assert _check(exchange="e", routing_key="a.#", options="{}") is None
 
@@ -84,7 +84,7 @@ def test_refuses_what_would_harm_a_worker(parameter, value, expected):
     assert expected in fault.detail
 
 
-def test_tells_all_faults_at_once():
+def test_reports_all_faults_at_once():
     with pytest.raises(InvalidRequest) as caught:
         _check(exchange="", exchange_type="no", routing_key="", options="no")
     assert [fault.parameter for fault in caught.value.faults] == [

@@ -13,7 +13,7 @@ def event(kind="instance.started", **fields):
 
 
 @given(st.sampled_from(["b1", "a.b-c_d", "9.9.9"]), numbers, numbers, numbers)
-def test_an_id_says_where_an_event_stands(branch, life, seq, at_ms):
+def test_an_id_shows_where_an_event_stands(branch, life, seq, at_ms):
     each = event(branch=branch, life=life, seq=seq, at=at_ms / 1000)
     parsed = parse_event_id(each.id)
     assert parsed is not None
@@ -24,7 +24,7 @@ def test_an_id_says_where_an_event_stands(branch, life, seq, at_ms):
 @pytest.mark.parametrize(
     "text", ["", "b1", "1.2.3", "b1.1.2.x", "b1.1.2.", "é.1.2.3", "b" * 300 + ".1.2.3"]
 )
-def test_what_is_no_id_says_nothing(text):
+def test_what_is_no_id_is_not_parsed(text):
     assert parse_event_id(text) is None
 
 
@@ -47,7 +47,9 @@ def test_a_later_life_comes_after_all_of_an_earlier_one():
         ("tasks.lost", {}, False, False),
     ],
 )
-def test_views_of_branches_and_what_workers_tell_are_told_apart(kind, data, is_view, is_of_task):
+def test_views_of_branches_and_what_workers_report_are_distinguished(
+    kind, data, is_view, is_of_task
+):
     made = event(kind, data=data)
     assert (made.is_view, made.is_of_task) == (is_view, is_of_task)
 

@@ -60,14 +60,14 @@ def test_there_may_be_none(value):
         ("a" * (TEXT_CHARS_MAX + 1), "has 4097 characters"),
     ],
 )
-def test_says_what_is_wrong(value, why):
+def test_explains_what_is_wrong(value, why):
     with pytest.raises(InvalidRequest, match=why) as caught:
         read_labels(value)
     assert [fault.parameter for fault in caught.value.faults] == ["labels"]
 
 
 @given(_labels)
-def test_what_is_told_can_be_read_again(labels):
+def test_what_is_reported_can_be_read_again(labels):
     kept = read_labels(labels)
     assert dict(kept) == labels
     assert list(kept) == sorted(kept)

@@ -161,7 +161,7 @@ def test_plain_queues_are_named_and_others_are_handed_over():
         ({"pool": "solo"}, ("--concurrency", "1")),
     ],
 )
-def test_only_pools_that_can_are_told_to_autoscale(spec, option):
+def test_only_pools_that_can_are_asked_to_autoscale(spec, option):
     launch = _launch(**spec)
     assert option in launch.options
     assert {"--autoscale", "--concurrency"} - {option[0]} == (
@@ -217,7 +217,7 @@ def test_an_option_that_the_application_adds_reaches_its_worker():
         (WorkerSpec(), None),
     ],
 )
-def test_results_go_where_the_spec_or_the_broker_says(spec, backend):
+def test_results_go_where_the_spec_or_the_broker_specifies(spec, backend):
     assert result_backend_of(spec, EMBEDDED, RESULTS) == backend
 
 
@@ -264,11 +264,11 @@ def test_a_limit_that_nobody_named_follows_the_other(given_limits, effective):
         {"pool": "threads", "max_concurrency": 4},
     ],
 )
-def test_what_a_running_worker_cannot_be_told_changes_the_digest(spec):
+def test_what_a_running_worker_cannot_change_changes_the_digest(spec):
     assert _launch(**spec).digest != _launch().digest
 
 
-def test_a_declaration_that_cannot_be_read_is_told_by_the_name_of_its_queue():
+def test_a_declaration_that_cannot_be_read_is_reported_by_the_name_of_its_queue():
     broken = records.queue("t", exchange_type="topic", options="{no JSON")
     with pytest.raises(InvalidRequest, match="of the queue 't' are not JSON"):
         _launch(None, broken)
@@ -277,7 +277,7 @@ def test_a_declaration_that_cannot_be_read_is_told_by_the_name_of_its_queue():
 @pytest.mark.parametrize(
     "spec", [{"labels": (("zone", "a"),)}, {"max_concurrency": 4}, {"env": ()}]
 )
-def test_what_a_running_worker_can_be_told_does_not_change_the_digest(spec):
+def test_what_a_running_worker_can_change_does_not_change_the_digest(spec):
     queues = (records.queue(), records.queue("t", exchange_type="topic"))
     assert _launch(None, *queues, **spec).digest == _launch().digest
 
@@ -289,7 +289,7 @@ def test_what_the_branch_chose_for_itself_does_not_change_the_digest():
     assert _launch(defaults=safer).digest != _launch().digest
 
 
-def test_settings_say_how_the_broker_of_cymes_own_application_is_reached():
+def test_settings_define_how_the_broker_of_cymes_own_application_is_reached():
     config = """broker_transport_options='{"master_name": "m"}' event_exchange=ev"""
     app = records.app(extra_config=config)
     found = broker_of(None, app, EMBEDDED)
@@ -310,14 +310,14 @@ def test_a_worker_that_hears_another_exchange_is_started_anew():
     assert digest("celery") != digest("shop")
 
 
-def test_what_the_url_of_a_broker_says_is_told_in_the_settings():
+def test_what_the_url_of_a_broker_specifies_is_shown_in_the_settings():
     broker = Broker("amqps://u:p@h//?ssl_ca_certs=/ca")
     launch = launch_of(records.instance(), effective_spec(None, None, broker), [], DEFAULTS)
     assert ("broker_use_ssl", '(json){"ca_certs": "/ca"}') in launch.config
     assert launch.env["CELERY_BROKER_URL"] == "amqps://u:p@h//"
 
 
-def test_a_worker_is_told_what_to_do_about_failed_and_cancelled_tasks():
+def test_a_worker_is_configured_for_failed_and_cancelled_tasks():
     usual = _launch()
     files = {"cancelled_tasks": "/b/cancelled", "limits": "/b/limits"}
     configured = _launch(defaults=replace(DEFAULTS, failed_tasks=False, **files))

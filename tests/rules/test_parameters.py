@@ -132,11 +132,11 @@ def test_takes_what_is_right(name, value):
         ("max_concurency", 3, "did you mean max_concurrency?"),
     ],
 )
-def test_refuses_what_is_wrong_and_says_what_would_be_right(name, value, expected):
+def test_refuses_what_is_wrong_and_explains_what_would_be_right(name, value, expected):
     assert expected in _refusal(name, value)
 
 
-def test_tells_all_faults_at_once():
+def test_reports_all_faults_at_once():
     with pytest.raises(InvalidRequest) as caught:
         check_changes({"pool": "x", "is_enabled": 3, "queues": [], "odd": 1})
     assert [fault.parameter for fault in caught.value.faults] == ["pool", "is_enabled", "odd"]

@@ -103,7 +103,7 @@ def test_where_branches_are_as_good_all_are_chosen():
     assert chosen(_on("b1"), _on("b2"), _on("b3")) == {"b1", "b2", "b3"}
 
 
-def test_instances_that_follow_each_other_spread_before_any_branch_tells_of_them():
+def test_instances_that_follow_each_other_spread_before_any_branch_reports_them():
     branches = {name: _on(name, processors=4, load=1) for name in ("b1", "b2")}
     for number in range(10):
         taker = place(list(branches.values()), wanted=None, seed=str(number))
@@ -144,7 +144,7 @@ def test_an_instance_goes_only_where_all_its_labels_are():
         (None, BOTH, "branch has the labels disk=ssd,zone=a together"),
     ],
 )
-def test_says_which_labels_are_missing(wanted, labels, why):
+def test_lists_which_labels_are_missing(wanted, labels, why):
     candidates = [_candidate("b1", labels=ZONE_A), _candidate("b2", labels=(*SSD, *ZONE_B))]
     with pytest.raises(Conflict, match=why):
         place(candidates, wanted=wanted, labels=labels, seed="x")
@@ -350,7 +350,7 @@ def test_who_suits_few_branches_chooses_first():
         ({"pinned": True}, [_candidate("b2")], "it is pinned to branch 'b1'"),
     ],
 )
-def test_says_why_an_instance_can_go_nowhere(given, others, why):
+def test_explains_why_an_instance_can_go_nowhere(given, others, why):
     (move,) = evacuate([_instance("w", "b1", **given)], [_candidate("b1", 1), *others])
     assert (move.target, move.reason) == (None, why)
 

@@ -64,7 +64,7 @@ def test_a_message_that_is_written_again_is_the_same_unless_its_task_goes_anothe
     assert is_same(None, None)
 
 
-def test_what_beat_would_send_is_read_as_an_application_tells_it():
+def test_what_beat_would_send_is_read_as_an_application_reports_it():
     data = {"source": "django", "version": "7", "entries": [{"name": "nightly", "why": "no"}]}
     assert beat_schedule_of(data).entries == (BeatEntry(name="nightly", why="no"),)
     assert beat_schedule_of({**data, "entries": None}).entries is None

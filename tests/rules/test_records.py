@@ -69,7 +69,7 @@ def test_a_spec_takes_what_it_leaves_open_from_the_one_below():
     assert spec.max_concurrency == 1
 
 
-def test_a_queue_is_plain_when_its_name_says_all():
+def test_a_queue_is_plain_when_its_name_defines_all():
     assert records.queue("t").is_plain
     assert records.queue("t", exchange="t", routing_key="t", exchange_type="direct").is_plain
     assert not records.queue("t", exchange="x").is_plain

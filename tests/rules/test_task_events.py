@@ -30,7 +30,7 @@ def test_a_moment_that_cannot_be_is_now():
         assert moment_of(claimed, now) == now
 
 
-def test_a_url_is_told_without_what_may_be_secret():
+def test_a_url_is_shown_without_what_may_be_secret():
     assert shown_url("http://u:p@host:8/a/b?token=x#y") == "http://host:8/a/b"
     assert shown_url("http://[::1") == ""
     assert len(shown_url("http://h/" + "a" * 9999)) == URL_CHARS_MAX
@@ -43,12 +43,12 @@ def test_the_url_in_the_arguments_of_a_queued_url_is_found(url):
     assert "secret" not in url_in(repr({"url": f"{url}?secret=1"}))
 
 
-def test_arguments_without_a_url_tell_none():
+def test_arguments_without_a_url_give_none():
     assert url_in("{'method': 'GET'}") == ""
 
 
 @given(st.text())
-def test_whatever_is_told_of_arguments_no_query_gets_through(kwargs):
+def test_whatever_is_shown_of_arguments_no_query_gets_through(kwargs):
     assert "?" not in url_in(kwargs)
 
 

@@ -11,7 +11,7 @@ CHANCE = st.binary(min_size=CHANCE_BYTES, max_size=CHANCE_BYTES)
 
 
 @given(st.text(max_size=128), CHANCE)
-def test_an_id_is_a_uuid_of_version_8_that_tells_its_origin(branch, chance):
+def test_an_id_is_a_uuid_of_version_8_that_shows_its_origin(branch, chance):
     made = task_id(branch, chance)
     assert UUID(made).version == 8
     assert UUID(made).variant == RFC_4122
@@ -24,7 +24,7 @@ def test_chance_makes_the_difference():
     assert branch_hint("branch1") != branch_hint("branch2")
 
 
-def test_other_ids_tell_no_origin():
+def test_other_ids_show_no_origin():
     assert origin_hint(str(uuid4())) is None
     assert origin_hint(str(uuid5(uuid4(), "x"))) is None
     assert origin_hint("no uuid") is None

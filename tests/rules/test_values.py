@@ -49,7 +49,7 @@ def test_an_event_carries_no_data_unless_given():
     assert Event(seq=1, at=0.0, kind="a.b", reason="because").data == {}
 
 
-def test_errors_tell_what_happened_when_to_try_again_and_where():
+def test_errors_explain_what_happened_when_to_try_again_and_where():
     assert InvalidRequest.of("pool", "is odd").faults[0].parameter == "pool"
     assert NotFound.of("app", "x", "Make it.").detail == "There is no app named 'x'. Make it."
     error = InvalidRequest("no", status=400, problem={"type": "urn:x", "title": "It is odd"})
@@ -65,7 +65,7 @@ def test_errors_tell_what_happened_when_to_try_again_and_where():
 @pytest.mark.parametrize(
     ("number", "kind"), [(errno.ENOSPC, StorageFull), (errno.EACCES, StorageUnavailable)]
 )
-def test_a_full_disk_is_told_from_other_failures_to_write(number, kind):
+def test_a_full_disk_is_distinguished_from_other_failures_to_write(number, kind):
     assert type(StorageUnavailable.of(OSError(number, "said"), "It is not written.")) is kind
 
 

@@ -81,7 +81,7 @@ def test_reads_options_as_celery_does(text, options):
         ("-\u00fc", "is not an option"),
     ],
 )
-def test_refuses_what_it_does_not_know_and_says_what_to_do(text, expected):
+def test_refuses_what_it_does_not_know_and_explains_what_to_do(text, expected):
     assert expected in _refusal(text)
 
 
@@ -89,7 +89,7 @@ def test_no_secret_of_a_refused_option_is_repeated():
     assert "hush" not in _refusal("--broker=amqp://me:hush@h//")
 
 
-def test_tells_which_options_only_an_administrator_may_give():
+def test_lists_which_options_only_an_administrator_may_give():
     arguments = read_arguments("--purge -s /tmp/x -B --include a,b --purge")
     assert arguments.admin_only == ("--purge", "-s", "--include")
 

@@ -70,11 +70,11 @@ def test_writes_each_setting_with_the_type_it_was_checked_for(text, pairs):
         ("a=b " * EXTRA_CONFIG_CHARS_MAX, "at most"),
     ],
 )
-def test_refuses_what_cannot_be_given_here_and_says_what_to_do(text, expected):
+def test_refuses_what_cannot_be_given_here_and_explains_what_to_do(text, expected):
     assert expected in _refusal(text)
 
 
-def test_tells_which_settings_only_an_administrator_may_give():
+def test_lists_which_settings_only_an_administrator_may_give():
     settings = read_settings(
         'accept_content=\'["json", "pickle"]\' task_acks_late=1 '
         "worker_consumer=a:B worker_consumer=c:D"

@@ -59,7 +59,7 @@ from cyme.settings.kinds import CLUSTER_PORT
         (kinds.depth, {"0": (None, 0), "tasks=5": ("tasks", 5), "a=b=10000": ("a=b", 10_000)}),
     ],
 )
-def test_a_text_is_read_as_its_kind_says(kind, values):
+def test_a_text_is_read_as_its_kind_defines(kind, values):
     assert {text: kind.parse(text) for text in values} == values
 
 

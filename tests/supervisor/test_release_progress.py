@@ -44,7 +44,7 @@ def test_a_starting_worker_is_idle_once_it_has_stopped_computing(world):
     assert world.supervisor.progress("w1").is_idle
 
 
-def test_an_instance_that_waits_for_its_turn_says_so_as_data(world):
+def test_an_instance_that_waits_for_its_turn_shows_it_as_data(world):
     running(world, "w1", "w2")
     assert world.status("w1").change is ChangeState.NONE
     world.workers.boot_s = 20

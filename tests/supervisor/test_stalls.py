@@ -107,7 +107,7 @@ def test_a_worker_whose_code_does_not_load_is_not_restarted(world, watch, depths
     assert (world.kinds("broken").count("instance.stalled"), world.workers.signalled) == (2, [])
 
 
-def test_a_worker_that_does_not_answer_is_not_told_anything(world, watch, depths):
+def test_a_worker_that_does_not_answer_is_sent_no_command(world, watch, depths):
     depths.depths["dq.w1"] = 3
     world.workers.of("w1").answers = False
     for _ in range(5):
@@ -115,7 +115,7 @@ def test_a_worker_that_does_not_answer_is_not_told_anything(world, watch, depths
     assert reasons(world) == []
 
 
-def test_a_broker_that_is_away_tells_of_no_queue(world, watch, depths):
+def test_a_broker_that_is_away_reports_no_queue(world, watch, depths):
     depths.depths["dq.w1"] = 3
     depths.is_away = True
     for _ in range(5):

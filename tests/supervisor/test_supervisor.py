@@ -121,7 +121,7 @@ def test_adds_and_cancels_consumers_at_once(world):
     assert world.workers.of("w1").queues == {"dq.w1"}
 
 
-def test_a_consumer_that_is_added_while_a_worker_is_told_of_another_follows_at_once(
+def test_a_consumer_that_is_added_while_a_worker_is_given_another_follows_at_once(
     world, monkeypatch
 ):
     running(world, "w1")
@@ -183,7 +183,7 @@ def test_queues_are_tried_out_again_unless_the_worker_was_killed(world, exit_sta
     assert len(world.controls.calls_of("check_queue")) == tried
 
 
-def test_a_worker_runs_on_and_says_so_where_its_new_application_cannot_be_loaded(world):
+def test_a_worker_runs_on_and_reports_it_where_its_new_application_cannot_be_loaded(world):
     running(world, "w1")
 
     def fail(source):
@@ -319,7 +319,7 @@ def test_a_broker_too_many_concerns_its_own_instances_only(world, monkeypatch):
     assert world.status("near").restarts == 1
 
 
-def test_a_fault_in_a_start_is_told_and_tried_again(world):
+def test_a_fault_in_a_start_is_reported_and_tried_again(world):
     faults = [OSError("too many open files")]
 
     def fail_once(worker):
@@ -342,7 +342,7 @@ def test_waits_for_an_instance_to_run(world):
     assert waiting.get(timeout=5).state is InstanceState.RUNNING
 
 
-def test_stops_all_workers_when_told_to(world):
+def test_stops_all_workers_when_asked_to(world):
     running(world, "w1", "w2")
     stopping = gevent.spawn(world.supervisor.stop_workers, 1000)
     gevent.sleep(0)
@@ -377,7 +377,7 @@ def test_reconciles_by_itself(world):
     eventually(lambda: world.workers.alive() == ["w1"])
 
 
-def test_the_events_of_an_instance_tell_of_every_state_that_it_was_in(world):
+def test_the_events_of_an_instance_report_every_state_that_it_was_in(world):
     running(world, "w1")
     world.controls.down.add(BROKER.url)
     world.pass_time(10)

@@ -115,7 +115,7 @@ def test_files_are_kept_when_the_permission_goes_before_they_are_removed(world, 
     assert world.workers.discarded == ["w1"]
 
 
-def test_a_worker_is_not_told_of_a_queue_without_permission(world):
+def test_a_worker_is_not_given_a_queue_without_permission(world):
     running(world, "w1")
     world.declare("tasks")
     forbid(world)

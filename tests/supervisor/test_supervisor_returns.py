@@ -46,7 +46,7 @@ def test_a_worker_runs_on_until_it_is_settled_whose_it_is(
     assert back.supervisor.standby() == ["w1"] * (not is_stopped)
 
 
-def test_a_worker_that_ended_meanwhile_is_not_said_to_be_new():
+def test_a_worker_that_ended_meanwhile_is_not_reported_to_be_new():
     first = World()
     running(first, "w1")
     first.workers.kill("w1")
@@ -146,7 +146,7 @@ def test_a_stranger_is_adopted_when_its_record_comes():
 
 
 @pytest.mark.parametrize("is_noted", [True, False])
-def test_a_branch_that_comes_back_cancels_only_what_a_worker_was_told_of(is_noted):
+def test_a_branch_that_comes_back_cancels_only_what_a_worker_was_given(is_noted):
     first = World()
     running(first, "w1")
     first.declare("q1")

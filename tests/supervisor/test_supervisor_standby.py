@@ -30,7 +30,7 @@ def test_a_standby_worker_whose_record_becomes_ours_goes_on_without_a_restart(wo
     assert len(world.prepared) == 1
 
 
-def test_what_became_of_a_preparation_is_said_once(world):
+def test_what_became_of_a_preparation_is_reported_once(world):
     prepared(world)
     world.workers.kill("w1")
     world.pass_time(60)
@@ -58,7 +58,7 @@ def test_abandoning_what_is_ours_by_now_does_nothing(world):
     assert world.state("w1") is InstanceState.RUNNING
 
 
-def test_says_that_a_worker_cannot_run_when_it_fails_a_second_time(world):
+def test_reports_that_a_worker_cannot_run_when_it_fails_a_second_time(world):
     world.workers.refuses["w1"] = "there is no /opt/python on this machine"
     world.supervisor.prepare(world.foreign("w1"))
     world.pass_time(3)
@@ -117,7 +117,7 @@ def test_a_standby_worker_that_is_deleted_is_stopped(world):
         ({"spec": WorkerSpec(is_enabled=False), "stamp": APP.stamp.next(2, OTHER)}, {}, (True, "")),
     ],
 )
-def test_says_why_there_is_nothing_to_run(world, record, app, expected):
+def test_explains_why_there_is_nothing_to_run(world, record, app, expected):
     wanted = replace(world.foreign("w1"), **record)
     if wanted.name == "w1":
         world.arrive(wanted)
@@ -130,7 +130,7 @@ def test_says_why_there_is_nothing_to_run(world, record, app, expected):
     assert world.workers.launches == []
 
 
-def test_says_why_a_record_cannot_be_run(world):
+def test_explains_why_a_record_cannot_be_run(world):
     prepared(world, arguments="--no-such-option")
     ((_, is_running, why),) = world.prepared
     assert not is_running

@@ -18,7 +18,7 @@ def states(world):
     return [status.state for _, status in world.statuses]
 
 
-def test_tells_of_every_state_that_an_instance_comes_into(world):
+def test_reports_every_state_that_an_instance_comes_into(world):
     running(world, "w1")
     world.put("w1", is_enabled=False)
     world.pass_time(5)
@@ -29,12 +29,12 @@ def test_tells_of_every_state_that_an_instance_comes_into(world):
     assert world.statuses[-1] == ("w1", world.status("w1"))
 
 
-def test_tells_nothing_while_nothing_changes(quiet):
+def test_reports_nothing_while_nothing_changes(quiet):
     quiet.pass_time(60)
     assert quiet.statuses == []
 
 
-def test_tells_of_its_processes_once_a_second_at_most(quiet, monkeypatch):
+def test_reports_its_processes_once_a_second_at_most(quiet, monkeypatch):
     monkeypatch.setattr("cyme.supervisor.managed_instance.AT_REST_S", 0.0)
     for child in range(100, 140):
         quiet.workers.of("w1").children = (child,)
@@ -45,13 +45,13 @@ def test_tells_of_its_processes_once_a_second_at_most(quiet, monkeypatch):
     assert quiet.statuses[-1][1].pids == (10_001, 139)
 
 
-def test_tells_of_a_new_state_at_once(quiet):
+def test_reports_a_new_state_at_once(quiet):
     quiet.workers.kill("w1")
     quiet.supervisor.reconcile()
     assert states(quiet) == [InstanceState.PENDING]
 
 
-def test_tells_of_a_standby_worker_and_again_when_it_becomes_ours(world):
+def test_reports_a_standby_worker_and_again_when_it_becomes_ours(world):
     world.supervisor.prepare(world.foreign("w1"))
     world.pass_time(5)
     assert states(world)[-1] is InstanceState.RUNNING
@@ -61,7 +61,7 @@ def test_tells_of_a_standby_worker_and_again_when_it_becomes_ours(world):
     assert world.statuses == [("w1", world.status("w1"))]
 
 
-def test_tells_nothing_more_of_what_moved_away(quiet):
+def test_reports_nothing_more_of_what_moved_away(quiet):
     quiet.hand_to("w1", OTHER)
     quiet.pass_time(5)
     assert quiet.statuses == []

@@ -8,7 +8,7 @@ from cyme.models.workers import RunningTasks
 from tests.supervisor.world import BROKER
 
 
-def test_tells_what_workers_take(world, monkeypatch):
+def test_reports_what_workers_take(world, monkeypatch):
     monkeypatch.setattr("cyme.supervisor.managed_instance.AT_REST_S", 0.0)
     world.put("w1", max_concurrency=3)
     world.put("w2", is_enabled=False)
@@ -34,7 +34,7 @@ def test_tells_what_workers_take(world, monkeypatch):
     assert {each.name: each.cpu for each in world.supervisor.vitals()} == {"w1": 0.0, "w2": None}
 
 
-def test_tells_of_its_own_instances_alone(world):
+def test_reports_its_own_instances_alone(world):
     world.foreign("w9")
     world.supervisor.prepare(world.record("w9"))
     world.pass_time(10)
@@ -75,7 +75,7 @@ def test_counts_restarts_and_polls(world):
     assert after.failures > 0
 
 
-def test_tells_for_how_long_a_worker_has_run_whoever_owns_it(world):
+def test_reports_for_how_long_a_worker_has_run_whoever_owns_it(world):
     world.put("w1")
     world.put("w2")
     world.foreign("w9")

@@ -61,7 +61,7 @@ def test_shows_the_whole_where_there_is_no_terminal():
     assert "! and 1 more: cyme get alerts" in lines
 
 
-def test_says_why_instances_do_not_run_where_their_reasons_have_no_room():
+def test_explains_why_instances_do_not_run_where_their_reasons_have_no_room():
     seen = figures(6)
     for row, state in zip(seen.instances[:4], STATES, strict=True):
         row.update(state=state, reason=f"{state} it is")
@@ -96,14 +96,14 @@ def test_scrolls_as_far_as_there_is_something():
     assert view.skip < 40
 
 
-def test_says_why_there_are_no_new_figures():
+def test_explains_why_there_are_no_new_figures():
     assert lines_of(figures(), View(trouble="b1 is away\n"))[0].endswith("b1 is away\\n")
     assert "PAUSED" in lines_of(figures(), View(is_paused=True), colour=True)[0]
     assert any(line.endswith("u slots") for line in lines_of(figures(), View(shows_help=True)))
 
 
 @pytest.mark.usefixtures("url")
-def test_is_told_once_where_nobody_looks_on(cli, branch):
+def test_is_reported_once_where_nobody_looks_on(cli, branch):
     branch.client.simulate_put("/shop/")
     branch.client.simulate_put("/shop/instances/w1/")
     lines = cli("top").lines

@@ -47,7 +47,7 @@ def test_a_reason_goes_on_in_the_next_line():
     assert all(len(line) <= 20 for line in table_lines(columns, ROWS, width=20))
 
 
-def test_columns_that_say_nothing_give_way_where_it_is_narrow():
+def test_columns_that_show_nothing_give_way_where_it_is_narrow():
     rows = [{**row, "n": ""} for row in ROWS]
 
     def titles(**settings):
@@ -75,7 +75,7 @@ def test_names_states_and_reasons_have_room_before_anything_else(width, titles):
     assert all("unresponsive" in line for line in lines[1:])
 
 
-def test_says_nothing_with_a_dash_and_can_leave_the_titles_out():
+def test_shows_nothing_with_a_dash_and_can_leave_the_titles_out():
     rows = [{"name": "x", "n": "", "reason": ""}]
     assert list(table_lines(COLUMNS, rows, headers=False)) == ["x  -  -"]
 

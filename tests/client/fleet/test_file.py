@@ -166,7 +166,7 @@ def test_what_is_exported_reads_back_as_it_was_and_holds_no_secret(fleet):
         assert secret not in repr(exported)
 
 
-def test_a_variable_in_another_encoding_is_told_where_it_stands():
+def test_a_variable_in_another_encoding_is_reported_where_it_stands():
     with pytest.raises(InvalidFleet, match=r"\[apps.a\] env.X: contains .* not UTF-8 text"):
         parse('[apps.a]\nenv = { X = "$Y" }', environ={"Y": "p\udce4ss"})
 
@@ -175,7 +175,7 @@ def test_a_cluster_without_apps_reads_back_as_that():
     assert parse(written(Fleet()).text, environ={}) == Fleet()
 
 
-def test_a_secret_that_the_branch_does_not_tell_is_named():
+def test_a_secret_that_the_branch_does_not_show_is_named():
     masked = "redis://:********@h/1"
     fleet = parse(f'[apps.a]\nresult_backend = "{masked}"\nenv = {{ X = "********" }}', environ={})
     exported = written(fleet)
@@ -183,7 +183,7 @@ def test_a_secret_that_the_branch_does_not_tell_is_named():
     assert 'result_backend = "redis://:${A_RESULT_BACKEND_PASSWORD}@h/1"' in exported.text
 
 
-def test_arguments_that_a_viewer_is_not_told_come_from_a_variable():
+def test_arguments_that_a_viewer_is_not_shown_come_from_a_variable():
     hidden = FleetApp(schedules={"x": {"task": "t", "every": 90.0, "args": "********"}})
     exported = written(Fleet({"a": hidden}))
     assert exported.variables == {"A_X_ARGS": None}

@@ -37,7 +37,7 @@ def test_the_laws_of_a_plan(current, wanted):
             assert all(after.apps[name] == current.apps[name] for name in alone)
 
 
-def test_says_exactly_what_would_change_and_no_secret():
+def test_shows_exactly_what_would_change_and_no_secret():
     wanted = shop(
         parameters={
             "broker": "redis://:other@host/1",
@@ -85,7 +85,7 @@ def test_leaves_what_the_cluster_chose():
     assert change.parameters == {"broker": None}
 
 
-def test_schedules_of_which_nothing_is_said_stay():
+def test_schedules_that_are_not_mentioned_stay():
     hourly = {"task": "t", "every": 3600.0}
     current = Fleet({"a": FleetApp(schedules={"x": hourly, "y": hourly})})
 
@@ -104,7 +104,7 @@ def test_schedules_of_which_nothing_is_said_stay():
     )
 
 
-def test_a_pin_is_set_and_removed_only_where_the_file_says_so():
+def test_a_pin_is_set_and_removed_only_where_the_file_asks_for_it():
     current = Fleet({"a": FleetApp({}, {}, {"kept": {"branch": "b1"}, "free": {}})})
 
     def changes(**instances):
@@ -159,7 +159,7 @@ def test_an_instance_goes_from_one_app_before_it_comes_in_another():
         ("env", {"A": ""}, {"A": " "}, False),
     ],
 )
-def test_tells_what_is_the_same(name, old, new, same):
+def test_recognizes_what_is_the_same(name, old, new, same):
     assert is_same(name, old, new) is same
 
 
@@ -180,7 +180,7 @@ def test_tells_what_is_the_same(name, old, new, same):
         ({"instances": {"off": {"is_enabled": True, "pool": "solo"}, "new": {}}}, []),
     ],
 )
-def test_tells_whose_worker_restarts_for_it(changes, restarting):
+def test_reports_whose_worker_restarts_for_it(changes, restarting):
     fields = {
         "parameters": {"workdir": "/old"},
         "queues": {"orders": {}, "mails": {}},

@@ -69,7 +69,7 @@ def speaker():
         yield speak
 
 
-def test_a_beacon_tells_the_endpoint_to_who_has_the_secret():
+def test_a_beacon_reveals_the_endpoint_to_who_has_the_secret():
     beacon = _signature("c").beacon(ENDPOINT)
     other = _signature("c")
     assert other.is_of_cluster(beacon)
@@ -153,7 +153,7 @@ def test_there_is_a_most_to_the_endpoints_that_are_remembered():
     assert len(heard.found) == discovery.HEARD_MAX
 
 
-def test_without_multicast_the_branch_goes_on_and_says_so_once(branches, monkeypatch, caplog):
+def test_without_multicast_the_branch_goes_on_and_reports_it_once(branches, monkeypatch, caplog):
     monkeypatch.setattr(discovery, "PERIOD_S", 0.05)
     with monkeypatch.context() as patched:
         patched.setattr(multicast, "interfaces", lambda _: set())
@@ -179,7 +179,7 @@ def test_a_network_that_comes_later_is_used(beacons, monkeypatch, caplog):
     eventually(lambda: other.found == ["tcp://10.0.0.1:1"])
 
 
-def test_loopback_is_a_place_of_its_own():
+def test_loopback_is_an_interface_of_its_own():
     for host in ("127.0.0.1", "127.0.0.5", "::1"):
         assert {each.address for each in interfaces(host)} == {"127.0.0.1"}
     assert "127.0.0.1" in {each.address for each in interfaces("0.0.0.0")}

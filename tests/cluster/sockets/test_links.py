@@ -96,7 +96,7 @@ def test_ipv6_works(branches):
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::", "*", ""])
-def test_who_is_bound_everywhere_tells_an_address_that_leads_there(host, branches):
+def test_who_is_bound_everywhere_advertises_an_address_that_leads_there(host, branches):
     try:
         everywhere = branches(host)
     except AddressUnavailable:
@@ -108,7 +108,7 @@ def test_who_is_bound_everywhere_tells_an_address_that_leads_there(host, branche
     eventually(lambda: [b"pong", b"1"] in other.inlet.messages)
 
 
-def test_the_advertised_host_is_what_others_are_told():
+def test_the_advertised_host_is_what_others_are_given():
     port = free_ports()
     links = _links(port, advertise="branch.example")
     links.open()
@@ -120,7 +120,7 @@ def test_the_advertised_host_is_what_others_are_told():
 
 
 @pytest.mark.parametrize(("host", "is_logged"), [("web1", True), ("localhost", False)])
-def test_a_name_that_is_this_machine_alone_is_told(host, is_logged, monkeypatch, caplog):
+def test_a_name_that_is_this_machine_alone_is_logged(host, is_logged, monkeypatch, caplog):
     answer = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.1.1", 0))
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [answer])
     links = _links(host=host)
@@ -130,7 +130,7 @@ def test_a_name_that_is_this_machine_alone_is_told(host, is_logged, monkeypatch,
 
 
 @pytest.mark.parametrize("taken", [0, 1])
-def test_a_taken_port_is_an_error_that_says_what_to_do(taken):
+def test_a_taken_port_is_an_error_that_explains_what_to_do(taken):
     port = free_ports()
     before = _open_files()
     with socket.create_server(("127.0.0.1", port + taken)):

@@ -225,7 +225,7 @@ class Network:
     ):
         """Return a branch that is not up yet."""
         host = at or id_
-        settings = NodeSettings(
+        configured = NodeSettings(
             branch=id_,
             boot=boot,
             profile=profile(host, nonce, url=url),
@@ -234,7 +234,7 @@ class Network:
             known=dict(known),
             **settings,
         )
-        return Branch(self, host, settings, records)
+        return Branch(self, host, configured, records)
 
     def start(self, branch):
         """Bring a branch up."""

@@ -44,7 +44,7 @@ def _all(outbox):
 
 
 @pytest.mark.parametrize("receivers", [1, 4])
-def test_gossip_is_told_at_once_where_little_went_out_lately_and_else_a_little_later(receivers):
+def test_gossip_is_sent_at_once_where_little_went_out_lately_and_else_a_little_later(receivers):
     outbox = _outbox()
     outbox.receivers = receivers
     for version in range(AT_ONCE_MAX // receivers):

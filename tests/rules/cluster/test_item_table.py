@@ -45,7 +45,7 @@ def test_a_table_holds_what_was_put_in_last_and_not_dropped(steps):
 
 
 @given(st.lists(known.items, unique_by=key_of), st.randoms(use_true_random=False))
-def test_the_digests_do_not_tell_in_which_order_things_were_learnt(items, chance):
+def test_the_digests_do_not_show_in_which_order_things_were_learnt(items, chance):
     shuffled = list(items)
     chance.shuffle(shuffled)
     assert _digests(_table(items)) == _digests(_table(shuffled))
@@ -64,7 +64,7 @@ def test_whoever_knows_something_else_has_another_digest_in_that_bucket_alone(it
     assert differing == ([] if same else [bucket_of(key_of(item))])
 
 
-def test_what_is_alike_or_changes_places_in_two_buckets_does_not_cancel_out(monkeypatch):
+def test_what_is_alike_or_is_swapped_in_two_buckets_does_not_cancel_out(monkeypatch):
     tags = {"a": 7, "b": 7}
     monkeypatch.setattr(item_table, "tag_of", lambda item: tags[item.name])
     items = [known.app("a"), known.app("b")]

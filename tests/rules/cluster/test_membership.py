@@ -78,7 +78,7 @@ def test_a_branch_that_nobody_spoke_of_is_not_known():
     assert list(members) == []
 
 
-def test_those_that_take_part_and_those_that_failed_are_told_apart_in_order():
+def test_those_that_take_part_and_those_that_failed_are_distinguished_in_order():
     members = _members(
         statement("e"),
         statement("d", LEAVING),
@@ -99,7 +99,7 @@ def test_no_more_branches_are_known_than_there_is_room_for(monkeypatch):
     assert members.take(NOW, statement("a", LEFT)).taken
 
 
-def test_since_tells_when_the_state_or_the_life_became_what_it_is():
+def test_since_is_when_the_state_or_the_life_became_what_it_is():
     members = _members(statement("a"))
     member = members.get("a")
     members.take(NOW + 1.0, statement("a", incarnation=1))

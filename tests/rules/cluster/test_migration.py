@@ -155,7 +155,7 @@ def test_a_move_of_what_was_made_again_begins_anew():
     assert seat.take(again) == [Prepare(again)]
 
 
-def test_a_move_takes_the_place_of_a_takeover():
+def test_a_move_replaces_a_takeover():
     seat = target(THEIRS, but(THEIRS, name="v", pinned=False), takeover_s=1.0)
     seat.change("b3", drained=True).fate("b2", FAILED)
     seat.wait(4)
@@ -187,7 +187,7 @@ def test_a_move_that_cannot_be_written_ends():
         (OFF, FAILED, "it belongs to this branch now, and is not enabled; its branch 'b2' is gone"),
     ],
 )
-def test_what_was_moved_is_told_as_it_is(record, state, reason):
+def test_what_was_moved_is_reported_as_it_is(record, state, reason):
     seat = target(record).fate("b2", state)
     seat.take(record)
     assert (

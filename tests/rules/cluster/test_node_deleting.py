@@ -71,7 +71,7 @@ def readmissions(branch):
     return [event.reason for event in branch.did(ReportEvent) if event.kind == "branch.readmitted"]
 
 
-def test_one_that_comes_back_joins_anew_and_is_told_what_became_of_it():
+def test_one_that_comes_back_joins_anew_and_learns_what_became_of_it():
     network, others, dead = with_a_dead_one()
     delete(network, others[0], dead)
     network.run(1.0)

@@ -14,7 +14,7 @@ from tests.rules.cluster.nodes import (
 )
 
 
-def test_a_heartbeat_tells_who_it_is_what_was_told_and_what_is_known():
+def test_a_heartbeat_carries_who_it_is_what_was_gossiped_and_what_is_known():
     network, me = lone("a")
     network.run(2.0)
     latest = me.sent(Heartbeat)[-1]

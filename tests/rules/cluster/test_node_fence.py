@@ -109,7 +109,7 @@ def test_a_branch_that_stood_still_for_long_syncs_before_it_acts():
     assert one.cluster.joined_at > began
 
 
-def test_the_reason_says_for_how_long_it_stood_still():
+def test_the_reason_shows_for_how_long_it_stood_still():
     network = Network()
     one = network.add("a")
     network.pause(one)
@@ -125,8 +125,8 @@ def test_a_branch_whose_machine_slept_syncs_before_it_acts():
     network = Network()
     one, other = network.cluster(2)
     other.write(known.app("a"))
-    (told,) = of(ReportEvent, one.do(one.node.on_slept(network.now, 3600.0)))
-    assert told.reason == "this machine slept for 3600 s, or its clock was set ahead"
+    (event,) = of(ReportEvent, one.do(one.node.on_slept(network.now, 3600.0)))
+    assert event.reason == "this machine slept for 3600 s, or its clock was set ahead"
     assert one.cluster.fenced
     assert _down(network, one) < 1.0
     assert ("app", "a") in one.disk

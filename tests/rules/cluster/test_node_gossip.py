@@ -102,7 +102,7 @@ def test_what_is_learnt_of_a_branch_by_an_answer_is_made_gossip():
     assert me.state("b") is ALIVE
 
 
-def test_what_is_learnt_by_a_sync_is_told_to_nobody():
+def test_what_is_learnt_by_a_sync_is_gossiped_to_nobody():
     network, me = lone("a")
     began = network.now
     me.hear(gossiped_items("a", statement("b"), known.status_update("w"), known.app("a")))

@@ -38,7 +38,7 @@ def test_those_that_failed_are_tried_now_and_then_one_at_a_time():
     assert all(ping.about == statement(ping.target, FAILED) for ping in tried)
 
 
-def test_a_sync_tells_how_long_ago_others_were_heard_of():
+def test_a_sync_reports_how_long_ago_others_were_heard_of():
     network, one = lone()
     one.hear(hello("a"))
     one.hear(hello("b"))

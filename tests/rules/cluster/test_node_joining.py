@@ -58,7 +58,7 @@ def test_a_seed_may_come_up_late():
     network.until(lambda: agree([early, seed]), 10.5)
 
 
-def test_a_welcome_of_a_branch_that_tells_nothing_of_itself_lets_in_all_the_same():
+def test_a_welcome_of_a_branch_that_reports_nothing_of_itself_lets_in_all_the_same():
     network = Network()
     one = network.add("a", joins=["b"])
     actions = one.hear(Welcome(sender=sender("b"), admitted=True, statements=()))
@@ -183,7 +183,7 @@ def test_whoever_writes_in_a_later_life_than_is_known_is_asked_who_it_is():
     assert [ping.about for ping in one.sent(Ping)] == [None]
 
 
-def test_whoever_writes_though_it_has_failed_is_told_so():
+def test_whoever_writes_though_it_has_failed_is_notified():
     network = Network()
     one = network.add("a")
     network.run(1.0)

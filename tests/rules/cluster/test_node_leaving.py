@@ -16,7 +16,7 @@ from tests.rules.cluster.nodes import (
 )
 
 
-def test_a_change_of_what_a_branch_says_of_itself_is_known_to_all():
+def test_a_change_of_a_branchs_profile_is_known_to_all():
     network = Network()
     branches = network.cluster(3)
     network.run(2.0)
@@ -53,7 +53,7 @@ def test_a_branch_that_is_about_to_stop_is_there_until_it_has_left():
     assert all(calls_at(one.host) not in branch.known for branch in others)
 
 
-def test_all_that_waits_is_told_before_the_last_word():
+def test_all_that_waits_is_sent_before_the_last_word():
     network = Network()
     one, other = network.cluster(2)
     network.run(2.0)

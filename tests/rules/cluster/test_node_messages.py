@@ -59,7 +59,7 @@ def test_only_heartbeats_and_gossip_are_published(message):
     assert me.overhear(message) == []
 
 
-def test_an_answer_to_no_question_counts_for_what_it_says():
+def test_an_answer_to_no_question_counts_for_what_it_states():
     _, me = lone("a")
     me.hear(Pong(sender=A, number=70, about=statement("a", incarnation=3)))
     assert me.cluster.statement_of("a") == statement("a", incarnation=3)
@@ -143,7 +143,7 @@ def test_a_call_ends_when_its_target_fails_leaves_or_begins_another_life():
         assert settled.in_doubt
 
 
-def test_what_becomes_of_a_branch_is_told_once_in_words():
+def test_what_becomes_of_a_branch_is_reported_once_in_words():
     _, me = lone()
     for heard in (
         statement("a"),

@@ -34,13 +34,13 @@ def _status(state=InstanceState.RUNNING, **fields):
     return InstanceStatus(state=state, **{"reason": "so it is", **fields})
 
 
-def test_a_record_that_was_written_here_is_told_to_all():
+def test_a_record_that_was_written_here_is_gossiped_to_all():
     network, me = lone("a")
     me.write(known.app("a"), known.queue("q"))
     assert _gossiped(me, network.now) == [known.app("a"), known.queue("q")]
 
 
-def test_a_record_of_another_branch_is_not_told_when_it_is_applied():
+def test_a_record_of_another_branch_is_not_gossiped_when_it_is_applied():
     network, me = lone("a")
     began, digest = network.now, me.cluster.table.digest
     assert _send(me, known.app("a")) == [MergeRecords((known.app("a"),))]
@@ -144,7 +144,7 @@ def test_a_tombstone_that_was_replaced_is_not_forgotten():
     assert again.generation == 2
 
 
-def test_how_an_instance_is_is_told_when_it_changes():
+def test_how_an_instance_is_is_reported_when_it_changes():
     network, me = lone("a")
     me.write(_mine())
     network.run(1.0)
@@ -181,7 +181,7 @@ def test_a_status_update_is_of_a_bounded_size():
     assert status_update.pids == pids[:PIDS_MAX]
 
 
-def test_what_was_seen_before_the_ownership_came_is_told_when_it_comes():
+def test_what_was_seen_before_the_ownership_came_is_reported_when_it_comes():
     network, me = lone("a")
     me.write(_mine(owner="a"))
     me.do(me.node.on_status(network.now, "w", _status()))
@@ -194,7 +194,7 @@ def test_what_was_seen_before_the_ownership_came_is_told_when_it_comes():
     assert [each.epoch for each in _status_updates(me)] == [2, 3]
 
 
-def test_how_an_instance_was_before_it_went_is_not_told_when_it_comes_again():
+def test_how_an_instance_was_before_it_went_is_not_reported_when_it_comes_again():
     network, me = lone("a")
     me.write(replace(_mine(), home="a"))
     me.do(me.node.on_status(network.now, "w", _status()))
@@ -206,7 +206,7 @@ def test_how_an_instance_was_before_it_went_is_not_told_when_it_comes_again():
     assert [each.epoch for each in _status_updates(me)] == [1]
 
 
-def test_how_a_kept_worker_is_is_told_when_its_instance_is_taken_back():
+def test_how_a_kept_worker_is_is_reported_when_its_instance_is_taken_back():
     network, me = lone("a")
     me.write(_mine())
     me.do(me.node.on_status(network.now, "w", _status()))
@@ -263,7 +263,7 @@ def test_an_older_status_update_is_ignored(gossiped):
         assert me.cluster.status_update("w") == order[expected]
 
 
-def test_a_record_that_is_known_already_is_not_told_again():
+def test_a_record_that_is_known_already_is_not_gossiped_again():
     network, me = lone("a")
     me.write(known.app("a", 2))
     network.run(1.0)
@@ -271,7 +271,7 @@ def test_a_record_that_is_known_already_is_not_told_again():
     assert me.do(me.node.on_applied(network.now, [known.app("a", 1)], here=True)) == []
 
 
-def test_nothing_is_told_of_an_instance_that_is_not_known_or_not_owned_here():
+def test_nothing_is_gossiped_of_an_instance_that_is_not_known_or_not_owned_here():
     network, me = lone("a")
     me.do(me.node.on_status(network.now, "w", _status()))
     me.write(known.instance("v"))

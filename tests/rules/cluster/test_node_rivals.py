@@ -48,7 +48,7 @@ def test_a_copy_of_a_living_branch_refuses_to_start_and_the_branch_goes_on(boot)
     assert all(branch.cluster.statement_of("b1") == branches[1].statement for branch in branches)
 
 
-def test_a_copy_is_told_who_is_there_and_that_it_is_in_company():
+def test_a_copy_learns_who_is_there_and_that_it_is_in_company():
     network = Network()
     one = _joined(network)
     greeting = hello("x", at="h2", nonce="other")
@@ -249,7 +249,7 @@ def test_whoever_is_not_let_in_after_it_has_joined_makes_sure_of_the_other():
 
 
 @pytest.mark.parametrize("asserts", [False, True])
-def test_a_rival_that_has_to_give_way_is_told_so_but_not_at_every_message(asserts):
+def test_a_rival_that_has_to_give_way_is_notified_but_not_at_every_message(asserts):
     network = Network()
     one = _joined(network, boot=2)
     rival = statement("x", boot=1, at="h2")

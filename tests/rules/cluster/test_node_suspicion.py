@@ -22,7 +22,7 @@ from tests.rules.cluster.nodes import (
 )
 
 
-def test_a_suspect_is_told_at_once_and_refutes():
+def test_a_suspect_is_notified_at_once_and_refutes():
     network = Network()
     branches = network.cluster(4)
     network.run(2.0)
@@ -100,7 +100,7 @@ def test_first_hand_evidence_outweighs_hearsay():
     network.until(lambda: near.state(one) is FAILED, FAILED_S_MAX)
 
 
-def test_a_branch_whose_failure_is_disputed_is_told_of_it():
+def test_a_branch_whose_failure_is_disputed_learns_of_it():
     network, me = lone("a", "b")
     network.run(1.0)
     me.overhear(beat("b"))

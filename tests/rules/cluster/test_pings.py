@@ -25,7 +25,7 @@ def test_a_ping_is_forgotten_in_time():
     assert pings.take(old, A) is None
 
 
-def test_a_branch_is_told_what_is_held_of_it_but_not_all_the_time():
+def test_a_branch_learns_how_others_see_it_but_not_all_the_time():
     pings = Pings(local("me"))
     (sent,) = pings.confront(1.0, statement("a"))
     assert (sent.endpoint, sent.message.about) == (calls_at("a"), statement("a"))

@@ -133,7 +133,7 @@ def test_branches_come_to_know_the_same_whatever_is_lost_doubled_or_late(knowled
         assert branch.known() == expected
 
 
-def test_branches_that_know_the_same_say_no_more_than_that():
+def test_branches_that_know_the_same_send_no_more_than_that():
     a, b = Branch("a", _apps(100)), Branch("b", _apps(100))
     network = Network([a, b])
     network.exchange(a, b)
@@ -141,7 +141,7 @@ def test_branches_that_know_the_same_say_no_more_than_that():
     assert len(network.carried) == 1
 
 
-def test_an_exchange_about_one_item_tells_of_its_bucket_and_sends_it_once_each_way():
+def test_an_exchange_about_one_item_summarizes_its_bucket_and_sends_it_once_each_way():
     mine, theirs = known.instance("w", time_ms=2), known.instance("w", epoch=2)
     a, b = Branch("a", [*_apps(500), mine]), Branch("b", [*_apps(500), theirs])
     network = Network([a, b])
@@ -157,7 +157,7 @@ def test_an_exchange_about_one_item_tells_of_its_bucket_and_sends_it_once_each_w
     assert b.known() == a.known()
 
 
-def test_what_was_heard_of_branches_lately_is_told_at_the_beginning():
+def test_what_was_heard_of_branches_lately_is_sent_at_the_beginning():
     a = Branch("a")
     ages = [(f"b{number}", float(number)) for number in range(STATEMENTS_MAX + 1)]
     action = a.sync.begin("tcp://b:1", ages)
@@ -174,7 +174,7 @@ def test_what_was_heard_of_branches_lately_is_told_at_the_beginning():
     )
 
 
-def test_an_older_branch_is_told_nothing_of_what_it_does_not_know():
+def test_an_older_branch_is_sent_nothing_of_what_it_does_not_know():
     a = Branch("a", [known.app("x"), known.schedule("s")])
     same = Branch("b", [known.app("x")])
     assert a.hear(b"b", Digest(sender=same.me, digest=same.table.digest)) == []
@@ -204,7 +204,7 @@ def test_what_is_wanted_is_sent_once_and_only_if_it_is_there():
     assert a.hear(b"b", message) == [SendBack(b"b", Items(sender=a.me, items=(known.app("a"),)))]
 
 
-def test_much_that_differs_is_told_in_several_messages_of_whole_buckets(monkeypatch):
+def test_much_that_differs_is_sent_in_several_messages_of_whole_buckets(monkeypatch):
     monkeypatch.setattr(sync, "SUMMARIES_MAX", 500)
     a, b = Branch("a", _apps(1500)), Branch("b")
     network = Network([a, b])
@@ -217,7 +217,7 @@ def test_much_that_differs_is_told_in_several_messages_of_whole_buckets(monkeypa
         assert sorted(message.summaries) == sorted(a.table.summaries(message.buckets))
 
 
-def test_a_bucket_that_is_too_large_is_told_in_parts_that_hide_nothing_of_the_other(monkeypatch):
+def test_a_bucket_that_is_too_large_is_sent_in_parts_that_hide_nothing_of_the_other(monkeypatch):
     monkeypatch.setattr(sync, "SUMMARIES_MAX", 20)
     mine, theirs = _apps(2000, prefix="m"), _apps(100, prefix="t")
     a, b = Branch("a", mine), Branch("b", theirs)

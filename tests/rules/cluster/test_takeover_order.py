@@ -17,7 +17,7 @@ def _ranks(branches, name):
 
 
 @given(st.sets(st.text(min_size=1), min_size=1, max_size=9), st.text())
-def test_every_candidate_has_a_place_of_its_own(branches, name):
+def test_every_candidate_has_a_rank_of_its_own(branches, name):
     ranks = list(_ranks(sorted(branches), name).values())
     assert set(ranks) == set(range(len(branches)))
 

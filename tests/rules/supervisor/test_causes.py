@@ -98,12 +98,12 @@ TIMEOUT = (
         ),
     ],
 )
-def test_the_cause_is_what_the_program_says_itself(log, text, passes):
+def test_the_cause_is_what_the_program_reports_itself(log, text, passes):
     cause = cause_in(log.splitlines())
     assert (cause.text, cause.passes) == (text, passes)
 
 
-def test_pickle_that_is_refused_as_root_is_told_with_what_to_do():
+def test_pickle_that_is_refused_as_root_is_reported_with_what_to_do():
     log = """
 Running a worker with superuser privileges when the
 worker accepts messages serialized with pickle is a very bad idea!
@@ -127,14 +127,14 @@ User information: uid=0 euid=0 gid=0 egid=0
     assert cause_in(log.splitlines()) == UNKNOWN
 
 
-def test_a_task_that_took_too_long_is_told_with_the_setting_of_rabbitmq():
+def test_a_task_that_took_too_long_is_reported_with_the_setting_of_rabbitmq():
     cause = fatal_cause_in([TRACEBACK, "KeyError: 1", *TIMEOUT.splitlines()])
     assert "consumer_timeout of 30 minutes" in cause.text
     assert "'consumer_timeout = 86400000' in rabbitmq.conf" in cause.text
     assert cause.passes
 
 
-def test_the_setting_of_rabbitmq_is_named_where_its_value_is_not_told():
+def test_the_setting_of_rabbitmq_is_named_where_its_value_is_not_reported():
     cause = cause_in(["delivery acknowledgement on channel 1 timed out"])
     assert "within consumer_timeout; for longer tasks" in cause.text
 
@@ -144,7 +144,7 @@ def test_a_task_that_failed_is_not_why_a_worker_ended():
     assert fatal_cause_in(lines) == UNKNOWN
 
 
-def test_a_worker_that_cannot_log_in_says_so_while_it_tries():
+def test_a_worker_that_cannot_log_in_reports_it_while_it_tries():
     prefix = "[2026-12-18 17:15:19,284: ERROR/MainProcess] consumer: "
     refused = "Cannot connect to redis://u:**@h:6379/2: invalid username-password pair.."
     cause = hindrance_in([READY, prefix + refused, "Trying again in 4.00 seconds... (2/100)"])
@@ -155,7 +155,7 @@ def test_a_worker_that_cannot_log_in_says_so_while_it_tries():
     assert hindrance_in([READY]) == UNKNOWN
 
 
-def test_a_worker_says_when_it_is_ready():
+def test_a_worker_reports_when_it_is_ready():
     assert is_ready_in([READY, ""])
     assert not is_ready_in(BANNER.splitlines())
 

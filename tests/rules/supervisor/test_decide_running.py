@@ -46,7 +46,7 @@ def consumes(*queues):
         (replace(OK, limits=(3, 9)), replace(DESIRED, limits=None), ()),
     ],
 )
-def test_a_worker_is_told_what_it_lacks(report, desired, actions):
+def test_a_worker_is_sent_what_it_lacks(report, desired, actions):
     walk = Walk(desired, decide.adopted(PROCESS, DESIRED, 0.0, {"dq.w", "old"}))
     assert walk.hear(report) == actions
 
@@ -72,7 +72,7 @@ def test_the_order_of_queues_without_a_rank_changes_no_worker():
     assert walk.hear(consumes("a", "b", "dq.w")) == ()
 
 
-def test_a_worker_is_told_once_and_believed_after_that():
+def test_a_worker_is_commanded_once_and_believed_after_that():
     walk = running()
     walk.desired = replace(wants(a=""), limits=(2, 9))
     commands = (AddConsumer("a"), Autoscale(2, 9))
@@ -92,7 +92,7 @@ def test_what_it_consumes_from_is_not_known_after_a_command_that_failed():
     assert walk.hear() == (AddConsumer("a"),)
 
 
-def test_what_it_left_as_it_was_told_to_is_its_applications_from_then_on():
+def test_what_it_left_as_it_was_asked_to_is_its_applications_from_then_on():
     walk = Walk(memory=decide.adopted(PROCESS, DESIRED, 0.0, {"dq.w", "a"}))
     both, done = consumes("dq.w", "a"), []
     for report in (both, both, OK, both):  # the first cancelling was in vain
@@ -121,7 +121,7 @@ def test_a_refused_queue_is_kept_from_it_if_it_is_still_desired():
     assert (refused.queues, refused.quarantined["bad"][0]) == (None, "v1")
 
 
-def test_a_queue_that_the_broker_has_otherwise_is_told_of_until_it_fits():
+def test_a_queue_that_the_broker_has_otherwise_is_reported_until_it_fits():
     memory = decide.queue_differs(Memory(), "dq.w", "its priority is 3").memory
     (why,) = refusals(DESIRED, memory)
     assert "its priority is 3" in why
@@ -156,7 +156,7 @@ def ask_in_vain(walk, process_status=ALIVE, *, until_s, is_busy=False, **seen):
         (GREEN, {"process_status": replace(ALIVE, waits_for_events=True)}, "TERM", 70, "idle"),
     ],
 )
-def test_a_worker_is_hung_when_its_process_says_so_too(desired, seen, signal, after_s, testimony):
+def test_a_worker_is_hung_when_its_process_shows_it_too(desired, seen, signal, after_s, testimony):
     walk = running(desired)
     assert ask_in_vain(walk, until_s=1000, **seen) == ((Signal(signal),), after_s)
     assert testimony in walk.reason

@@ -55,14 +55,14 @@ def test_starts_what_should_run_once_and_waits_until_it_answers():
         (replace(AWAY, broker_fault="it is full"), "waiting for its broker: it is full"),
     ],
 )
-def test_a_start_waits_and_says_for_what(observed, reason):
+def test_a_start_waits_and_shows_for_what(observed, reason):
     walk = Walk()
     assert walk.see(observed) == ()
     assert (walk.state, walk.reason) == (InstanceState.PENDING, reason)
     assert walk.see() == (Start(),)
 
 
-def test_a_start_whose_application_takes_long_to_load_says_so_and_goes_on():
+def test_a_start_whose_application_takes_long_to_load_reports_it_and_goes_on():
     walk = Walk()
     walk.see()
     walk.take(decide.loading(walk.memory))
@@ -74,7 +74,7 @@ def test_a_start_whose_application_takes_long_to_load_says_so_and_goes_on():
     assert walk.see() == ()
 
 
-def test_a_start_that_had_to_wait_is_told_with_its_cause():
+def test_a_start_that_had_to_wait_is_reported_with_its_cause():
     def cause_after(*steps):
         walk = Walk()
         for step in steps:
@@ -210,7 +210,7 @@ def test_restarts_a_killed_worker_at_once_after_killing_what_it_left():
         ),
     ],
 )
-def test_says_how_and_why_a_worker_ended(process_status, cause, reason):
+def test_reports_how_and_why_a_worker_ended(process_status, cause, reason):
     walk = Walk()
     walk.start()
     walk.see(sees(process_status, cause=cause))
@@ -296,7 +296,7 @@ def test_what_fails_twice_is_in_trouble_until_it_has_run_for_a_while():
     assert walk.memory.trouble.startswith("ImportError: no module named shop")
 
 
-def test_a_worker_that_lacks_a_queue_says_so_while_it_answers():
+def test_a_worker_that_lacks_a_queue_reports_it_while_it_answers():
     walk = running()
     walk.desired = wants(bad="v1")
     walk.take(decide.queue_refused(walk.desired, walk.memory, "bad", "no such type"))

@@ -106,7 +106,7 @@ def test_a_worker_that_dies_as_it_becomes_unwanted_is_not_a_failure():
         (wants(t="v2"), "the declaration of queue 't' changed; restarting it"),
     ],
 )
-def test_a_restart_says_why_at_each_of_its_steps_however_long_its_stop_took(desired, why):
+def test_a_restart_explains_why_at_each_of_its_steps_however_long_its_stop_took(desired, why):
     walk = stopping_for(desired, before=wants(t="v1"), policy=POLICY)
     assert walk.reason == f"{why}; its tasks have 60 s to finish"
     walk.see(sees(), at=60)
@@ -170,7 +170,7 @@ def test_tasks_can_be_cut_while_they_are_waited_for():
     assert walk.see(sees(), at=HOUR + 40) == (Signal("KILL"),)
 
 
-def test_one_task_is_told_of_as_one():
+def test_one_task_is_reported_as_one():
     one = RunningTasks(1, 3.0)
     assert stopping_for(ASKED, one).reason.endswith("its task first, which has run for 3 s")
     walk = stopping_for(ASKED, one, policy=POLICY)

@@ -29,7 +29,7 @@ def fenced(process_status=None, **seen):
     return sees(process_status, fenced=WHY, **seen)
 
 
-def test_nothing_is_started_and_the_reason_is_told():
+def test_nothing_is_started_and_the_reason_is_reported():
     walk = Walk()
     assert walk.see(fenced()) == ()
     assert (walk.state, walk.reason) == (InstanceState.PENDING, f"waiting: {WHY}")
@@ -48,7 +48,7 @@ def test_what_would_not_be_started_waits_for_nothing(desired, memory):
 
 
 @pytest.mark.parametrize("desired", [UNWANTED, REMOVED, CHANGED, wants(a="")])
-def test_nothing_is_stopped_or_told_to_a_worker(desired):
+def test_nothing_is_stopped_or_sent_to_a_worker(desired):
     walk = running()
     walk.desired = desired
     assert walk.see(fenced(sees().process_status, report=OK, asked_at=walk.now + 1)) == ()

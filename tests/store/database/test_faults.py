@@ -46,12 +46,12 @@ def _sqlite(code):
         (KeyError("our own"), FaultKind.REFUSED),
     ],
 )
-def test_tells_what_an_error_means(error, fault):
+def test_explains_what_an_error_means(error, fault):
     assert fault_of(error) is fault
     assert fault_of(peewee.OperationalError(error, *error.args)) is fault
 
 
-def test_tells_a_full_disk_and_one_line_of_what_the_driver_said():
+def test_reports_a_full_disk_and_one_line_of_what_the_driver_reported():
     full = storage_error(FaultKind.FULL, "x.sqlite", OSError("said"))
     assert isinstance(full, StorageFull)
     assert "x.sqlite (said)" in full.detail

@@ -118,7 +118,7 @@ def test_two_databases_of_one_server_do_not_meet(server_url, database):
 
 
 @pytest.mark.parametrize("change", ["password", "database", "port"])
-def test_says_what_is_wrong_when_it_cannot_connect(server_url, change, database):
+def test_explains_what_is_wrong_when_it_cannot_connect(server_url, change, database):
     url = {
         "password": server_url.replace("@", "nobody:s3cret@"),
         "database": server_url + "_nowhere",
@@ -130,7 +130,7 @@ def test_says_what_is_wrong_when_it_cannot_connect(server_url, change, database)
 
 
 @pytest.mark.parametrize("scheme", ["postgresql", "mysql"])
-def test_what_takes_connections_and_says_nothing_holds_no_start_up(scheme, database, monkeypatch):
+def test_what_takes_connections_and_sends_nothing_holds_no_start_up(scheme, database, monkeypatch):
     monkeypatch.setattr(servers, "CONNECT_TIMEOUT_S", 2)
     started = time.monotonic()
     with socket.create_server(("127.0.0.1", 0)) as silent:

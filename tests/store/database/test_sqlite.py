@@ -87,7 +87,7 @@ def test_names_the_backups_of_a_damaged_database(sqlite_url, sqlite_path, databa
 
 
 @pytest.mark.parametrize("location", ["{0}/file/x", "/proc/cyme.sqlite", "{0}/missing/x", "{0}"])
-def test_says_so_where_it_cannot_write(location, tmp_path, database):
+def test_reports_where_it_cannot_write(location, tmp_path, database):
     (tmp_path / "file").touch()
     path = location.format(tmp_path)
     with pytest.raises(DatabaseUnusable, match=f"{path} cannot be written"):

@@ -16,7 +16,7 @@ from tests.store.records.known import APP, INSTANCE, QUEUE, TAKEN, Gate
 from tests.waiting import eventually
 
 
-def test_what_is_new_is_made_durable_and_told_as_written_elsewhere(record_store, store):
+def test_what_is_new_is_made_durable_and_announced_as_written_elsewhere(record_store, store):
     new, later = records.app("new"), replace(QUEUE, stamp=Stamp(2, 0, "b2"), version=2)
     older = replace(INSTANCE, stamp=Stamp(-1, 0, "b2"))
     assert record_store.merge([new, APP, later, INSTANCE, older], 1.0) == []

@@ -71,7 +71,7 @@ def test_older_records_change_nothing(record_store):
     assert set(record_store.records()) == {APP, INSTANCE, QUEUE}
 
 
-def test_a_commit_is_durable_then_applied_then_told(record_store, store):
+def test_a_commit_is_durable_then_applied_then_announced(record_store, store):
     record_store.apply([TAKEN])
     changed = replace(INSTANCE, stamp=record_store.next_stamp(), version=2)
     both = replace(changed, owner=TAKEN.owner, epoch=TAKEN.epoch)

@@ -103,7 +103,7 @@ def test_a_reader_sees_every_line_once_whatever_is_rotated(log):
     assert seen.splitlines() == written, seed
 
 
-def test_tells_of_lines_that_were_rotated_away_unread(log):
+def test_reports_lines_that_were_rotated_away_unread(log):
     log.write("1\n")
     position = log.begin().position
     for n in range(2, 8):
@@ -200,7 +200,7 @@ def test_the_last_lines_are_those_of_the_present_worker(log):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk, which takes root")
-def test_a_full_disk_is_told_before_a_worker_ends_of_it(tmp_path):
+def test_a_full_disk_is_reported_before_a_worker_ends_of_it(tmp_path):
     mount = ["mount", "-t", "tmpfs", "-o", "size=128k", "none", str(tmp_path)]
     if subprocess.run(mount, check=False, capture_output=True).returncode:
         pytest.skip("nothing can be mounted here")
@@ -225,7 +225,7 @@ def test_a_worker_that_prints_and_prints_fills_no_disk(log):
     assert tail(log.directory, 1) == ("after",)
 
 
-def test_a_log_that_cannot_be_tended_is_told_of_once(log, caplog):
+def test_a_log_that_cannot_be_tended_is_logged_once(log, caplog):
     multi = CeleryMulti(log.directory.parent, Interpreter(log.directory, {}))
     reported = []
     for is_broken in (True, True, False, True):

@@ -69,7 +69,7 @@ def test_knows_a_process_by_more_than_its_pid(processes, children):
     assert not processes.is_alive(replace(process, boot_id="another boot"))
 
 
-def test_tells_paused_from_alive(processes, children):
+def test_distinguishes_paused_from_alive(processes, children):
     child = children.start()
     process = processes.identify(child.pid)
     assert processes.sample(process).state is ProcessState.ALIVE
@@ -86,7 +86,7 @@ def test_tells_paused_from_alive(processes, children):
         ("while True: pass", False),
     ],
 )
-def test_tells_an_event_loop_that_waits_from_a_task_that_does(code, waits):
+def test_distinguishes_an_event_loop_that_waits_from_a_task_that_does(code, waits):
     processes = Processes()
     with subprocess.Popen([sys.executable, "-c", code]) as child:
         try:
@@ -113,7 +113,7 @@ time.sleep(600)
     eventually(lambda: len(processes.descendants(child.pid)) == 1)
 
 
-def test_tells_what_a_process_takes_and_since_when(processes, children):
+def test_reports_what_a_process_takes_and_since_when(processes, children):
     pid = children.start("hold = b'x' * 64_000_000; import time; time.sleep(600)").pid
     process = processes.identify(pid)
 

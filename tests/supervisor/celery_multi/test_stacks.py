@@ -55,7 +55,7 @@ def test_a_process_that_has_ended_has_no_stack(process):
         read_stacks(process.pid, 10.0)
 
 
-def test_a_machine_without_py_spy_says_how_to_get_it(monkeypatch):
+def test_a_machine_without_py_spy_explains_how_to_get_it(monkeypatch):
     monkeypatch.setattr(stacks, "PROGRAM", "no-such-program")
     with pytest.raises(NotSupported, match="pip install py-spy"):
         read_stacks(1, 1.0)

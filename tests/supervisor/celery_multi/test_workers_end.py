@@ -16,7 +16,7 @@ from tests.waiting import eventually
 pytestmark = pytest.mark.redis
 
 
-def test_tells_at_once_when_a_worker_ends_and_how(ground):
+def test_reports_at_once_when_a_worker_ends_and_how(ground):
     instance, process = ground.start(
         replace(launch(ground.broker_url), options=(("-A", "no_such_app"),))
     )

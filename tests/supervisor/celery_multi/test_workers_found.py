@@ -60,7 +60,7 @@ def test_names_orphans(ground):
     assert ground.branch().orphans([one, other]) == []
 
 
-def test_what_a_worker_was_told_of_is_kept_beside_who_it_is(ground):
+def test_what_a_worker_was_given_is_kept_beside_who_it_is(ground):
     instance, process = ground.start()
     for name in (instance, "w1"):
         assert ground.multi.remembered(name) == (None, 0.0)
@@ -75,7 +75,7 @@ def test_what_a_worker_was_told_of_is_kept_beside_who_it_is(ground):
 # --- files ------------------------------------------------------------------------------------
 
 
-def test_a_worker_that_never_was_has_a_log_that_says_why(ground):
+def test_a_worker_that_never_was_has_a_log_that_explains_why(ground):
     ground.multi.log("w1", "it has no\nbroker")
     lines = (ground.directory_of("w1") / "worker.log").read_text().splitlines()
     assert re.fullmatch(r"\[[-\d]{10} [:,\d]{12}: ERROR/cyme\] it has no broker", *lines)

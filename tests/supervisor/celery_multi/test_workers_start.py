@@ -69,7 +69,7 @@ def test_refuses_a_second_worker_of_an_instance(ground):
         ({"instance": "../up"}, "is not a name"),
     ],
 )
-def test_says_why_a_worker_cannot_be_started(ground, change, message):
+def test_explains_why_a_worker_cannot_be_started(ground, change, message):
     with pytest.raises(CymeError, match=message):
         ground.multi.start(replace(launch(ground.broker_url), **change))
 
