@@ -80,7 +80,7 @@ def test_runs_are_shown_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
 
 
 @pytest.mark.parametrize(
-    ("told", "shown", "trouble"),
+    ("events", "shown", "trouble"),
     [
         ([("RECEIVED", 0.25, {}), ("SUCCEEDED", 2, {"runtime_s": 1.5})], "SUCCESS 250ms", "-"),
         ([("RECEIVED", 90, {})], "RECEIVED 1m30s", "a worker received it 1m30s late"),
@@ -90,13 +90,13 @@ def test_runs_are_shown_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
         ([], "- -", "-"),
     ],
 )  # fmt: skip
-def test_what_went_wrong_with_the_last_run_is_reported(printed, shown, trouble, cli, branch, here):
+def test_what_went_wrong_with_the_last_run_is_reported(events, shown, trouble, cli, branch, here):
     here("UTC")
     cli("create instance w1 -a shop --branch branch1")
     branch.send_task_events("shop")
     branch.clock.advance(5400.0)
     (run,) = json.loads(cli("get schedule sync -o json").out)["last_runs"]
-    for kind, after_s, more in printed:
+    for kind, after_s, more in events:
         at = WALL_S + 5400 + after_s
         event = TaskEvent(TaskEventKind[kind], run["uuid"], "w1@branch1", at, "shop.sync", **more)
         branch.send_task_events("shop", event)
