@@ -36,17 +36,17 @@ def work():
 @contextmanager
 def timers_fire():
     """Check that timers fire while others work without a pause."""
-    turns = []
+    rounds = []
 
     def count():
         while True:
             gevent.sleep(0.001)
-            turns.append(1)
+            rounds.append(1)
 
     counting = gevent.spawn(count)
     yield
     counting.kill()
-    assert len(turns) >= TIMES / 2
+    assert len(rounds) >= TIMES / 2
 
 
 def body_of(connection, length=None, *, expects_continue=False):
@@ -92,7 +92,7 @@ def test_timers_fire_beside_a_client_that_sends_many_chunks(pair, monkeypatch):
         return read_line(size_max, deadline)
 
     monkeypatch.setattr(connection, "read_line", read_slowly)
-    monkeypatch.setattr(connections, "_CHUNKS_A_TURN", 1)
+    monkeypatch.setattr(connections, "_CHUNKS_PER_BATCH", 1)
     with timers_fire():
         assert len(body_of(connection).read()) == TIMES
 

@@ -22,7 +22,7 @@ def test_puts_the_lines_of_several_in_the_order_of_time():
 
 
 def test_lines_cannot_steer_a_terminal(capfd):
-    LogPrinter(Session(Given()), marked=False).line(FIRST, "\x1b[31mred\x1b[0m \x1b]0;t\x07\r")
+    LogPrinter(Session(Given()), with_names=False).line(FIRST, "\x1b[31mred\x1b[0m \x1b]0;t\x07\r")
     assert capfd.readouterr().out == "red \\x1b]0;t\\x07\n"
 
 
@@ -46,7 +46,7 @@ DEEP = {"kind": "queue-deep", "subject": "orders", "app": "shop"}
 
 
 @pytest.mark.parametrize(
-    ("kind", "before", "after", "told"),
+    ("kind", "before", "after", "expected"),
     [
         (kinds.BRANCHES, [ALIVE], [{**ALIVE, "load": 0.6, "heard_s": 0.1, "hub_lag_s": 0.2}], []),
         (kinds.BRANCHES, [ALIVE], [{**ALIVE, "state": "suspect"}], [{**ALIVE, "state": "suspect"}]),
@@ -58,9 +58,9 @@ DEEP = {"kind": "queue-deep", "subject": "orders", "app": "shop"}
          [{"instance": "w1", "pid": 8}], [{"instance": "w1", "pid": 7, "state": "gone"}]),
     ],
 )  # fmt: skip
-def test_tells_what_matters_of_what_changed(kind, before, after, told):
+def test_reports_what_matters_of_what_changed(kind, before, after, expected):
     seen, now = (watching.by_name(kind, rows) for rows in (before, after))
-    assert list(watching.differences(kind, seen, now)) == told
+    assert list(watching.differences(kind, seen, now)) == expected
 
 
 def test_what_is_watched_in_a_narrow_terminal_has_its_state_and_reason(capfd, monkeypatch):
@@ -73,7 +73,7 @@ def test_what_is_watched_in_a_narrow_terminal_has_its_state_and_reason(capfd, mo
     assert lines[2].split() == ["w1", "-", "unresponsive", "branch1", "why", "so"]
 
 
-def test_a_table_tells_what_is_gone_also_where_things_have_no_state(capfd):
+def test_a_table_shows_what_is_gone_also_where_things_have_no_state(capfd):
     watching.printer(Session(Given()), kinds.ALERTS)([{**DEEP, "state": "gone"}])
     assert capfd.readouterr().out.splitlines()[1].split()[:2] == ["queue-deep", "gone"]
 

@@ -25,7 +25,7 @@ def test_a_worker_that_waits_behind_three_earlier_ones_is_not_blocking(world):
     world.pass_time(60)
     assert world.state("w1") == "stopping"
     assert "3 earlier workers are still running" in world.status("w1").reason
-    assert sum("3 earlier workers" in each for each in world.said_of("w1")) == 1
+    assert sum("3 earlier workers" in each for each in world.events_of("w1")) == 1
     assert world.supervisor.progress("w1").blocking_pid is None
     world.supervisor.end_earlier_worker("w1", workers[-1].process.pid)
     world.pass_time(2)
@@ -44,7 +44,7 @@ def test_a_starting_worker_is_idle_once_it_has_stopped_computing(world):
     assert world.supervisor.progress("w1").is_idle
 
 
-def test_an_instance_that_waits_for_its_turn_says_so_as_data(world):
+def test_an_instance_that_waits_for_its_turn_shows_it_as_data(world):
     running(world, "w1", "w2")
     assert world.status("w1").change is ChangeState.NONE
     world.workers.boot_s = 20

@@ -17,7 +17,7 @@ from gevent.pool import Pool
 
 from cyme.application.known import KnownApplications
 from cyme.application.launch import broker_of, direct_queue_of, explicit_spec, pool_of, source_of
-from cyme.application.places import redirected_spec
+from cyme.application.locations import redirected_spec
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.brokers.urls import settled

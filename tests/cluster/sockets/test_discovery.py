@@ -14,7 +14,7 @@ from cyme.cluster.sockets.channel import Traffic
 from cyme.cluster.sockets.curve import Keys
 from cyme.cluster.sockets.discovery import Beacon, Signature
 from cyme.cluster.sockets.endpoints import advertised_host, is_address
-from cyme.cluster.sockets.multicast import DATAGRAM_BYTES_MAX, GROUP, PORT, Multicast, places
+from cyme.cluster.sockets.multicast import DATAGRAM_BYTES_MAX, GROUP, PORT, Multicast, interfaces
 from tests import servers
 from tests.cluster.sockets.ground import SECRET
 from tests.waiting import eventually
@@ -69,13 +69,13 @@ def speaker():
         yield speak
 
 
-def test_a_beacon_tells_the_endpoint_to_who_has_the_secret():
-    told = _signature("c").beacon(ENDPOINT)
+def test_a_beacon_reveals_the_endpoint_to_who_has_the_secret():
+    beacon = _signature("c").beacon(ENDPOINT)
     other = _signature("c")
-    assert other.is_of_cluster(told)
-    assert other.endpoint(told) == ENDPOINT
-    assert len(told) <= DATAGRAM_BYTES_MAX
-    assert SECRET not in told
+    assert other.is_of_cluster(beacon)
+    assert other.endpoint(beacon) == ENDPOINT
+    assert len(beacon) <= DATAGRAM_BYTES_MAX
+    assert SECRET not in beacon
 
 
 def test_another_cluster_is_passed_over_and_another_secret_is_not_believed():
@@ -86,22 +86,22 @@ def test_another_cluster_is_passed_over_and_another_secret_is_not_believed():
     assert signature.endpoint(forged) is None
 
 
-@pytest.mark.parametrize("place", [b"", b"ipc:///tmp/x", b"tcp://10.0.0.1:0", b"tcp://\xff:1"])
-def test_what_is_no_endpoint_is_not_believed_though_it_is_signed(place):
+@pytest.mark.parametrize("address", [b"", b"ipc:///tmp/x", b"tcp://10.0.0.1:0", b"tcp://\xff:1"])
+def test_what_is_no_endpoint_is_not_believed_though_it_is_signed(address):
     signature = _signature("c")
-    said = signature._head + secrets.token_bytes(8) + bytes([len(place)]) + place
-    assert signature.endpoint(said + signature._code(said)) is None
+    payload = signature._head + secrets.token_bytes(8) + bytes([len(address)]) + address
+    assert signature.endpoint(payload + signature._code(payload)) is None
 
 
 def test_no_changed_bit_and_no_cut_is_believed():
-    told, signature = _signature("c").beacon(ENDPOINT), _signature("c")
-    for bit in range(len(told) * 8):
-        changed = bytearray(told)
+    beacon, signature = _signature("c").beacon(ENDPOINT), _signature("c")
+    for bit in range(len(beacon) * 8):
+        changed = bytearray(beacon)
         changed[bit // 8] ^= 1 << bit % 8
         datagram = bytes(changed)
         assert not signature.is_of_cluster(datagram) or signature.endpoint(datagram) is None
-    for length in range(len(told)):
-        cut = told[:length]
+    for length in range(len(beacon)):
+        cut = beacon[:length]
         assert not signature.is_of_cluster(cut) or signature.endpoint(cut) is None
 
 
@@ -153,10 +153,10 @@ def test_there_is_a_most_to_the_endpoints_that_are_remembered():
     assert len(heard.found) == discovery.HEARD_MAX
 
 
-def test_without_multicast_the_branch_goes_on_and_says_so_once(branches, monkeypatch, caplog):
+def test_without_multicast_the_branch_goes_on_and_reports_it_once(branches, monkeypatch, caplog):
     monkeypatch.setattr(discovery, "PERIOD_S", 0.05)
     with monkeypatch.context() as patched:
-        patched.setattr(multicast, "places", lambda _: set())
+        patched.setattr(multicast, "interfaces", lambda _: set())
         one, other = branches(beacon=True), branches(beacon=True)
         gevent.sleep(discovery.FIRST_S[-1] + 0.3)
         one.links.send(other.links.calls_at, [b"ping", b"1"])
@@ -171,7 +171,7 @@ def test_a_network_that_comes_later_is_used(beacons, monkeypatch, caplog):
     monkeypatch.setattr(discovery, "PERIOD_S", 0.05)
     monkeypatch.setattr(discovery, "REFRESH_PERIOD_S", 0.1)
     with monkeypatch.context() as patched:
-        patched.setattr(multicast, "places", lambda _: set())
+        patched.setattr(multicast, "interfaces", lambda _: set())
         one, other = beacons("tcp://10.0.0.1:1"), beacons("tcp://10.0.0.2:1")
         eventually(lambda: "--join" in caplog.text)
     eventually(lambda: "works" in caplog.text.replace("does not work", ""))
@@ -179,12 +179,12 @@ def test_a_network_that_comes_later_is_used(beacons, monkeypatch, caplog):
     eventually(lambda: other.found == ["tcp://10.0.0.1:1"])
 
 
-def test_loopback_is_a_place_of_its_own():
+def test_loopback_is_an_interface_of_its_own():
     for host in ("127.0.0.1", "127.0.0.5", "::1"):
-        assert {place.address for place in places(host)} == {"127.0.0.1"}
-    assert "127.0.0.1" in {place.address for place in places("0.0.0.0")}
-    assert {place.family for place in places("0.0.0.0")} == {socket.AF_INET}
-    assert places("192.0.2.77") == set()
+        assert {each.address for each in interfaces(host)} == {"127.0.0.1"}
+    assert "127.0.0.1" in {each.address for each in interfaces("0.0.0.0")}
+    assert {each.family for each in interfaces("0.0.0.0")} == {socket.AF_INET}
+    assert interfaces("192.0.2.77") == set()
 
 
 #: As on a machine with many containers; Linux lets one socket join on twenty interfaces.
@@ -208,10 +208,10 @@ def test_a_branch_speaks_and_listens_on_all_networks_of_its_machine():
     assert done.stdout.split() == ["25", "25"], done.stderr
 
 
-def test_an_interface_that_has_gone_meanwhile_is_no_place(monkeypatch):
-    interfaces = {
+def test_an_interface_that_has_gone_meanwhile_is_left_out(monkeypatch):
+    cards = {
         "gone": [SimpleNamespace(family=socket.AF_INET6, address="fe80::1%gone")],
         "lo": [SimpleNamespace(family=socket.AF_INET, address="127.0.0.1")],
     }
-    monkeypatch.setattr(psutil, "net_if_addrs", lambda: interfaces)
-    assert {place.address for place in places("::")} == {"127.0.0.1"}
+    monkeypatch.setattr(psutil, "net_if_addrs", lambda: cards)
+    assert {each.address for each in interfaces("::")} == {"127.0.0.1"}

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from cyme.application.places import place_of_worker, redirected_spec, resolved_launch
+from cyme.application.locations import location_of_worker, redirected_spec, resolved_launch
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import Launch
@@ -48,16 +48,16 @@ def test_a_rejected_target_is_avoided_only_while_the_link_leads_to_it(srv):
     assert redirected_spec(spec, [(f"{srv}/43", f"{srv}/deleted")]) is spec
 
 
-def test_the_place_of_a_worker_is_read_from_its_process(srv):
+def test_the_location_of_a_worker_is_read_from_its_process(srv):
     launch = resolved_launch(
         Launch(instance="w", node="w@b", options=(), python=f"{srv}/current/venv/bin/python")
     )
-    for env, place in (
+    for env, location in (
         (launch.env, CodeLocation(environment=f"{srv}/43/venv")),
         ({}, CodeLocation(workdir=f"{srv}/43")),  # as an earlier Cyme started it
     ):
         with subprocess.Popen(
             ["/bin/cat"], stdin=subprocess.PIPE, env=env, cwd=srv / "current"
         ) as cat:
-            assert place_of_worker(cat.pid) == place
-    assert place_of_worker(cat.pid) is None
+            assert location_of_worker(cat.pid) == location
+    assert location_of_worker(cat.pid) is None
