@@ -5,22 +5,27 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
+#: The pause between two tries is a part of the time waited so far, within these bounds in seconds.
+#: Frequent requests would take the processor from the processes that the test waits for.
 POLL_S = 0.02
+POLL_S_MAX = 0.3
+POLL_PART = 0.2
 
 
 def eventually(predicate, timeout_s=30.0):
     """Return the predicate's first true value, or fail when ``timeout_s`` has passed."""
-    deadline = time.monotonic() + timeout_s
+    began = time.monotonic()
     while True:
         value = predicate()
         if value:
             return value
-        if time.monotonic() > deadline:
+        waited_s = time.monotonic() - began
+        if waited_s > timeout_s:
             raise AssertionError(
                 f"not within {timeout_s} s: {getattr(predicate, '__name__', predicate)!r}, "
-                f"which last said {value!r}"
+                f"which last returned {value!r}"
             )
-        time.sleep(POLL_S)
+        time.sleep(min(max(POLL_S, POLL_PART * waited_s), POLL_S_MAX))
 
 
 def fastest_s(act, attempts=5):

@@ -17,6 +17,7 @@ from cyme.inside.worker.additions import ALL, MARK, Addition, lack_of, needed_na
 from cyme.worker_protocol.additions import ADDITIONS, DISABLED, DISABLED_VARIABLE, MISSING_KEY
 from tests.brokers.tasks.ground import CHECKOUT, Worker, celery_app, queue, running, unique
 from tests.inside import later_celery
+from tests.system.marks import rare
 from tests.waiting import eventually
 
 NEEDED = sorted({name for each in ALL for _, name in needed_names(each)})
@@ -141,7 +142,7 @@ def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.redis
-@pytest.mark.parametrize("name", NEEDED)
+@pytest.mark.parametrize("name", [NEEDED[0], *map(rare, NEEDED[1:])])
 def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_path):
     (tmp_path / "shop.py").write_text(APPLICATION)
     limit = '"app": "shop", "task": "note", "at_once": 1, "period_s": 0'

@@ -16,7 +16,7 @@ def shop(redis_url, tmp_path):
 
 
 class Shop:
-    """A queue, a file of cancelled tasks, and workers that heed it."""
+    """A queue, a file of cancelled tasks, and workers that read it."""
 
     def __init__(self, url, place):
         self.app = celery.Celery(broker=url, set_as_current=False)
@@ -36,7 +36,7 @@ class Shop:
             file.writelines(f"1.000 {uuid}\n" for uuid in uuids)
 
 
-def test_a_worker_that_starts_heeds_them(shop, redis_url):
+def test_a_worker_that_starts_discards_them(shop, redis_url):
     shop.cancel("first", "a b")
     for uuid in ("first", "a b", "other"):
         shop.send(uuid)
@@ -47,6 +47,7 @@ def test_a_worker_that_starts_heeds_them(shop, redis_url):
         assert f"Discarding revoked task: cyme.tasks.webhook[{uuid}]" in log
 
 
+@pytest.mark.rare
 def test_so_does_one_whose_connection_broke(shop, redis_url):
     proxy = FreezingProxy(redis_url)
     proxy.start()

@@ -12,6 +12,7 @@ from cyme.inside.worker import event_batches
 from cyme.inside.worker.event_batches import batches_of
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.proxy import FreezingProxy
+from tests.system.marks import rare
 from tests.waiting import eventually
 
 real = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
@@ -46,7 +47,12 @@ def beat(state):
 
 NEVER_S = 3600.0
 KINDS = ["task-received", "task-started", "task-succeeded"]
-POOLS = [("rabbitmq", "prefork"), ("rabbitmq", "solo"), ("redis", "threads"), ("redis", "gevent")]
+POOLS = [
+    rare("rabbitmq", "prefork"),
+    rare("rabbitmq", "solo"),
+    ("redis", "threads"),
+    rare("redis", "gevent"),
+]
 
 
 class Scene:
@@ -147,7 +153,7 @@ def test_every_event_of_a_busy_worker_arrives_once_and_in_order(scene, pool):
         assert clocks == sorted(clocks)
 
 
-@on(("rabbitmq", "prefork"), ("redis", "gevent"))
+@on(rare("rabbitmq", "prefork"), ("redis", "gevent"))
 def test_only_a_busy_worker_waits_and_it_sends_the_rest_as_it_stops(scene, pool):
     with scene.running(pool, NEVER_S):
         lone = scene.run(1)
@@ -158,6 +164,7 @@ def test_only_a_busy_worker_waits_and_it_sends_the_rest_as_it_stops(scene, pool)
         eventually(lambda: scene.has_all(ids))
 
 
+@pytest.mark.rare
 @on(("rabbitmq", "solo"), ("redis", "gevent"))
 def test_a_task_that_blocks_its_worker_is_seen_to_start(scene, pool):
     with scene.running(pool, NEVER_S):
@@ -168,6 +175,7 @@ def test_a_task_that_blocks_its_worker_is_seen_to_start(scene, pool):
         assert all(scene.kinds(uuid)[:2] == KINDS[:2] for uuid in ids)
 
 
+@pytest.mark.rare
 @on(("redis", "prefork"))
 def test_no_heartbeat_overtakes_the_events_of_tasks(scene, pool):
     with scene.running(pool, NEVER_S):
@@ -178,6 +186,7 @@ def test_no_heartbeat_overtakes_the_events_of_tasks(scene, pool):
         assert {each["uuid"] for each in scene.events[:before]} == set(ids)
 
 
+@pytest.mark.rare
 @on(("redis", "prefork"))
 def test_events_that_wait_outlast_a_lost_connection(scene, pool, redis_url):
     proxy = FreezingProxy(redis_url)

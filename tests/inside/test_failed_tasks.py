@@ -14,6 +14,7 @@ from cyme.models.records import Broker
 from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.inside.installing import install
+from tests.system.marks import rare
 from tests.waiting import eventually
 
 pytestmark = [
@@ -60,7 +61,12 @@ def forget(url):
 
 @pytest.mark.parametrize(
     ("broker", "pool"),
-    [("rabbitmq", "prefork"), ("rabbitmq", "solo"), ("redis", "threads"), ("redis", "gevent")],
+    [
+        ("rabbitmq", "prefork"),
+        rare("rabbitmq", "solo"),
+        ("redis", "threads"),
+        rare("redis", "gevent"),
+    ],
 )
 def test_what_fails_for_good_is_kept_as_it_was_sent(request, broker, pool, tmp_path):
     broker_url = request.getfixturevalue(f"{broker}_url")
@@ -101,8 +107,8 @@ def test_what_fails_for_good_is_kept_as_it_was_sent(request, broker, pool, tmp_p
                 tasks.send(found[uuid])
             tasks.settle()
         for uuid in again:
-            told = f"[{uuid}] raised unexpected: ValueError"
-            eventually(lambda told=told: worker.log.read_text().count(told) == 2)
+            line = f"[{uuid}] raised unexpected: ValueError"
+            eventually(lambda line=line: worker.log.read_text().count(line) == 2)
     assert "kept" not in worker.log.read_text()
 
 
@@ -119,7 +125,7 @@ def test_the_branch_and_the_application_can_switch_it_off(monkeypatch, env, own,
     assert ("task-failed" in install(failed_tasks, app).events) is is_kept
 
 
-def test_a_fault_is_told_once_and_harms_nobody(caplog, monkeypatch):
+def test_a_fault_is_logged_once_and_harms_nobody(caplog, monkeypatch):
     keeper = failed_tasks.FailedTaskKeeper(celery.Celery(broker="memory://", set_as_current=False))
     tried = []
     monkeypatch.setattr(keeper, "_keep", lambda task_id, *_: tried.append(task_id) or 1 / 0)

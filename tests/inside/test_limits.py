@@ -8,16 +8,18 @@ from celery import chain
 
 from cyme.inside.worker.limits.permits import GRACE_S
 from tests.inside.limited_shop import WAIT_S, opened
+from tests.system.marks import BROKERS, RABBITMQ, REDIS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
 
 
-@pytest.fixture(params=["rabbitmq_url", "redis_url"])
+@pytest.fixture(params=BROKERS)
 def url(request):
-    return request.getfixturevalue(request.param)
+    return request.getfixturevalue(f"{request.param}_url")
 
 
+@pytest.mark.rare
 def test_workers_of_all_pools_share_a_limit_whatever_brings_a_task(url, tmp_path):
     prefixed = {"broker_transport_options": {"global_keyprefix": "shop:"}}
     with opened(url, tmp_path, task_compression="gzip", **prefixed) as shop:
@@ -37,6 +39,7 @@ def test_workers_of_all_pools_share_a_limit_whatever_brings_a_task(url, tmp_path
         assert "Traceback" not in shop.output()
 
 
+@pytest.mark.parametrize("url", [REDIS, RABBITMQ], indirect=True)
 def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_path):
     with opened(url, tmp_path, worker_prefetch_multiplier=1, task_acks_late=True) as shop:
         shop.set_limit(at_once=1, per="tenant")
@@ -63,6 +66,7 @@ def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_pat
         assert len(set(shop.names("end"))) == 21
 
 
+@pytest.mark.rare
 def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)
@@ -84,6 +88,7 @@ def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path)
         assert shop.names("start") == ["t0", "t1", "t2", "t3"]
 
 
+@pytest.mark.rare
 def test_a_pool_that_has_grown_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
     with opened(redis_url, tmp_path) as shop:
         shop.set_limit(at_once=10)
@@ -103,6 +108,7 @@ def test_a_pool_that_has_grown_takes_no_permit_for_a_task_that_it_cannot_start(r
         shop.until(lambda: shop.names("end") == ["a", "b", "c", "first"])
 
 
+@pytest.mark.rare
 def test_a_replaced_process_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
     with opened(redis_url, tmp_path, worker_max_tasks_per_child=1) as shop:
         shop.set_limit(at_once=10)
@@ -121,6 +127,7 @@ def test_a_replaced_process_takes_no_permit_for_a_task_that_it_cannot_start(redi
         shop.until(lambda: shop.names("end") == ["a", "b", "c", "d", "first"])
 
 
+@pytest.mark.rare
 def test_a_spare_permit_goes_to_a_worker_of_another_queue(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)

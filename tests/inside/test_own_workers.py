@@ -17,7 +17,7 @@ from cyme.inside.worker.additions import MARK
 
 COMMAND = Path(cyme.tasks.__file__).parent / "bin" / "celery"
 
-#: Tells what was loaded before the application, and what that gets.
+#: Prints what was loaded before the application, and what that gets.
 APPLICATION = """
 import os, sys
 print(*sys.modules)
@@ -69,7 +69,7 @@ def test_a_worker_that_no_branch_started_is_left_as_it_is(monkeypatch):
 
 def test_the_command_loads_nothing_that_workers_do_not_need(tmp_path):
     (tmp_path / "shop.py").write_text(APPLICATION)
-    told = subprocess.run(
+    done = subprocess.run(
         [sys.executable, COMMAND, "-A", "shop", "worker"],
         cwd=tmp_path,
         env={**os.environ, "PYTHONPATH": str(tmp_path)},
@@ -78,7 +78,7 @@ def test_the_command_loads_nothing_that_workers_do_not_need(tmp_path):
         timeout=60,
         check=True,
     )
-    *loaded, is_real = told.stdout.split()
+    *loaded, is_real = done.stdout.split()
     assert "celery.bin.worker" in loaded
     assert "prompt_toolkit" not in loaded
     assert is_real == "True", "the application gets the package that it asks for"
@@ -88,7 +88,7 @@ def test_a_directory_of_that_name_where_the_worker_runs_is_not_taken_for_cyme(tm
     """As ``cyme-branch -D cyme/branch1`` makes one in the project that it is started in."""
     (tmp_path / "cyme" / "branch1").mkdir(parents=True)
     (tmp_path / "shop.py").write_text("import cyme.tasks; print(cyme.tasks.__file__); exit()")
-    told = subprocess.run(
+    done = subprocess.run(
         [sys.executable, "-S", COMMAND, "-A", "shop", "worker"],  # without what is editable
         cwd=tmp_path,
         env={**os.environ, "PYTHONPATH": str(Path(celery.__file__).parents[1])},
@@ -97,13 +97,13 @@ def test_a_directory_of_that_name_where_the_worker_runs_is_not_taken_for_cyme(tm
         timeout=60,
         check=False,
     )
-    assert told.stdout.strip() == cyme.tasks.__file__, told.stderr
+    assert done.stdout.strip() == cyme.tasks.__file__, done.stderr
 
 
 def test_a_task_imports_what_stands_beside_its_application(tmp_path):
     (tmp_path / "shop.py").write_text(LATE_IMPORT)
     (tmp_path / "helper.py").write_text("ANSWER = 42")
-    told = subprocess.run(
+    done = subprocess.run(
         [sys.executable, COMMAND, "-A", "shop", "worker"],
         cwd=tmp_path,
         capture_output=True,
@@ -111,14 +111,14 @@ def test_a_task_imports_what_stands_beside_its_application(tmp_path):
         timeout=60,
         check=False,
     )
-    assert told.stdout.split() == ["42"], told.stderr
+    assert done.stdout.split() == ["42"], done.stderr
 
 
 def test_a_project_named_cyme_keeps_its_name_and_gets_the_tasks_of_cyme(tmp_path):
     (tmp_path / "cyme").mkdir()
     (tmp_path / "cyme" / "__init__.py").touch()
     (tmp_path / "cyme" / "tasks.py").write_text(NAMES_OF_TASKS)
-    told = subprocess.run(
+    done = subprocess.run(
         [sys.executable, COMMAND, "-A", "cyme.tasks", "worker", "--include=cyme.tasks"],
         cwd=tmp_path,
         capture_output=True,
@@ -126,4 +126,4 @@ def test_a_project_named_cyme_keeps_its_name_and_gets_the_tasks_of_cyme(tmp_path
         timeout=60,
         check=False,
     )
-    assert told.stdout.split() == ["cyme.tasks.pay", "cyme.tasks.webhook"], told.stderr
+    assert done.stdout.split() == ["cyme.tasks.pay", "cyme.tasks.webhook"], done.stderr

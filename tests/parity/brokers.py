@@ -8,8 +8,6 @@ from tests import servers
 from tests.own_servers import answers, free_port, redis_server
 from tests.waiting import eventually
 
-BROKERS = ("rabbitmq", "redis")
-
 
 @contextmanager
 def own_broker(kind, place):

@@ -16,11 +16,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.parity.brokers import BROKERS, own_broker
+from tests.parity.brokers import own_broker
 from tests.parity.table import rows
 from tests.system.branches import clean_environment
 from tests.system.clusters import together
 from tests.system.environments import CACHE, environment
+from tests.system.marks import BROKERS
 from tests.waiting import eventually
 
 SUITE_S = 3600

@@ -8,10 +8,11 @@ from typing import NamedTuple
 import pytest
 
 from tests.parity import sides
-from tests.parity.brokers import BROKERS, own_broker
+from tests.parity.brokers import own_broker
 from tests.parity.runs import Run
 from tests.parity.scenarios import play
 from tests.parity.table import rows
+from tests.system.marks import BROKERS, rare
 
 #: A run waits most of the time.
 RUNS_AT_ONCE = 4
@@ -77,7 +78,7 @@ def records(request, tmp_path_factory):
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("feature", FEATURES)
+@pytest.mark.parametrize("feature", ["none", *(rare(each) for each in FEATURES if each != "none")])
 @pytest.mark.parametrize("broker", BROKERS)
 def test_a_worker_under_cyme_does_what_a_plain_worker_does(records, broker, feature):
     plain, managed = (records[broker, side].result() for side in sides_of(feature))

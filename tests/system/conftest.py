@@ -7,7 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from tests import servers
 from tests.system.branches import Branch
+from tests.system.marks import BROKERS
+from tests.system.post_office import PostOffice
 from tests.system.target import http_target
 
 StartBranch = Callable[..., Branch]
@@ -35,6 +38,41 @@ def start_branch(room):
     yield start
     for branch in branches:
         branch.clean_up()
+
+
+@pytest.fixture
+def redis_url():
+    """Yield a Redis database for one story, because stories use the same names for queues."""
+    with servers.redis_database() as url:
+        yield url
+
+
+@pytest.fixture(scope="module")
+def rabbitmq_url():
+    """Yield a virtual host for one file; one for each story would take too long to make."""
+    with servers.rabbitmq() as url:
+        yield url
+
+
+@pytest.fixture(params=BROKERS)
+def broker_url(request):
+    """Return each broker in turn, for a story that reaches code that differs between them."""
+    return request.getfixturevalue(f"{request.param}_url")
+
+
+@pytest.fixture
+def open_post(request, start_branch, room, redis_url):
+    """Yield a function that starts a branch with a :class:`PostOffice` on a kind of broker."""
+    offices = []
+
+    def open_it(broker="redis", **settings):
+        url = request.getfixturevalue(f"{broker}_url")
+        offices.append(PostOffice(start_branch(), room, url, redis_url, **settings))
+        return offices[-1]
+
+    yield open_it
+    for office in offices:
+        office.app.close()
 
 
 @pytest.fixture

@@ -5,11 +5,12 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager
-from pathlib import Path
+from unittest.mock import patch
 
 from celery import Celery
 
 from tests.launches import unique
+from tests.system.command import Cyme
 from tests.waiting import eventually
 
 POST = """
@@ -92,11 +93,11 @@ class PostOffice:
 
     def cyme(self, line, code=0):
         """Run the command, and return what it prints."""
-        env = {**os.environ, "CYME_URL": self.branch.url, "CYME_TOKEN": self.branch.admin_token}
-        command = [str(Path(sys.executable).with_name("cyme")), *line.split()]
-        done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
-        assert done.returncode == code, (done, self.branch.log.read_text()[-3000:])
-        return " ".join((done.stdout + done.stderr).split())
+        env = {"CYME_URL": self.branch.url, "CYME_TOKEN": self.branch.admin_token}
+        with patch.dict(os.environ, env):
+            ran = Cyme()(*line.split(), code=None)
+        assert ran.code == code, (ran, self.branch.log.read_text()[-3000:])
+        return " ".join((ran.out + ran.err).split())
 
     @contextmanager
     def stopped(self):

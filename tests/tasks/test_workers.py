@@ -7,6 +7,7 @@ import pytest
 
 from cyme.models.tasks import TaskState
 from tests.brokers.tasks.ground import Gateway, Worker, queue, running, unique
+from tests.system.marks import rare
 from tests.system.target import http_target
 
 pytestmark = [
@@ -36,7 +37,7 @@ def gateway(rabbitmq_url):
 
 
 # That of threads runs the tasks in the tests of the gateway.
-@pytest.mark.parametrize("pool", ["prefork", "solo", "gevent", "eventlet"])
+@pytest.mark.parametrize("pool", ["prefork", rare("solo"), rare("gevent"), rare("eventlet")])
 def test_every_other_pool_requests_urls_and_consumes_from_declared_queues(
     gateway, rabbitmq_url, target, tmp_path, pool
 ):
@@ -107,9 +108,9 @@ def nap(seconds):
 
 
 def events_of(url, place, pool, naps, on_event=lambda worker, kinds: None):
-    """Return what a worker tells of its tasks until the first has ended, and when that came."""
+    """Return the events of tasks until the first task has ended, each with its time."""
     (place / "slow.py").write_text(SLOW_APP)
-    plain, told = queue(unique("plain")), []
+    plain, events = queue(unique("plain")), []
     caller = celery.Celery(broker=url, set_as_current=False)
     worker = Worker(url, place, [plain], app="slow", include="cyme.tasks", pool=pool)
 
@@ -119,29 +120,31 @@ def events_of(url, place, pool, naps, on_event=lambda worker, kinds: None):
 
     def note(event):
         if event["type"].startswith("task-"):
-            told.append((event["type"], time.monotonic()))
-            on_event(worker, [kind for kind, _ in told])
+            events.append((event["type"], time.monotonic()))
+            on_event(worker, [kind for kind, _ in events])
         receiver.should_stop = event["type"] == "task-succeeded"
 
     with running(worker), caller.connection() as connection:
         receiver = caller.events.Receiver(connection, handlers={"*": note})
         receiver.on_consume_ready = send
         receiver.capture(limit=None, timeout=20, wakeup=False)
-    return told
+    return events
 
 
-def test_a_solo_worker_tells_of_a_task_while_it_runs_it(rabbitmq_url, tmp_path):
-    told = events_of(rabbitmq_url, tmp_path, "solo", naps=[5])
-    assert [kind for kind, _ in told] == ["task-received", "task-started", "task-succeeded"]
-    assert told[2][1] - told[1][1] > 2.0, "it is not told with the end"
+@pytest.mark.rare
+def test_a_solo_worker_reports_a_task_while_it_runs_it(rabbitmq_url, tmp_path):
+    events = events_of(rabbitmq_url, tmp_path, "solo", naps=[5])
+    assert [kind for kind, _ in events] == ["task-received", "task-started", "task-succeeded"]
+    assert events[2][1] - events[1][1] > 2.0, "it is not reported with the end"
 
 
-def test_a_worker_that_stops_tells_of_each_task_as_it_ends(rabbitmq_url, tmp_path):
+@pytest.mark.rare
+def test_a_worker_that_stops_reports_each_task_as_it_ends(rabbitmq_url, tmp_path):
     def stop_once_both_run(worker, kinds):
         if kinds[-1] == "task-started" and kinds.count("task-started") == 2:
             worker.process.terminate()
 
-    told = events_of(rabbitmq_url, tmp_path, "prefork", [2, 8], stop_once_both_run)
-    started = next(at for kind, at in told if kind == "task-started")
-    assert told[-1][0] == "task-succeeded"
-    assert told[-1][1] - started < 6.0, "it is not told when the other one ends"
+    events = events_of(rabbitmq_url, tmp_path, "prefork", [2, 8], stop_once_both_run)
+    started = next(at for kind, at in events if kind == "task-started")
+    assert events[-1][0] == "task-succeeded"
+    assert events[-1][1] - started < 6.0, "it is not reported when the other one ends"

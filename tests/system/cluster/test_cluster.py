@@ -21,9 +21,6 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
-#: Take-over begins so soon after a failure in these tests, in seconds.
-TAKEOVER = ("--takeover", "3")
-
 #: A branch is declared failed within this, in seconds, also where the machine is busy.
 FAILED_S = 25.0
 
@@ -33,7 +30,7 @@ DUPLICATE_EXIT = 9
 @pytest.fixture(scope="module")
 def cluster():
     """Yield three branches; the last one hands its instances over when it stops."""
-    with together(branch1=TAKEOVER, branch2=TAKEOVER, branch3=(*TAKEOVER, "--drain")) as branches:
+    with together(branch1=(), branch2=(), branch3=("--drain",)) as branches:
         yield branches
 
 
@@ -63,7 +60,7 @@ def beside(branch, directory, name, *arguments):
         other.end()
 
 
-def all_say(observers, branch, state, timeout_s):
+def all_see(observers, branch, state, timeout_s):
     """Wait until others hold a branch to be in a state."""
     everywhere(observers, lambda observer: state_of(observer, branch) == state, timeout_s)
 
@@ -116,7 +113,7 @@ def test_the_instances_of_a_dead_machine_run_elsewhere_until_it_is_back_but_for_
         owned_by(two, name)
     agree(three)
     two.die_with_workers()
-    all_say([one, other], two, "failed", FAILED_S)
+    all_see([one, other], two, "failed", FAILED_S)
     assert one.instance("foo", "guest")["state"] in {"unknown", "pending", "starting", "running"}
     eventually(
         lambda: "branch2" not in {one.owner("foo", name) for name in ("guest", "pinned")}, 60.0
@@ -153,7 +150,7 @@ def test_workers_that_outlive_their_branch_are_left_alone_and_adopted(three):
     reply = one.ask("DELETE", "/foo/instances/orphan/")
     assert reply.status in {503, 504}, reply.body
     assert int(reply.headers["retry-after"]) >= 1
-    all_say([one, other], two, "failed", FAILED_S)
+    all_see([one, other], two, "failed", FAILED_S)
     reply = one.ask("DELETE", "/foo/instances/orphan/")
     assert reply.status == 503, reply.body
     assert one.get("/foo/instances/") == ["orphan"]
@@ -173,6 +170,7 @@ def test_workers_that_outlive_their_branch_are_left_alone_and_adopted(three):
     assert copies(three, "orphan") == ["branch2"]
 
 
+@pytest.mark.rare
 def test_nothing_is_forgotten_of_a_machine_that_does_not_come_back(three):
     one, two, other = three
     for name in ("deleted", "moved"):
@@ -182,7 +180,7 @@ def test_nothing_is_forgotten_of_a_machine_that_does_not_come_back(three):
     refused = one.ask("DELETE", "/branches/branch2/")
     assert refused.status == 409, refused.body
     two.kill()
-    all_say([one, other], two, "failed", FAILED_S)
+    all_see([one, other], two, "failed", FAILED_S)
     assert one.ask("DELETE", "/foo/instances/deleted/?force=true").status == 200
     eventually(lambda: not lives(pids["deleted"]), 60.0)
     assert lives(pids["moved"]), "it is its branch's, and works"
@@ -198,6 +196,7 @@ def test_nothing_is_forgotten_of_a_machine_that_does_not_come_back(three):
     assert one.owner("foo", "moved") != "branch2"
 
 
+@pytest.mark.rare
 def test_a_branch_that_stood_still_does_nothing_with_what_it_lost(three):
     one, two, other = three
     owned_by(two, "lost")
@@ -206,7 +205,7 @@ def test_a_branch_that_stood_still_does_nothing_with_what_it_lost(three):
     two.pause()
     for process in two.worker_processes("lost"):
         process.kill()
-    all_say([one, other], two, "failed", FAILED_S)
+    all_see([one, other], two, "failed", FAILED_S)
     eventually(lambda: one.owner("foo", "lost") != "branch2", 40.0)
     holder = next(branch for branch in three if branch.name == one.owner("foo", "lost"))
     holder.running("foo", "lost")
@@ -226,7 +225,7 @@ def test_a_branch_that_stood_still_does_nothing_with_what_it_lost(three):
 
 
 def refused(branch):
-    """Start a branch that is to be refused; return what it said."""
+    """Start a branch that is to be refused; return what it logged."""
     before = len(branch.log.read_text())
     with pytest.raises(AssertionError):
         branch.start()
@@ -235,12 +234,13 @@ def refused(branch):
     return branch.log.read_text()[before:]
 
 
+@pytest.mark.rare
 def test_a_second_branch_of_the_same_id_is_refused_and_so_is_a_copied_directory(three):
     one = three[0]
     one.put("/foo/instances/w1/", is_enabled=False)
     with beside(one, "other", "branch1") as second:
-        said = refused(second)
-    assert one.url in said
+        logged = refused(second)
+    assert one.url in logged
     assert not (second.directory / "branch.id").exists(), "it can be started with another id"
     shutil.copytree(one.directory, one.directory.parent / "copy")
     with beside(one, "copy", "branch1") as copy:
@@ -249,6 +249,7 @@ def test_a_second_branch_of_the_same_id_is_refused_and_so_is_a_copied_directory(
     assert one.get("/foo/instances/") == ["w1"]
 
 
+@pytest.mark.rare
 def test_other_clusters_and_other_secrets_do_not_meet(three):
     one = three[0]
     secret = one.directory.parent / "other.secret"
@@ -285,6 +286,7 @@ def test_a_drained_branch_hands_its_instances_over(three):
     one.running("foo", "w1")
 
 
+@pytest.mark.rare
 def test_a_cluster_that_was_wholly_down_finds_itself_again(three):
     three[0].put("/foo/instances/w1/", is_enabled=False)
     agree(three)

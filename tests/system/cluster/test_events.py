@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
 class Story:
-    """What a stream tells, read as it comes."""
+    """The events of a stream, read as they come."""
 
     def __init__(self, branch, path, *fields):
         client = RawClient(("127.0.0.1", branch.port))
@@ -28,8 +28,8 @@ class Story:
             while True:
                 self.events.append(self.follower.event().data)
 
-    def told(self, kind, **data):
-        """Return the event of this kind and of these facts, if it was told."""
+    def find(self, kind, **data):
+        """Return the event of this kind and of these facts, if it has come."""
         for event in self.events:
             if event["kind"] == kind and data.items() <= dict(event["data"]).items():  # type: ignore[call-overload]
                 return event
@@ -37,14 +37,14 @@ class Story:
 
     def awaits(self, kind, timeout_s=60.0, **data):
         """Wait for an event, and return it."""
-        return eventually(lambda: self.told(kind, **data), timeout_s)
+        return eventually(lambda: self.find(kind, **data), timeout_s)
 
     def close(self):
         self._reading.kill()
         self.follower.client.socket.close()
 
 
-def test_a_story_is_told_on_every_branch_whatever_dies_meanwhile(start_branch):
+def test_events_are_streamed_on_every_branch_whatever_dies_meanwhile(start_branch):
     first = start_branch("--takeover", "off", name="branch1")
     second = start_branch("--takeover", "off", name="branch2")
     know_each_other([first, second])
@@ -54,7 +54,7 @@ def test_a_story_is_told_on_every_branch_whatever_dies_meanwhile(start_branch):
     second.put("/foo/instances/w1/", branch="branch2")
     started = story.awaits("instance.started", state="running", was="starting")
     assert (started["branch"], started["instance"]) == ("branch2", "w1")
-    created = story.told("instance.created")
+    created = story.find("instance.created")
     assert created is not None
     assert dict(created["data"])["by"] == "admin"  # type: ignore[call-overload]
     second.kill_workers()
@@ -63,7 +63,7 @@ def test_a_story_is_told_on_every_branch_whatever_dies_meanwhile(start_branch):
     story.awaits("instance.restarting", state="starting")
     eventually(lambda: len(_of(story, "instance.started")) == 2, 60.0)
 
-    # The branch itself is killed; what it tells when it is back follows what it told before.
+    # The branch itself is killed; its later events follow its earlier ones.
     log = second.directory / "events.jsonl"
     eventually(lambda: log.read_text().count("instance.started") == 2)
     second.kill()

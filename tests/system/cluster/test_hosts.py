@@ -32,10 +32,7 @@ from tests.system.clusters import (
 from tests.system.hosts import HostedBranch, Network, network
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(240)]
-
-#: Take-over begins so soon after a failure in these tests, in seconds.
-TAKEOVER = ("--takeover", "3")
+pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(240)]
 
 #: A branch is declared failed within this, in seconds, also where the machine is busy.
 FAILED_S = 25.0
@@ -79,7 +76,6 @@ class Site:
             *EVERYWHERE,
             *("--cluster-secret", str(secret or self.secret)),
             *("--broker", self.broker),
-            *TAKEOVER,
             *arguments,
         )
         branch = HostedBranch(directory, given, f"branch{number}", 8000, host=host)

@@ -16,11 +16,6 @@ PATIENCE = (
 )
 
 
-@pytest.fixture(params=["redis", "rabbitmq"])
-def broker_url(request):
-    return str(request.getfixturevalue(f"{request.param}_url"))
-
-
 @pytest.fixture
 def proxy(broker_url):
     parts = urlsplit(broker_url)

@@ -1,4 +1,4 @@
-"""What real workers tell of their tasks, seen from any branch, also when a branch dies."""
+"""What real workers report about their tasks, seen from any branch, also when a branch dies."""
 
 import json
 from http.client import HTTPException
@@ -93,12 +93,12 @@ def test_how_tasks_go_is_seen_on_every_branch_and_after_the_collector_died(start
     assert "hush" not in json.dumps(tasks(first))
 
     # Who begins to watch is seen by the collector within a second.
-    def told():
+    def is_streamed():
         uuid = queue_url(second, f"{target.url}/again")
         eventually(lambda: states(second).get(uuid) == "SUCCESS")
         return set(stream.of(uuid)) >= {"task.received", "task.started", "task.succeeded"}
 
-    eventually(told)
+    eventually(is_streamed)
     assert "hush" not in json.dumps(stream.events)
     stream.close()
 

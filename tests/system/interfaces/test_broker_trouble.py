@@ -15,8 +15,12 @@ def comes_to(branch, subject, cause):
     """Wait until a cause is named first; return it in a sentence."""
 
     def summary():
-        told = branch.get(f"/cluster/why/?subject={subject}")
-        return told["stuck"] and told["findings"][0]["cause"] == cause and told["summary"]
+        diagnosis = branch.get(f"/cluster/why/?subject={subject}")
+        return (
+            diagnosis["stuck"]
+            and diagnosis["findings"][0]["cause"] == cause
+            and diagnosis["summary"]
+        )
 
     return eventually(summary, 60)
 
@@ -38,6 +42,7 @@ def test_a_redis_that_is_full_takes_no_clients_or_is_away(start_branch, tmp_path
     assert "refused" in comes_to(branch, "orders", "broker-away")
 
 
+@pytest.mark.rare
 @pytest.mark.rabbitmq
 def test_a_rabbitmq_that_takes_a_task_away_and_then_is_full(start_branch, tmp_path):
     impatient = ("{consumer_timeout,5000}", "{channel_tick_interval,1000}")

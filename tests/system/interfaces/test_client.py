@@ -49,7 +49,7 @@ def test_a_program_manages_a_cluster(pair, target, redis_url):
         listener.start()
         worker = a_worker_runs(client)
         a_worker_does_its_work(client, worker, target)
-        a_worker_tells_of_itself(client, worker)
+        a_worker_reports(client, worker)
         the_cluster_is_seen(client)
         nothing_waits_where_it_need_not(client)
         a_fleet_goes_there_and_back(client, redis_url)
@@ -101,7 +101,7 @@ def a_worker_does_its_work(client, worker, target):
     assert idle.stats().depth == 0
 
 
-def a_worker_tells_of_itself(client, worker):
+def a_worker_reports(client, worker):
     assert worker.autoscale(max=3, min=2) == {"max": 3, "min": 2}
     assert worker.autoscale().max == 3
     assert worker.stats().pool
@@ -197,6 +197,7 @@ def one_branch_dies_and_the_client_goes_on(client, pair, worker):
         Client(first.url, retries=0).all()
 
 
+@pytest.mark.rare
 def test_a_directory_is_worked_on_whatever_its_branch_does(start_branch, redis_url, monkeypatch):
     branch = start_branch("--broker", redis_url)
     monkeypatch.setenv("CYME_STATE_DIR", str(branch.directory.parent / "state"))

@@ -2,49 +2,20 @@
 
 from __future__ import annotations
 
-import io
-import json
 import os
 import subprocess
 import sys
-from contextlib import redirect_stderr, redirect_stdout
-from dataclasses import dataclass
 
 import pytest
 
 from cyme.cli.exits import Exit
-from cyme.cli.main import run
 from tests.system.branches import clean_environment
+from tests.system.command import Cyme
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
 COMMAND_TIMEOUT_S = 30.0
-
-
-@dataclass(frozen=True)
-class Ran:
-    """What a command printed and returned."""
-
-    code: int
-    out: str
-    err: str
-
-
-class Cyme:
-    """Runs the command in this process: thirty processes would take most of the test's time."""
-
-    def __call__(self, *arguments, code=0):
-        out, err = io.StringIO(), io.StringIO()
-        with redirect_stdout(out), redirect_stderr(err):
-            returned = run(arguments)
-        ran = Ran(returned, out.getvalue(), err.getvalue())
-        assert code is None or ran.code == code, (arguments, ran)
-        assert "\x1b" not in ran.out + ran.err
-        return ran
-
-    def data(self, *arguments):
-        return json.loads(self(*arguments, "-o", "json").out)
 
 
 @pytest.fixture(autouse=True)
@@ -162,9 +133,9 @@ def offline(cyme, one, two):
 
 
 def offline_secrets(room, branch):
-    """What is told of the work on a directory holds no password."""
+    """The log of the work on a directory contains no password."""
     words = ("-L", "-D", str(branch.directory), "-l", "DEBUG")
-    done = process(room, *words, "set", "app", "shop", "broker=redis://:never-told@h:1/2")
+    done = process(room, *words, "set", "app", "shop", "broker=redis://:never-shown@h:1/2")
     assert done.returncode == 0
     assert " INFO cyme." in done.stderr
-    assert "never-told" not in done.stdout + done.stderr
+    assert "never-shown" not in done.stdout + done.stderr

@@ -35,7 +35,7 @@ class Follower:
         self.ended = True
 
     def sees(self, words, timeout_s=30.0):
-        """Wait until something was told."""
+        """Wait until the log has these words."""
         try:
             eventually(lambda: words in self.text, timeout_s)
         except AssertionError:
@@ -56,11 +56,10 @@ def secret(room):
     return path
 
 
-def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_told(
-    start_branch, target, secret, rabbitmq_url
+def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_reported(
+    start_branch, target, secret
 ):
-    small = ("--log-size", "2K", "--log-keep", "20", "--restarts-max", "1")
-    shared = ("--broker", rabbitmq_url, *small)
+    shared = ("--log-size", "2K", "--log-keep", "20", "--restarts-max", "1")
     alerts = ("--alert-url", f"{target.url}/hook", "--alert-secret-file", str(secret))
     b1 = start_branch(*shared, *alerts, name="b1")
     b2 = start_branch(*shared, name="b2")
@@ -113,19 +112,19 @@ def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_told(
 
     # The branch reports that the code does not load, and that it gave the worker up. The target
     # refuses the first of these alerts, so the branch sends it again.
-    told = eventually(lambda: [s for s in target.sent[1:] if s.json["subject"] == "w2"], 90)[0]
+    alert = eventually(lambda: [s for s in target.sent[1:] if s.json["subject"] == "w2"], 90)[0]
     first = target.sent[0]
     again = eventually(lambda: [s for s in target.sent[1:] if s.body == first.body], 30)[0]
     assert first.headers["x-cyme-delivery"] == again.headers["x-cyme-delivery"]
-    check_alert(told)
+    check_alert(alert)
     alerts = b2.member("/cluster/vitals/", "alerts")
     assert [each for each in alerts if each["kind"] != "app-not-loading"] == [
         {
             "kind": "instance-disabled",
             "subject": "w2",
             "app": "foo",
-            "reason": told.json["reason"],
-            "since": told.json["since"],
+            "reason": alert.json["reason"],
+            "since": alert.json["since"],
             "holds": True,
         }
     ]
@@ -145,15 +144,15 @@ def lines_of(file):
 def check_alert(sent):
     assert sent.path == "/hook"
     assert sent.is_signed_with(SECRET)
-    told = sent.json
-    assert told.pop("id")
-    assert told.pop("since") <= told.pop("at")
-    assert "no_such_module" in told["reason"]
-    title, _, details = told.pop("text").partition("\n")
+    alert = sent.json
+    assert alert.pop("id")
+    assert alert.pop("since") <= alert.pop("at")
+    assert "no_such_module" in alert["reason"]
+    title, _, details = alert.pop("text").partition("\n")
     assert title == "[FIRING] instance-disabled: w2 (app foo)"
     assert "no_such_module" in details
-    told.pop("reason")
-    assert told == {
+    alert.pop("reason")
+    assert alert == {
         "kind": "instance-disabled",
         "state": "firing",
         "subject": "w2",
@@ -161,4 +160,4 @@ def check_alert(sent):
         "branch": "b1",
         "cluster": "default",
     }
-    assert json.dumps(told)
+    assert json.dumps(alert)

@@ -18,7 +18,7 @@ from tests import servers
 from tests.system import traces
 from tests.system.branches import clean_environment
 from tests.system.clusters import together
-from tests.system.interfaces.test_command import Cyme
+from tests.system.command import Cyme
 from tests.waiting import eventually
 
 #: Each command that has ``--dry-run``, with arguments for which it would act, and what it says.
@@ -220,6 +220,7 @@ def test_every_dry_run_and_every_command_that_looks_is_tried():
     assert SECTIONS["Look"].keys() - asked == {"top"}, "which needs a terminal, and asks as 'get'"
 
 
+@pytest.mark.rare
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("command", DRY_RUNS)
@@ -231,6 +232,7 @@ def test_a_dry_run_changes_nothing(scene, command):
     assert traces.differences(before, scene.snapshot()) == {}
 
 
+@pytest.mark.rare
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_command_that_looks_changes_nothing(scene):
@@ -240,6 +242,7 @@ def test_a_command_that_looks_changes_nothing(scene):
     assert traces.differences(before, scene.snapshot()) == {}
 
 
+@pytest.mark.rare
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_command_that_acts_is_seen_in_each_place(scene):

@@ -9,7 +9,7 @@ from tests.api.branch import OPERATOR, FakeBranch
 from tests.cli.conftest import served
 from tests.system.terminal import Terminal, program
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(240)]
 
 FLEET = """
 [apps.shop]
@@ -37,7 +37,7 @@ def test_applies_watches_follows_and_asks(start_branch, room):
     (room / "fleet.toml").write_text(FLEET)
     with Terminal(room) as terminal:
         apply_is_asked(terminal, branch)
-        a_wait_tells_how_it_goes(terminal, branch)
+        a_wait_shows_progress(terminal, branch)
         top_is_live(terminal)
         logs_are_followed(terminal, branch)
         watching_ends_cleanly(terminal)
@@ -62,7 +62,7 @@ def apply_is_asked(terminal, branch):
     assert "Nothing changes" in terminal.run("cyme apply -f fleet.toml")
 
 
-def a_wait_tells_how_it_goes(terminal, branch):
+def a_wait_shows_progress(terminal, branch):
     branch.running("shop", "w1")
     terminal.clear()
     terminal.type("cyme restart w1 --wait; echo code=$?", "Enter")

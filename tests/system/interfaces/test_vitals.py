@@ -14,9 +14,7 @@ WAITING = 110
 
 
 def vitals(branch):
-    told = branch.get("/cluster/vitals/")
-    assert isinstance(told, dict)
-    return told
+    return branch.get("/cluster/vitals/")
 
 
 def row(branch):
@@ -36,7 +34,7 @@ def fill(branch, target, count):
 
 
 def metrics(branch):
-    """Return the samples of each family that is told."""
+    """Return the samples of each family."""
     reply = branch.ask("GET", "/metrics")
     assert reply.status == 200
     families = text_string_to_metric_families(reply.body.decode())
@@ -44,7 +42,7 @@ def metrics(branch):
 
 
 def test_tasks_are_done_wait_and_are_removed(start_branch, target):
-    branch = start_branch("--sup-interval", "2")
+    branch = start_branch()
     branch.put("/shop/")
     branch.put("/shop/queues/mails/")
     branch.put("/shop/instances/w1/", queues="mails")
@@ -52,9 +50,9 @@ def test_tasks_are_done_wait_and_are_removed(start_branch, target):
 
     _does(branch, fill(branch, target, 3))
     _is_measured(branch)
-    _dashboard_asks_for_what_is_told(branch)
+    _dashboard_asks_for_what_is_exported(branch)
 
-    # Only told to consume no more, a worker on Redis still takes what its last request brings.
+    # A worker on Redis that only cancels its consumer still takes what its last request brings.
     branch.put("/shop/instances/w1/", is_enabled=False)
     eventually(lambda: branch.member("/shop/instances/w1/", "state") == "stopped", 30)
     eventually(lambda: row(branch)["consumers"] == 0, 30)
@@ -70,7 +68,7 @@ def _does(branch, uuids):
 
 
 def _is_measured(branch):
-    """See what the worker takes, told by the cluster and to Prometheus."""
+    """See what the worker uses, in the vitals and in the metrics."""
     worker = eventually(
         lambda: (it := vitals(branch)["instances"]["w1"])["cpu"] is not None and it, 20
     )
@@ -80,23 +78,23 @@ def _is_measured(branch):
     assert (worker["slots"], worker["busy"]) == (1, 0)
     assert vitals(branch)["branches"]["branch1"]["memory_bytes"] > 20_000_000
 
-    told = metrics(branch)
-    (memory,) = told["cyme_instance_memory_bytes"]
+    exported = metrics(branch)
+    (memory,) = exported["cyme_instance_memory_bytes"]
     assert memory.labels == {"app": "shop", "instance_name": "w1"}
     assert memory.value > 20_000_000
-    (done,) = told["celery_task_succeeded"]
+    (done,) = exported["celery_task_succeeded"]
     assert done.labels == {
         "name": "cyme.tasks.webhook",
         "queue_name": "mails",
         "hostname": "w1@branch1",
     }
     assert done.value == 3
-    (alive,) = told["celery_worker_up"]
+    (alive,) = exported["celery_worker_up"]
     assert (alive.labels["hostname"], alive.value) == ("w1@branch1", 1)
 
 
-def _dashboard_asks_for_what_is_told(branch):
-    told = metrics(branch)
+def _dashboard_asks_for_what_is_exported(branch):
+    exported = metrics(branch)
     board = branch.get("/metrics/dashboard/")
     by_sample = {sample: metric for metric in METRICS.values() for sample in metric.samples}
     for query in [target["expr"] for panel in board["panels"] for target in panel["targets"]]:
@@ -104,8 +102,8 @@ def _dashboard_asks_for_what_is_told(branch):
         for name in asked.metrics:
             metric = by_sample[name]
             labels = {*metric.labels, "le"}
-            assert metric.family in told, query
-            for sample in told[metric.family]:
+            assert metric.family in exported, query
+            for sample in exported[metric.family]:
                 assert set(sample.labels) <= labels, sample
             assert asked.labels <= labels | TARGET_LABELS, query
 

@@ -6,6 +6,7 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.system.curl import curl
+from tests.system.marks import rare
 from tests.system.remote import consumed_queues
 from tests.system.target import VERBS, Seen
 from tests.waiting import eventually
@@ -13,7 +14,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
-@pytest.fixture(params=["embedded", "redis", "rabbitmq"])
+@pytest.fixture(params=["embedded", rare("redis"), rare("rabbitmq")])
 def broker_arguments(request):
     if request.param == "embedded":
         return ()

@@ -6,31 +6,16 @@ from urllib.parse import quote
 import pytest
 from celery import Celery, chain
 
+from tests import servers
 from tests.launches import APP_DIRECTORY
 from tests.own_servers import free_port
 from tests.system.clusters import know_each_other, together
+from tests.system.marks import BROKERS, REDIS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
-BROKERS = [
-    pytest.param("rabbitmq_url", marks=pytest.mark.rabbitmq, id="rabbitmq"),
-    pytest.param("redis_url", marks=pytest.mark.redis, id="redis"),
-]
 FOR_EVER = 3600
-
-#: The instances, each with a queue of its name, and how it differs from the others.
-INSTANCES = {
-    "holder": {},
-    "spare": {},
-    "stalled": {},
-    "limited": {},
-    "planned": {"extra_config": "worker_prefetch_multiplier=2 worker_eta_task_limit=2"},
-    "deadly": {"pool": "solo"},
-    "stopped": {"is_enabled": False},
-    "well": {"max_concurrency": 4},
-    "green": {"pool": "gevent", "max_concurrency": 2},
-}
 
 #: The queues that are fine, and the tasks that are sent to them before each question.
 WELL = {
@@ -48,16 +33,19 @@ WELL = {
 
 
 class Shop:
-    """A branch with a worker for every way to be stuck, and who sends them tasks."""
+    """A branch to which each test adds the workers that it needs, and a producer of tasks."""
 
     def __init__(self, branch, url):
         self.branch = branch
         self.url = url
 
-    def add(self, name, *, app="shop", **how):
-        """Create an instance with a queue of its name."""
-        self.branch.put(f"/{app}/queues/{name}/")
-        self.branch.put(f"/{app}/instances/{name}/", queues=name, **how)
+    def add(self, name, **how):
+        """Create an instance with a queue of its name, unless it exists; wait until it runs."""
+        if name not in self.branch.get("/shop/instances/"):
+            self.branch.put(f"/shop/queues/{name}/")
+            self.branch.put(f"/shop/instances/{name}/", queues=name, **how)
+        if how.get("is_enabled", True):
+            self.branch.running("shop", name)
 
     def send(self, queue, task, *args, times=1, url=None, **options):
         with Celery(broker=url or self.url, set_as_current=False) as celery:
@@ -70,17 +58,17 @@ class Shop:
 
     def comes_to(self, subject, cause, timeout_s=60):
         """Wait until a cause is named first; return it."""
-        told = []
+        diagnoses = []
 
         def first():
-            told[:] = [self.why(subject)]
-            return told[0]["stuck"] and told[0]["findings"][0]["cause"] == cause
+            diagnoses[:] = [self.why(subject)]
+            return diagnoses[0]["stuck"] and diagnoses[0]["findings"][0]["cause"] == cause
 
         try:
             eventually(first, timeout_s)
         except AssertionError:
-            raise AssertionError((subject, cause, told)) from None
-        return told[0]["findings"][0]
+            raise AssertionError((subject, cause, diagnoses)) from None
+        return diagnoses[0]["findings"][0]
 
 
 def delete_queue(url, queue):
@@ -95,23 +83,21 @@ def delete_queue(url, queue):
 
 @pytest.fixture(scope="module", params=BROKERS)
 def url(request):
-    return str(request.getfixturevalue(request.param))
+    with servers.redis_database() if request.param == "redis" else servers.rabbitmq() as url:
+        yield url
 
 
 @pytest.fixture(scope="module")
 def shop(url):
-    with together(branch1=("--broker", url, "--sup-interval", "5")) as (branch,):
+    with together(branch1=("--broker", url)) as (branch,):
         shop = Shop(branch, url)
         branch.put("/shop/", celery_app="stuck_app", workdir=str(APP_DIRECTORY), pool="threads")
-        for name, how in INSTANCES.items():
-            shop.add(name, **how)
-        for name, how in INSTANCES.items():
-            if how.get("is_enabled", True):
-                branch.running("shop", name)
         yield shop
 
 
-def test_a_task_in_a_greenlet_says_where_it_waits(shop):
+@pytest.mark.rare
+def test_a_task_in_a_greenlet_shows_where_it_waits(shop):
+    shop.add("green", pool="gevent", max_concurrency=2)
     uuids = [shop.send("green", "nap", FOR_EVER) for _ in range(2)]
 
     def waits():
@@ -129,6 +115,7 @@ def test_nobody_consumes_from_the_queue(shop):
 
 
 def test_tasks_were_sent_to_a_name_with_a_slip(shop):
+    shop.add("spare")
     shop.send("spares", "nap", 1, times=2)
     try:
         assert "spares" in shop.comes_to("spare", "no-consumer")["reason"]
@@ -139,6 +126,8 @@ def test_tasks_were_sent_to_a_name_with_a_slip(shop):
 
 
 def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop):
+    shop.add("holder")
+    shop.add("spare")
     uuid = shop.send("holder", "nap", FOR_EVER)
     shop.send("holder", "nap", 1, times=4)
     assert "nap" in shop.comes_to("holder", "slots-busy")["reason"]
@@ -156,7 +145,9 @@ def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop
     assert shop.comes_to("holder", "tasks-held")["command"] == "cyme restart holder"
 
 
+@pytest.mark.rare
 def test_a_worker_takes_nothing_from_its_queue(shop):
+    shop.add("stalled")
     with Celery(broker=shop.url, set_as_current=False) as celery:
         celery.control.broadcast("stall", destination=["stalled@branch1"], reply=True, limit=1)
     shop.send("stalled", "nap", 1, times=3)
@@ -164,14 +155,15 @@ def test_a_worker_takes_nothing_from_its_queue(shop):
 
 
 def test_no_worker_knows_the_task(shop):
+    shop.add("spare")
     uuid = shop.send("spare", "napp")
     assert "it knows nap" in shop.comes_to("spare", "task-not-registered")["reason"]
     assert shop.comes_to(uuid, "task-not-registered")["tasks"] == [uuid]
 
 
+@pytest.mark.rare
 def test_workers_refuse_a_serializer_and_discard_what_has_expired(shop):
     shop.add("picky", pool="solo")
-    shop.branch.running("shop", "picky")
     shop.send("picky", "nap", 3)
     late = shop.send("picky", "nap", 0, expires=1)
     assert shop.comes_to("picky", "tasks-expired")["tasks"] == [late]
@@ -179,6 +171,7 @@ def test_workers_refuse_a_serializer_and_discard_what_has_expired(shop):
     assert shop.comes_to("picky", "message-refused")["tasks"] == [pickled]
 
 
+@pytest.mark.rare
 def test_the_rest_of_a_failed_chain_is_never_sent(shop):
     shop.add("chained")
     with Celery(broker=shop.url, set_as_current=False) as celery:
@@ -188,19 +181,25 @@ def test_the_rest_of_a_failed_chain_is_never_sent(shop):
     assert "workflow-broken" in [each["cause"] for each in shop.why()["findings"]]
 
 
+@pytest.mark.rare
 def test_a_rate_limit_holds_others_up(shop):
+    shop.add("limited")
     shop.send("limited", "limited", times=4)
     shop.send("limited", "nap", 0.1, times=4)
     assert "1/m" in shop.comes_to("limited", "prefetch-full")["reason"]
 
 
+@pytest.mark.rare
 def test_tasks_with_a_countdown_hold_others_up(shop):
+    shop.add("planned", extra_config="worker_prefetch_multiplier=2 worker_eta_task_limit=2")
     shop.send("planned", "nap", 1, times=4, countdown=FOR_EVER)
     shop.send("planned", "nap", 0.1, times=4)
     assert "ETA" in shop.comes_to("planned", "prefetch-full")["reason"]
 
 
+@pytest.mark.rare
 def test_a_task_ends_each_worker_that_takes_it(shop):
+    shop.add("deadly", pool="solo")
     uuid = shop.send("deadly", "deadly")
     # Redis gives it to the next worker only after its visibility_timeout.
     if shop.url.startswith("redis"):
@@ -214,11 +213,14 @@ def test_a_task_ends_each_worker_that_takes_it(shop):
 
 
 def test_the_instance_is_stopped(shop):
+    shop.add("stopped", is_enabled=False)
     shop.send("stopped", "nap", 1, times=3)
     assert shop.comes_to("stopped", "instance-not-running")["command"] == "cyme start stopped"
 
 
+@pytest.mark.rare
 def test_tasks_were_sent_to_another_place_on_the_server(shop):
+    shop.add("well", max_concurrency=4)
     other = f"{shop.url.rpartition('/')[0]}/{'0' if shop.url.startswith('redis') else '/'}"
     queue = f"lost-{free_port()}"
     shop.branch.put(f"/shop/queues/{queue}/")
@@ -230,7 +232,9 @@ def test_tasks_were_sent_to_another_place_on_the_server(shop):
         delete_queue(other, queue)
 
 
-def test_nothing_is_said_of_queues_that_are_fine(shop):
+@pytest.mark.rare
+def test_nothing_is_reported_of_queues_that_are_fine(shop):
+    shop.add("well", max_concurrency=4)
     for queue in WELL:
         shop.branch.put(f"/shop/queues/{queue}/")
         shop.branch.put(f"/shop/instances/well/queues/{queue}/")
@@ -239,20 +243,21 @@ def test_nothing_is_said_of_queues_that_are_fine(shop):
             for seconds in naps:
                 shop.send(queue, "nap", seconds)
             began = time.monotonic()
-            told = shop.why(queue)
-            assert not told["stuck"], (queue, told)
+            diagnosis = shop.why(queue)
+            assert not diagnosis["stuck"], (queue, diagnosis)
             assert time.monotonic() - began < 10
 
 
-@pytest.mark.parametrize("url", BROKERS[1:], indirect=True)
+@pytest.mark.rare
+@pytest.mark.parametrize("url", [REDIS], indirect=True)
 def test_redis_delivers_again_what_takes_longer_than_its_visibility_timeout(shop):
     options = "'{\"visibility_timeout\": 5}'"
     shop.add("patient", extra_config=f"broker_transport_options={options}")
-    shop.branch.running("shop", "patient")
     shop.send("patient", "nap", 1, countdown=FOR_EVER)
     assert "5 s" in shop.comes_to("patient", "visibility-timeout")["reason"]
 
 
+@pytest.mark.rare
 def test_a_branch_that_hangs_keeps_nobody_from_finding_out(redis_url):
     with together(one=("--broker", redis_url), two=("--broker", redis_url)) as (one, two):
         one.put("/shop/")
@@ -264,9 +269,9 @@ def test_a_branch_that_hangs_keeps_nobody_from_finding_out(redis_url):
             eventually(lambda asked=asked: Shop(asked, redis_url).why("orders")["stuck"])
             hanging.pause()
             for subject in ("orders", ""):
-                told = Shop(asked, redis_url).why(subject)
-                assert "no-consumer" in [each["cause"] for each in told["findings"]], told
-                missing += [gap for gap in told["unknown"] if "reads the task events" in gap]
+                diagnosis = Shop(asked, redis_url).why(subject)
+                assert "no-consumer" in [each["cause"] for each in diagnosis["findings"]], diagnosis
+                missing += [gap for gap in diagnosis["unknown"] if "reads the task events" in gap]
             hanging.wake()
             know_each_other([one, two])
         # One of them reads the events of the broker, so the other does without these.

@@ -13,7 +13,13 @@ from kombu.common import Broadcast
 from tests.system.clusters import together
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.rare,
+    pytest.mark.slow,
+    pytest.mark.rabbitmq,
+    pytest.mark.redis,
+    pytest.mark.timeout(300),
+]
 
 PYTHON = os.environ.get("CYME_TEST_WORKER_PYTHON", sys.executable)
 WAIT_S = 40
@@ -36,8 +42,7 @@ def hear(self, word):
 
 @pytest.fixture(scope="module")
 def branches():
-    often = ("--sup-interval", "1")
-    with together(branch1=often, branch2=often) as both:
+    with together(branch1=(), branch2=()) as both:
         yield both
 
 
@@ -50,7 +55,7 @@ class Newsroom:
 
     def hearers(self, word):
         lines = map(str.split, self._heard.read_text().splitlines())
-        return Counter(node for said, node in lines if said == word)
+        return Counter(node for heard, node in lines if heard == word)
 
     def broadcast(self, *running):
         """Return how often each worker runs one broadcast."""

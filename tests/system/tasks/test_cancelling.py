@@ -6,24 +6,10 @@ import pytest
 from celery import chain, group
 
 from tests.system.branches import lives
-from tests.system.post_office import PostOffice
+from tests.system.marks import BROKERS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
-
-
-@pytest.fixture
-def open_post(request, start_branch, room, redis_url):
-    offices = []
-
-    def open_it(broker, **settings):
-        url = request.getfixturevalue(f"{broker}_url")
-        offices.append(PostOffice(start_branch(), room, url, redis_url, **settings))
-        return offices[-1]
-
-    yield open_it
-    for office in offices:
-        office.app.close()
 
 
 def block(post, label="first"):
@@ -40,7 +26,7 @@ def release(post, label="first"):
     eventually(lambda: f"after-{label}" in post.runs("stamp"), 60)
 
 
-@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
+@pytest.mark.parametrize("broker", BROKERS)
 def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
     post = open_post(broker)
     for number in range(5):
@@ -75,7 +61,8 @@ def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
     eventually(lambda: post.runs("mail") == ["later", "latest"], 30)
 
 
-@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
+@pytest.mark.rare
+@pytest.mark.parametrize("broker", BROKERS)
 def test_a_group_is_cancelled_by_its_id(open_post, broker):
     post = open_post(broker)
 
@@ -95,6 +82,7 @@ def test_a_group_is_cancelled_by_its_id(open_post, broker):
     assert post.runs("mail") == ["wanted"] * 11
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize("delivery_limit", [0, 1])
 def test_a_cancel_costs_a_quorum_queue_no_message(open_post, delivery_limit):
     post = open_post("rabbitmq")
@@ -128,6 +116,7 @@ def test_terminate_ends_a_task_that_ignores_term_and_its_child(open_post):
     assert [each["uuid"] for each in post.tasks("state=REVOKED")] == [uuid]
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("broker", "pool"),
     [("rabbitmq", "threads"), ("redis", "solo"), ("redis", "gevent")],
@@ -152,6 +141,7 @@ def test_every_pool_discards_waiting_tasks_and_says_whether_it_ended_one(open_po
     eventually(lambda: post.branch.get(f"/cluster/tasks/{running}/")["state"] == state)
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize("pool", ["solo", "gevent"])
 def test_a_worker_that_cannot_list_its_messages_is_named_with_their_number(open_post, pool):
     post = open_post("rabbitmq", pool=pool)
@@ -164,6 +154,7 @@ def test_a_worker_that_cannot_list_its_messages_is_named_with_their_number(open_
     assert len(post.runs("mail")) == 20 - cancelled <= most
 
 
+@pytest.mark.rare
 def test_hundreds_of_tasks_that_wait_for_a_slot_of_a_grown_pool_are_discarded(open_post):
     post = open_post("rabbitmq", min_concurrency=1, max_concurrency=3)
     for label in "abc":
@@ -180,6 +171,7 @@ def test_hundreds_of_tasks_that_wait_for_a_slot_of_a_grown_pool_are_discarded(op
     assert post.branch.instance("post", "w1")["restarts"] == 0
 
 
+@pytest.mark.rare
 def test_hundreds_of_prefetched_tasks_are_discarded_without_exhausting_the_stack(open_post):
     post = open_post("redis", extra_config="worker_prefetch_multiplier=900")
     block(post)

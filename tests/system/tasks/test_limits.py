@@ -4,15 +4,15 @@ import pytest
 import redis
 
 from tests import own_servers
+from tests.system.marks import BROKERS
 from tests.system.post_office import PostOffice
-from tests.system.tasks.test_cancelling import open_post  # noqa: F401 - a fixture
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
-@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
-def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, broker):  # noqa: F811
+@pytest.mark.parametrize("broker", BROKERS)
+def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, broker):
     post = open_post(broker, max_concurrency=3)
 
     def figures():
@@ -56,6 +56,7 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
     eventually(lambda: post.branch.get("/cluster/limits/") == [], 10)
 
 
+@pytest.mark.rare
 def test_a_missing_permission_is_named(start_branch, room, redis_url):
     port = own_servers.free_port()
     server = redis.Redis(port=port)

@@ -5,7 +5,7 @@ from celery import Celery
 
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(300)]
 
 WAIT_S = 60
 
@@ -34,7 +34,7 @@ def test_the_order_applies_at_the_start_after_a_change_and_after_a_pause(
     (tmp_path / "shop.py").write_text(APPLICATION.format(url=redis_url))
     ran, gate = tmp_path / "ran", tmp_path / "gate"
     celery = Celery(broker=redis_url, set_as_current=False)
-    branch = start_branch("--sup-interval", "1")
+    branch = start_branch()
     branch.put("/shop/", celery_app="shop", workdir=str(tmp_path))
     branch.put("/shop/queues/normal/", routing_key="usual")  # -Q cannot name it
 

@@ -4,19 +4,15 @@ import json
 
 import pytest
 
-from tests.system.post_office import PostOffice
+from tests.system.marks import BROKERS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
-@pytest.fixture(params=["rabbitmq", "redis"])
-def post(request, start_branch, room, redis_url):
-    office = PostOffice(
-        start_branch(), room, request.getfixturevalue(f"{request.param}_url"), redis_url
-    )
-    yield office
-    office.app.close()
+@pytest.fixture(params=BROKERS)
+def post(request, open_post):
+    return open_post(request.param)
 
 
 def publish(post, body, **options):
@@ -60,6 +56,7 @@ def test_refused_messages_are_listed_and_run_after_the_cause_is_fixed(post):
     assert "6 were sent again" in post.cyme("retry -a post --yes")
 
 
+@pytest.mark.rare
 def test_a_worker_started_by_hand_is_listed_with_the_messages_that_it_discarded(post):
     assert post.branch.get("/cluster/unmanaged-workers/") == []
     with post.worker_by_hand("-E"), post.stopped():

@@ -5,19 +5,15 @@ import json
 import pytest
 from celery import chord, group
 
-from tests.system.post_office import PostOffice
+from tests.system.marks import BROKERS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
-@pytest.fixture(params=["rabbitmq", "redis"])
-def post(request, start_branch, room, redis_url):
-    office = PostOffice(
-        start_branch(), room, request.getfixturevalue(f"{request.param}_url"), redis_url
-    )
-    yield office
-    office.app.close()
+@pytest.fixture(params=BROKERS)
+def post(request, open_post):
+    return open_post(request.param)
 
 
 def test_failures_run_again_by_cause_by_group_and_without_events(post):

@@ -58,11 +58,6 @@ def double(value):
 """
 
 
-@pytest.fixture(params=["rabbitmq", "redis"])
-def broker(request):
-    return request.getfixturevalue(f"{request.param}_url")
-
-
 def noted(path):
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
 
@@ -76,7 +71,7 @@ def events(branch, kind):
     return branch.get(f"/events/?follow=0&kind={kind}")
 
 
-def test_the_application_sends_each_run_once_whichever_branch_dies(start_branch, room, broker):
+def test_the_application_sends_each_run_once_whichever_branch_dies(start_branch, room, broker_url):
     def more_runs(count):
         wanted = len(noted(room / "runs")) + count
         eventually(lambda: len(noted(room / "runs")) >= wanted, 60)
@@ -85,7 +80,7 @@ def test_the_application_sends_each_run_once_whichever_branch_dies(start_branch,
     branches = [start_branch(name=name) for name in ("branch1", "branch2")]
     know_each_other(branches)
     one = branches[0]
-    one.put("/farm/", celery_app="farm", workdir=str(room), env={"FARM_BROKER": broker})
+    one.put("/farm/", celery_app="farm", workdir=str(room), env={"FARM_BROKER": broker_url})
     one.put("/farm/instances/w1/", pool="solo")
     one.running("farm", "w1")
     assert post(one, "/farm/schedules/take-over/").status == 200
@@ -113,15 +108,18 @@ def test_the_application_sends_each_run_once_whichever_branch_dies(start_branch,
     assert noted(room / "calls").count(None) == 1, "the task that was sent by hand"
 
 
-def test_a_serializer_of_the_project_serves_for_all(start_branch, room, broker, redis_url, target):
+@pytest.mark.rare
+def test_a_serializer_of_the_project_serves_for_all(
+    start_branch, room, broker_url, redis_url, target
+):
     def becomes(task, state):
         path = f"/cluster/tasks/{task}/"
         eventually(lambda: branch.ask("GET", path).json.get("state") == state, 30)
 
     (room / "cellar.py").write_text(CELLAR)
-    branch, env = start_branch(), {"CELLAR_BROKER": broker, "CELLAR_RESULTS": redis_url}
+    branch, env = start_branch(), {"CELLAR_BROKER": broker_url, "CELLAR_RESULTS": redis_url}
     branch.put("/cellar/", celery_app="cellar", workdir=str(room), env=env)
-    # Other tests leave JSON messages in the queues of this virtual host, so the names are its own.
+    # The other test leaves JSON messages in the queues of this virtual host, so the names are its own.
     branch.put("/cellar/instances/cooper/")
     branch.running("cellar", "cooper")
 

@@ -5,6 +5,7 @@ import json
 import pytest
 from celery import Celery, group
 
+from tests.system.marks import RABBITMQ_FIRST
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -102,7 +103,7 @@ class Store:
         return [line.split(" ", 1)[1] for line in lines if line.startswith(uuid)]
 
 
-@pytest.fixture(params=["rabbitmq", "redis"])
+@pytest.fixture(params=RABBITMQ_FIRST)
 def store(request, start_branch, room):
     broker = request.getfixturevalue(f"{request.param}_url")
     results = request.getfixturevalue("redis_url")

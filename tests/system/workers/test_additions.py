@@ -5,7 +5,6 @@ from celery import Celery
 
 from cyme.cli.exits import Exit
 from tests.inside import later_celery
-from tests.system.post_office import PostOffice
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(240)]
@@ -37,19 +36,6 @@ app.conf.update(task_serializer="pickle", accept_content=["json", "pickle"])
 """
 
 
-@pytest.fixture
-def open_post(start_branch, room, redis_url):
-    offices = []
-
-    def open_it(*options, **settings):
-        offices.append(PostOffice(start_branch(*options), room, redis_url, redis_url, **settings))
-        return offices[-1]
-
-    yield open_it
-    for office in offices:
-        office.app.close()
-
-
 def test_commands_name_the_additions_that_a_worker_lacks(open_post, tmp_path):
     later = later_celery.without("_limit_post_eta", tmp_path)
     post = open_post(env={"PYTHONPATH": later}, disabled_additions=["limits", "failed-tasks"])
@@ -78,6 +64,7 @@ def test_commands_name_the_additions_that_a_worker_lacks(open_post, tmp_path):
     assert "w1 runs without the addition cancel, failed-tasks and limits" in post.cyme("why w1")
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize("name", ["_to_keys", "_keys"])
 def test_an_application_with_a_namespace_runs_without_a_private_name(open_post, tmp_path, name):
     code = 'app.config_from_object({"CELERY_WORKER_CONCURRENCY": 2}, namespace="CELERY")'
@@ -87,6 +74,7 @@ def test_an_application_with_a_namespace_runs_without_a_private_name(open_post, 
     assert post.branch.instance("post", "w1")["max_concurrency"] == 2
 
 
+@pytest.mark.rare
 def test_a_task_with_its_own_strategy_is_cancelled_or_named(open_post):
     post = open_post(code=OWN_PARTS)
     assert "has its own Strategy" in post.cyme("limit post.bundle -a post --at-once 1")
@@ -103,8 +91,9 @@ def test_a_task_with_its_own_strategy_is_cancelled_or_named(open_post):
     assert f"may still run. {refusal}" in post.cyme(f"cancel {taken}", code=Exit.PARTLY)
 
 
+@pytest.mark.rare
 def test_an_autoscaler_that_raises_its_own_limit_is_not_set_back(open_post):
-    post = open_post("--sup-interval", "1", code=OWN_PARTS, max_concurrency=2)
+    post = open_post(code=OWN_PARTS, max_concurrency=2)
     for label in "abc":
         post.send("sort", label)
     eventually(lambda: len(post.runs("sort")) == 3, 30)
@@ -116,6 +105,7 @@ def test_an_autoscaler_that_raises_its_own_limit_is_not_set_back(open_post):
     assert post.branch.instance("post", "w1")["restarts"] == 0
 
 
+@pytest.mark.rare
 def test_a_neighbour_that_answers_in_pickle_does_not_stop_a_start(open_post, room):
     post = open_post()
     revoked = post.send("mail", "revoked", countdown=3600)
@@ -130,6 +120,7 @@ def test_a_neighbour_that_answers_in_pickle_does_not_stop_a_start(open_post, roo
     assert "may not know all tasks that were revoked: ContentDisallowed" in log.read_text()
 
 
+@pytest.mark.rare
 def test_a_command_of_another_application_is_no_failed_task(open_post):
     post = open_post()
     other = Celery(broker=post.env["POST_BROKER"], set_as_current=False)

@@ -53,7 +53,7 @@ def branch():
 
 
 def described(branch, instance, results):
-    """Return what the worker of an instance tells of itself, by the application's own results."""
+    """Return what a worker reports about itself, through the results of its application."""
     with Celery(broker=broker_url(branch, "foo"), backend=results, set_as_current=False) as celery:
         sent = celery.send_task("shop.describe", queue=f"dq.{instance}")
         return sent.get(timeout=RESULT_TIMEOUT_S)
@@ -88,6 +88,7 @@ def test_an_application_keeps_its_own_results_and_its_worker_requests_urls_too(
     requests(branch, "shop", f"{target.url}/hello")
 
 
+@pytest.mark.rare
 def test_the_interpreter_of_another_virtual_environment_runs_the_worker(
     branch, tmp_path, redis_url
 ):
@@ -108,6 +109,7 @@ def test_the_interpreter_of_another_virtual_environment_runs_the_worker(
     assert described(branch, "abroad", redis_url)["prefix"] == str(place)
 
 
+@pytest.mark.rare
 def test_every_pool_requests_urls(branch, target):
     for pool in POOLS:
         branch.put(f"/foo/instances/{pool}/", pool=pool)
@@ -119,6 +121,7 @@ def test_every_pool_requests_urls(branch, target):
     assert [seen.target for seen in target.seen] == [f"/hello?from={pool}" for pool in POOLS]
 
 
+@pytest.mark.rare
 def test_an_application_that_shuts_itself_off_is_managed_all_the_same(branch, tmp_path, target):
     (tmp_path / "hermit.py").write_text(HERMIT)
     branch.put("/foo/instances/hermit/", celery_app="hermit", workdir=str(tmp_path))

@@ -56,6 +56,7 @@ def kinds(branch):
     return [each["kind"] for each in branch.get("/events/?follow=0&app=shop")]
 
 
+@pytest.mark.rare
 def test_the_last_good_release_outlasts_a_crash_a_restart_and_a_takeover(shop):
     with together(branch1=(), branch2=()) as (one, two):
         one.put("/shop/", celery_app="shop", workdir=shop.write("old"))

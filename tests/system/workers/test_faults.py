@@ -125,7 +125,6 @@ def test_a_worker_that_cannot_start_is_given_up_with_its_last_words(branch, tmp_
 def test_a_paused_worker_is_replaced(start_branch):
     branch = start_branch(
         *("--unresponsive-after", "4"),
-        *("--sup-interval", "1"),
         *("--wait-after-broker-revived", "1"),
         *("--kill-timeout", "1"),
     )

@@ -13,7 +13,11 @@ from tests.system.clusters import together
 from tests.system.environments import DEPENDENCIES, conda_environment, environment, interpreters
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # where an environment is made first
+pytestmark = [
+    pytest.mark.rare,
+    pytest.mark.slow,
+    pytest.mark.timeout(600),
+]  # where an environment is made first
 
 CELERY = ("celery[redis]",)
 #: The oldest interpreter also tries the oldest Celery that applications may have.

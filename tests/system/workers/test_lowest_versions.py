@@ -11,7 +11,11 @@ from tests.house.checkout import ROOT
 from tests.system.environments import DEPENDENCIES, environment
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # where the environment is made first
+pytestmark = [
+    pytest.mark.rare,
+    pytest.mark.slow,
+    pytest.mark.timeout(600),
+]  # where the environment is made first
 
 
 @pytest.fixture

@@ -36,6 +36,7 @@ def as_operator(branch, method, path, **parameters):
     return branch.ask(method, path, body=body, headers=headers)
 
 
+@pytest.mark.rare
 def test_an_operator_changes_no_url_of_such_an_application(branch, other_url, tmp_path):
     code = {"workdir": str(tmp_path), "is_enabled": False}
     for name in (*SETTINGS, "broken"):

@@ -110,6 +110,7 @@ def test_good_code_reaches_all_workers_and_bad_code_only_the_first(shop):
     assert shop.places() == ["41"] * 3
 
 
+@pytest.mark.rare
 def test_workers_keep_their_directory_when_a_link_moves_and_the_driver_dies(shop):
     shop.write("41")
     app = shop.start(shop.link("41"))
