@@ -1,6 +1,8 @@
 """A plugin of pytest that gives Celery's integration tests a worker in another process.
 
 It keeps only the tests that use that worker, and writes their outcomes to the file ``OUTCOMES``.
+``SHARD`` is a slice of those tests, as ``start:step``. ``ONLY`` lists ids, one on a line, and may be
+empty for all tests.
 """
 
 import json
@@ -23,17 +25,18 @@ def pytest_configure():
 
 
 def pytest_collection_modifyitems(items):
+    only = os.environ["ONLY"].splitlines()
+    start, step = map(int, os.environ["SHARD"].split(":"))
     items[:] = [
         each
         for each in items
         if "celery_session_worker" in each.fixturenames and each.name != LEFT_OUT
-    ]
+        if not only or each.nodeid in only
+    ][start::step]
 
 
 def pytest_runtest_logreport(report):
-    if report.outcome == "rerun":
-        _outcomes.pop(report.nodeid, None)
-    elif _outcomes.get(report.nodeid, "passed") == "passed":
+    if _outcomes.get(report.nodeid, "passed") == "passed":
         _outcomes[report.nodeid] = report.outcome
 
 

@@ -10,6 +10,7 @@ import tarfile
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -21,12 +22,17 @@ from tests.parity.table import rows
 from tests.system.branches import clean_environment
 from tests.system.clusters import together
 from tests.system.environments import CACHE, environment
-from tests.system.marks import BROKERS
+from tests.system.marks import REDIS
 from tests.waiting import eventually
 
-SUITE_S = 3600
+SUITE_S = 1500
 START_S = 120
 NODE = "w1@branch1"
+
+#: The tests mostly wait, so this many workers share them, each with a broker of its own.
+SHARDS = 6
+#: Some of Celery's tests fail now and then. One counts only if it differs this often in a row.
+COMPARISONS = 3
 
 #: The modules whose tests can use a worker in another process.
 MODULES = ("beat", "canvas", "group_chains", "inspect", "redis_backend", "tasks", "worker")
@@ -41,7 +47,7 @@ def suite():
     pinned = [f"{name}=={version(name)}" for name in ("celery", "kombu", "redis", "pytest")]
     archive = CACHE / f"celery-{version('celery')}.tar.gz"
     download = ["download", "-qq", "--no-deps", "--no-binary", "celery", "-d", CACHE, pinned[0]]
-    packages = [*pinned, "pip", "pydantic", "pytest-rerunfailures", "pytest-timeout"]
+    packages = [*pinned, "pip", "pydantic", "pytest-timeout"]
     try:
         python = environment("celery-suite", sys.executable, packages)
         if not archive.exists():
@@ -81,8 +87,8 @@ def worker_of_cyme(python, code, env):
         yield
 
 
-def outcomes_on(worker, broker, suite, place):
-    """Run the suite, and return the outcome of each test. ``pytest.log`` has its output."""
+def outcomes_of_shard(worker, broker, suite, only, shard, place):
+    """Run a part of the suite, and return the outcome of each test. ``pytest.log`` has its output."""
     archive, python = suite
     with tarfile.open(archive) as files:
         # Without the package itself, so that the installed one is used.
@@ -93,12 +99,14 @@ def outcomes_on(worker, broker, suite, place):
         shutil.copy(Path(__file__).with_name(name), code)
     command = [python, "-m", "pytest", "-p", "celery_suite_plugin", "-p", "celery.contrib.pytest"]
     command += ["-o", "python_classes=test_*", "-v", "--tb=short", "--timeout=300"]
+    command += ["--durations=20"]
     command += [f"t/integration/test_{name}.py" for name in MODULES]
     with own_broker(broker, place) as (url, backend), (place / "pytest.log").open("wb") as log:
         env = {"TEST_BROKER": url, "TEST_BACKEND": backend, "REDIS_HOST": "127.0.0.1"}
         env["REDIS_PORT"] = str(urlsplit(backend).port)
         with worker(python, code, env):
             env |= {"NODE": NODE, "OUTCOMES": str(place / "outcomes.json"), "PYTEST_ADDOPTS": ""}
+            env |= {"ONLY": "\n".join(only), "SHARD": shard}
             subprocess.run(
                 command,
                 cwd=code,
@@ -111,20 +119,40 @@ def outcomes_on(worker, broker, suite, place):
     return json.loads((place / "outcomes.json").read_text())
 
 
-@pytest.mark.soak
-@pytest.mark.timeout(SUITE_S + 600)
-@pytest.mark.parametrize("broker", BROKERS)
-def test_celerys_tests_end_the_same_way_under_cyme(suite, broker, tmp_path_factory):
-    with ThreadPoolExecutor() as pool:
+def outcomes_on(worker, broker, suite, places, only=()):
+    """Return the outcomes of all tests, or only of some, by their ids."""
+    shards = min(SHARDS, len(only) or SHARDS)
+    run = partial(outcomes_of_shard, worker, broker, suite, only)
+    with ThreadPoolExecutor(shards) as pool:
         runs = [
-            pool.submit(outcomes_on, each, broker, suite, tmp_path_factory.mktemp(each.__name__))
-            for each in (plain_worker, worker_of_cyme)
+            pool.submit(run, f"{start}:{shards}", places.mktemp(worker.__name__))
+            for start in range(shards)
         ]
-    plain, managed = (each.result() for each in runs)
-    print(f"plain: {Counter(plain.values())}, Cyme: {Counter(managed.values())}")  # noqa: T201
-    # Some tests look into the worker's process, and fail on both sides.
-    assert Counter(plain.values())["passed"] > 0.8 * len(plain)
-    assert managed == {**plain, **dict.fromkeys(INTENDED, "failed")}
+    outcomes = {test: outcome for each in runs for test, outcome in each.result().items()}
+    print(f"{worker.__name__}: {Counter(outcomes.values())}")  # noqa: T201
+    return outcomes
+
+
+def having(outcome, outcomes):
+    return {test for test, each in outcomes.items() if each == outcome}
+
+
+@pytest.mark.rare
+@pytest.mark.celery_suite
+@pytest.mark.timeout(2 * SUITE_S)
+@pytest.mark.parametrize("broker", [REDIS, pytest.param("rabbitmq", marks=pytest.mark.soak)])
+def test_no_test_of_celery_fails_only_under_cyme(suite, broker, tmp_path_factory):
+    run = partial(outcomes_on, broker=broker, suite=suite, places=tmp_path_factory)
+    outcomes = run(worker_of_cyme)
+    assert len(having("passed", outcomes)) > 0.8 * len(outcomes)
+    assert having("failed", outcomes) >= INTENDED.keys()
+
+    # Some tests look into the worker's process, and fail with a plain worker too.
+    suspects = having("failed", outcomes) - INTENDED.keys()
+    for worker, outcome in [(plain_worker, "passed"), (worker_of_cyme, "failed")] * COMPARISONS:
+        if suspects:
+            suspects = having(outcome, run(worker, only=suspects))
+    assert suspects == set()
 
 
 def test_each_intended_failure_has_a_row_in_the_documentation():

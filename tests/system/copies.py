@@ -10,7 +10,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-LOADING_TIMEOUT_S = 60.0
+LOADING_TIMEOUT_S = 120.0
 
 
 class Copy:

@@ -119,7 +119,7 @@ def test_a_serializer_of_the_project_serves_for_all(
     (room / "cellar.py").write_text(CELLAR)
     branch, env = start_branch(), {"CELLAR_BROKER": broker_url, "CELLAR_RESULTS": redis_url}
     branch.put("/cellar/", celery_app="cellar", workdir=str(room), env=env)
-    # The other test leaves JSON messages in the queues of this virtual host, so the names are its own.
+    # The other test leaves JSON messages in this virtual host, so these queues have other names.
     branch.put("/cellar/instances/cooper/")
     branch.running("cellar", "cooper")
 
