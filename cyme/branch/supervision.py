@@ -22,7 +22,6 @@ from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.cluster.liveness_check import LivenessCheck
-from cyme.controller.owner_calls import names_told
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.settings import Settings
 from cyme.supervisor.celery_multi.log_rotation import LogLimits
@@ -35,6 +34,7 @@ from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
+from cyme.text.words import names_told
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)

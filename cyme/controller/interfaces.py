@@ -6,9 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.workers import EarlierWorker, TaskHolders
+from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals
-from cyme.supervisor.rules.rollout import WorkerProgress
 
 
 class Supervision(Protocol):

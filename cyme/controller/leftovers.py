@@ -13,7 +13,7 @@ from cyme.models.access import Caller, Role
 from cyme.models.records import App, Queue, Record
 
 if TYPE_CHECKING:
-    from cyme.controller.controller import Controller
+    from cyme.branch.use_cases import Controller
 
 logger = logging.getLogger(__name__)
 

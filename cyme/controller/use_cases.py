@@ -7,11 +7,9 @@ the protocol. The caller's remaining time travels beside the arguments; a method
 
 from __future__ import annotations
 
-import functools
-import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, cast, get_type_hints
+from typing import TYPE_CHECKING
 
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
@@ -20,29 +18,24 @@ from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
 from cyme.events.log import Journal
+from cyme.features.adoption.file import AdoptionFile
+from cyme.features.adoption.interfaces import ForeignWorkers
+from cyme.features.alerts.targets import AlertTargets
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import AppName, BranchId, Broker, ScheduleName
-from cyme.monitoring.alerts.rules import Alert
-from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.unwatched import UNWATCHED, Unwatched
-from cyme.store.adoptions import AdoptionFile
-from cyme.store.cancelled_tasks import CancelledTasks
 from cyme.store.interfaces import TokenKeeping
 from cyme.store.records import RecordStore
-from cyme.supervisor.interfaces import ForeignWorkers, Machine, ReadStacks, WorkerLogs
+from cyme.supervisor.interfaces import Machine, ReadStacks, WorkerLogs
 
 if TYPE_CHECKING:
-    from cyme.controller.controller import Controller
-
-TIMEOUT = "timeout_s"
-
-_MARK = "__remote_writes__"
-
-UseCase = TypeVar("UseCase", bound=Callable[..., object])
+    from cyme.branch.use_cases import Controller
 
 
 def is_alive(branch: BranchInfo) -> bool:
@@ -117,66 +110,3 @@ class UseCases:
         self._find = controller.find
         self._owners = controller.owners
         self._writes = controller.writes
-
-
-class RemoteCall:
-    """A use case that a branch performs for another. Its annotations are read at first use.
-
-    Attributes:
-        writes: Whether it changes something, so that its outcome is kept for a retry.
-    """
-
-    def __init__(self, name: str, method: Callable[..., object]) -> None:
-        self.name = name
-        self.writes: bool = getattr(method, _MARK)
-        self._method = method
-
-    @functools.cached_property
-    def _hints(self) -> Mapping[str, Any]:
-        return get_type_hints(self._method)
-
-    @functools.cached_property
-    def arguments(self) -> Mapping[str, Any]:
-        """The types of the arguments by name, without ``timeout_s``."""
-        return {name: of for name, of in self._hints.items() if name not in {"return", TIMEOUT}}
-
-    @functools.cached_property
-    def required(self) -> frozenset[str]:
-        """The names of the arguments that must be given."""
-        parameters = inspect.signature(self._method).parameters
-        return frozenset(
-            name for name in self.arguments if parameters[name].default is inspect.Parameter.empty
-        )
-
-    @property
-    def returns(self) -> Any:
-        return self._hints["return"]
-
-
-def remote(*, writes: bool) -> Callable[[UseCase], UseCase]:
-    """Mark a method as callable by other branches."""
-
-    def mark(use_case: UseCase) -> UseCase:
-        takes_time = TIMEOUT in inspect.signature(use_case).parameters
-        marked = use_case if takes_time else _without_time(use_case)
-        setattr(marked, _MARK, writes)
-        return marked
-
-    return mark
-
-
-def _without_time(use_case: UseCase) -> UseCase:
-    @functools.wraps(use_case)
-    def performed(*args: object, timeout_s: float = 0.0, **arguments: object) -> object:
-        del timeout_s
-        return use_case(*args, **arguments)
-
-    return cast(UseCase, performed)
-
-
-def calls_of(service: type) -> dict[str, RemoteCall]:
-    """Return the marked methods of a class, by name."""
-    methods = {name: getattr(service, name) for name in dir(service)}
-    return {
-        name: RemoteCall(name, method) for name, method in methods.items() if hasattr(method, _MARK)
-    }

@@ -26,7 +26,7 @@ from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record
 from cyme.models.releases import is_paced
 from cyme.models.status import NO_SUCCESSOR, UNSEEN, ChangeState, InstanceState, InstanceStatus
-from cyme.models.workers import EarlierWorker, TaskHolders
+from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.measures import RECONCILE_BOUNDS_S
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.supervisor.actions import LEARN_PERIOD_S, ActionRunner
@@ -43,7 +43,6 @@ from cyme.supervisor.rules.restart_policy import (
     why_limit_too_low,
     why_restart,
 )
-from cyme.supervisor.rules.rollout import WorkerProgress
 from cyme.supervisor.rules.running import trouble_of
 from cyme.supervisor.rules.state import Policy, Situation
 from cyme.supervisor.turns import RestartTurns

@@ -6,8 +6,8 @@ from dataclasses import replace
 import gevent
 
 from cyme.application.launch import WorkerDefaults
+from cyme.branch.use_cases import Controller
 from cyme.brokers.monitor import Brokers
-from cyme.controller.controller import Controller
 from cyme.controller.use_cases import ControllerParts
 from cyme.events.log import Journal
 from cyme.models.access import Caller, Role

@@ -10,12 +10,11 @@ from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.workers import EarlierWorker, Process, TaskHolders
+from cyme.models.workers import EarlierWorker, Process, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.workers import CeleryMulti
-from cyme.supervisor.rules.rollout import WorkerProgress
 
 #: The least time between two searches for workers, in seconds. A search scans all processes.
 _POLL_S = 1.0

@@ -1,0 +1,54 @@
+"""Formats durations, numbers and lists for sentences."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+_MINUTE_S: Final = 60
+_HOUR_S: Final = 60 * _MINUTE_S
+_DAY_S: Final = 24 * _HOUR_S
+
+#: A unit is used only for at least this many of it. Below that, it is too coarse.
+_FEW: Final = 2
+
+#: Maximum number of names that a sentence lists.
+NAMES_MAX: Final = 5
+
+
+def duration(seconds: float) -> str:
+    """Return a duration in one unit: ``45 s``, ``12 min``, ``3 h``, ``4 days``."""
+    for unit_s, unit in ((_DAY_S, "days"), (_HOUR_S, "h"), (_MINUTE_S, "min")):
+        if seconds >= _FEW * unit_s:
+            return f"{seconds / unit_s:.0f} {unit}"
+    return f"{max(0.0, seconds):.0f} s"
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a number of things: ``1 message``, ``3 messages``."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Join names for a sentence. Names beyond ``NAMES_MAX`` are only counted."""
+    if len(names) > NAMES_MAX:
+        return f"{', '.join(names[:NAMES_MAX])} and {len(names) - NAMES_MAX} more"
+    return " and ".join(part for part in (", ".join(names[:-1]), *names[-1:]) if part)
+
+
+def does(names: Sequence[str], verb: str) -> str:
+    """Return names with a verb that agrees with them: ``w1 runs``, ``w1 and w2 run``."""
+    if len(names) == 1:
+        verb = "has" if verb == "have" else f"{verb}s"
+    return f"{listed(names)} {verb}"
+
+
+#: Maximum number of names that an error message lists.
+NAMES_TOLD_MAX = 10
+
+
+def names_told(names: Sequence[str]) -> str:
+    """Join names for a message, and shorten a long list."""
+    told = ", ".join(names[:NAMES_TOLD_MAX])
+    more = len(names) - NAMES_TOLD_MAX
+    return f"{told} and {more} more" if more > 0 else told
