@@ -1,7 +1,7 @@
 """A plugin of pytest that gives Celery's integration tests a worker in another process.
 
 It keeps only the tests that use that worker, and writes their outcomes to the file ``OUTCOMES``.
-``SHARD`` is a slice of those tests, as ``start:step``. ``ONLY`` lists ids, one on a line, and may be
+``SHARD`` is a slice of those tests, as ``start:step``. ``ONLY`` has one id on each line, or is
 empty for all tests.
 """
 

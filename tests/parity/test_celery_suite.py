@@ -17,12 +17,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from tests import servers
 from tests.parity.brokers import own_broker
 from tests.parity.table import rows
 from tests.system.branches import clean_environment
 from tests.system.clusters import together
 from tests.system.environments import CACHE, environment
-from tests.system.marks import REDIS
+from tests.system.marks import RABBITMQ, REDIS
 from tests.waiting import eventually
 
 SUITE_S = 1500
@@ -51,6 +52,7 @@ def suite():
     try:
         python = environment("celery-suite", sys.executable, packages)
         if not archive.exists():
+            servers.require_package_index()
             subprocess.run([python, "-m", "pip", *download], check=True, timeout=START_S)
     except subprocess.SubprocessError as exc:
         pytest.skip(f"no package index has Celery's source distribution: {exc}")
@@ -88,7 +90,7 @@ def worker_of_cyme(python, code, env):
 
 
 def outcomes_of_shard(worker, broker, suite, only, shard, place):
-    """Run a part of the suite, and return the outcome of each test. ``pytest.log`` has its output."""
+    """Run a part of the suite, and return each test's outcome. ``pytest.log`` has the output."""
     archive, python = suite
     with tarfile.open(archive) as files:
         # Without the package itself, so that the installed one is used.
@@ -137,10 +139,9 @@ def having(outcome, outcomes):
     return {test for test, each in outcomes.items() if each == outcome}
 
 
-@pytest.mark.rare
-@pytest.mark.celery_suite
+@pytest.mark.soak
 @pytest.mark.timeout(2 * SUITE_S)
-@pytest.mark.parametrize("broker", [REDIS, pytest.param("rabbitmq", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("broker", [REDIS, RABBITMQ])
 def test_no_test_of_celery_fails_only_under_cyme(suite, broker, tmp_path_factory):
     run = partial(outcomes_on, broker=broker, suite=suite, places=tmp_path_factory)
     outcomes = run(worker_of_cyme)

@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 
 from tests.house.checkout import ROOT
+from tests.servers import require_package_index
 
 OLDEST = (3, 8)
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "cyme-ci"
@@ -67,6 +68,7 @@ def _kept(name, maker, make, packages):
     with (CACHE / f"{place.name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not complete.exists():
+            require_package_index()
             shutil.rmtree(place, ignore_errors=True)
             make(place)
             if shutil.which("uv"):
