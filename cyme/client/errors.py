@@ -29,28 +29,10 @@ from cyme.errors import (
 )
 
 __all__ = [
-    "BadReply",
-    "BrokerRefused",
-    "ClientError",
-    "Conflict",
-    "ConnectionFailed",
-    "Fault",
-    "Forbidden",
-    "InvalidRequest",
-    "Misdirected",
-    "NotAuthenticated",
-    "NotFound",
-    "NotSupported",
-    "PreconditionFailed",
-    "ReleaseFailed",
-    "Remedy",
-    "ServerFailed",
-    "TaskPending",
-    "Timeout",
-    "TooLarge",
-    "Unavailable",
-    "error_of",
-    "remedies_in",
+    "ClientError", "InvalidRequest", "NotAuthenticated", "Forbidden", "NotFound", "Conflict",
+    "PreconditionFailed", "TooLarge", "Misdirected", "NotSupported", "ServerFailed",
+    "BrokerRefused", "Unavailable", "Timeout", "TaskPending", "ConnectionFailed", "BadReply",
+    "ReleaseFailed", "Fault", "Remedy", "error_of", "remedies_in",
 ]  # fmt: skip
 
 _DETAIL_CHARS_MAX = 2000

@@ -33,12 +33,12 @@ from cyme.tasks.results import WebhookTask
 from cyme.tasks.urls import Url
 
 __all__ = [
+    "app",
+    "webhook",
     "WebhookError",
     "WebhookFailed",
     "WebhookForbidden",
     "WebhookInvalid",
-    "app",
-    "webhook",
 ]
 
 RETRY_S_FIRST = 1.0
