@@ -19,6 +19,7 @@ from benchmarks.run import Run
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     api.read: {"Cyme, reads/s beside bare falcon, reads/s": "median >= 0.7"},
     api.write: {},
+    branch.start: {},
     branch.footprint: {
         "resident with 0 instances, MB": "max <= 80",
         "resident with 20 instances, MB": "max <= 80",
@@ -58,9 +59,9 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "sent by each in a second, kB": "median <= 5",
     },
     cluster.converge: {
-        "killed until one other declares it failed, s": "max <= 10",
+        "killed until one other holds it to have failed, s": "max <= 10",
         "started until one other knows it, s": "p99 <= 1",
-        "living members declared failed": "max <= 0",
+        "living members held to have failed": "max <= 0",
     },
     workers.stops: {"tasks lost": "max <= 0", "tasks run twice": "max <= 0"},
     releases.releases: {"Cyme, tasks lost or cut": "max <= 0", "Cyme, tasks run twice": "max <= 0"},
@@ -89,7 +90,7 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     workers.overload: {
         "paused until its successor answers, s": "max <= 100",
         "killed until its successor answers, s": "max <= 10",
-        "brokers declared lost": "max <= 0",
+        "brokers held to be lost": "max <= 0",
         "busy solo workers restarted": "max <= 0",
     },
     branch.schedules: {

@@ -19,6 +19,35 @@ from cyme.monitoring.vitals import TaskSighting
 TRACEBACK = "\n".join(f'  File "/srv/shop/tasks.py", line {line}, in run' for line in range(12))
 
 
+#: The least that a server on these libraries does before it can answer.
+BARE_LIBRARIES = """
+from gevent import monkey; monkey.patch_all()
+import falcon, kombu.transport.redis, msgspec, peewee, psutil, time, zmq
+print(time.process_time())
+"""
+
+
+def start(run: Run) -> None:
+    """How much processor time does a branch use until it answers, beside its libraries alone?"""
+
+    def branch_s() -> float:
+        branch = run.restart("one")
+        used_s = sum(branch.process.cpu_times()[:2])
+        branch.process.terminate()
+        branch.process.wait()
+        return used_s
+
+    # The first start creates the database and the broker, and fills the bytecode caches.
+    (first,) = run.branches("one")
+    first.process.terminate()
+    first.process.wait()
+    run.alternate(
+        run.either(10, 3),
+        ("Cyme, s", branch_s),
+        ("bare libraries, s", lambda: float(run.start("-c", BARE_LIBRARIES).stdout.readline())),
+    )
+
+
 def footprint(run: Run) -> None:
     """What do memory and idle CPU of a branch with 0 and 20 instances cost?"""
     (branch,) = run.branches("one")

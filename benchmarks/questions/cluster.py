@@ -104,7 +104,7 @@ def converge(run: Run) -> None:
         time.sleep(random.uniform(5.0, 6.0))  # at any moment of its period
         name = random.choice(list(members))
         members.pop(name).kill()
-        run.add("killed until one other declares it failed, s", *seen_s(name, "failed"))
+        run.add("killed until one other holds it to have failed, s", *seen_s(name, "failed"))
         members[name] = _started(run, name, boot=boot)
         run.add("started until one other knows it, s", *seen_s(name, "alive"))
-    run.add("living members declared failed", len(accused))
+    run.add("living members held to have failed", len(accused))

@@ -160,7 +160,7 @@ def overload(run: Run) -> None:
             run.add(f"{name} until its successor answers, s", took_s)
     time.sleep(60.0 * minutes)
     restarts = client.events(kind="instance.restarting", app="naps", limit=1000)
-    run.add("brokers declared lost", len(client.events(kind="broker.lost")))
+    run.add("brokers held to be lost", len(client.events(kind="broker.lost")))
     run.add("busy solo workers restarted", len(restarts))
 
 

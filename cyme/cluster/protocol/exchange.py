@@ -23,7 +23,7 @@ from cyme.cluster.protocol.messages import (
     Missed,
     Summaries,
 )
-from cyme.cluster.protocol.peers import Peers
+from cyme.cluster.protocol.peers import PeerTracker
 from cyme.cluster.protocol.sync import SyncSchedule
 from cyme.models.member import Statement
 from cyme.models.records import BranchId, Instance, Record
@@ -68,7 +68,7 @@ class ItemExchange:
         *,
         syncs: SyncSchedule,
         outbox: GossipOutbox,
-        peers: Peers,
+        peers: PeerTracker,
         actions: list[ProtocolAction],
     ) -> None:
         self._cluster = cluster

@@ -28,7 +28,7 @@ from cyme.cluster.protocol.messages import (
 )
 from cyme.cluster.protocol.ownership import Ownership
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
-from cyme.cluster.protocol.peers import Peers
+from cyme.cluster.protocol.peers import PeerTracker
 from cyme.cluster.protocol.pings import Pings
 from cyme.cluster.protocol.sync import Sync, SyncSchedule
 from cyme.models.branches import BranchState
@@ -97,7 +97,7 @@ class Node:
         self._outbox = GossipOutbox(me, settings.size_of)
         sync = Sync(me, self.cluster.table, settings.size_of)
         self._syncs = SyncSchedule(sync, self.cluster, pings=self._pings, random=self._random)
-        self._peers = Peers(
+        self._peers = PeerTracker(
             self.cluster,
             joining=self._joining,
             pings=self._pings,

@@ -41,7 +41,7 @@ HELPERS = 3
 FORGET_PERIOD_S = 60.0
 
 
-class Peers:
+class PeerTracker:
     """Tracks the other branches, and appends the resulting actions to ``actions``.
 
     Attributes:
