@@ -328,3 +328,9 @@ def test_a_worker_is_configured_for_failed_and_cancelled_tasks():
         "CYME_LIMITS": f"/b/limits/{records.instance().app}.json",
     }
     assert configured.digest == usual.digest
+
+
+def test_the_digest_is_that_of_earlier_releases_so_an_upgrade_restarts_no_worker():
+    assert _launch().digest.startswith("fb4220f6b78f0e76")
+    changed = _launch(pool="threads", max_concurrency=4, env=(("A", "1"),))
+    assert changed.digest.startswith("cc131c2be7f8377a")
