@@ -32,7 +32,7 @@ PARAMETERS_MAX = 200
 
 #: Maximum nesting depth of a value, and the characters of an unknown name that an error quotes.
 _DEPTH_MAX = 32
-_NAME_CHARS_SHOWN = 64
+_NAME_CHARS_MAX = 64
 
 #: A zero byte, and one half of a surrogate pair, which JSON can escape and no encoding can write.
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
@@ -88,7 +88,7 @@ class Parameters:
                 if accepted.setdefault(rule.name, converted) != converted:
                     raise _Wrong("is given twice with different values")  # noqa: TRY301 - as above
             except _Wrong as wrong:
-                faults.append(Fault(name[:_NAME_CHARS_SHOWN], str(wrong)))
+                faults.append(Fault(name[:_NAME_CHARS_MAX], str(wrong)))
         known = accepted.keys() | {fault.parameter for fault in faults}
         faults += [
             Fault(rule.name, f"is missing; it must be {rule.wanted}")
@@ -247,9 +247,7 @@ def _object_without_doubles(pairs: list[tuple[str, object]]) -> dict[str, object
     found: dict[str, object] = {}
     for name, value in pairs:
         if found.setdefault(name, value) != value:
-            raise InvalidRequest.of(
-                name[:_NAME_CHARS_SHOWN], "is given twice with different values"
-            )
+            raise InvalidRequest.of(name[:_NAME_CHARS_MAX], "is given twice with different values")
     return found
 
 

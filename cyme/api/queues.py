@@ -221,7 +221,7 @@ class QueuesResource(Resource):
             req,
             partial(self._service.queues.put, app, name, **declared),
             *(app, "queues", name),
-            find=partial(self._service.queues.told, app, name),
+            find=partial(self._service.queues.explicit, app, name),
             check=check,
         )
         send_tag(req, req.resp, tag_of(written.record))

@@ -132,7 +132,7 @@ def effective_spec(
     instance: Instance | None,
     app: App | None,
     default_broker: Broker | None,
-    find_application: ApplicationLookup = no_application,
+    lookup: ApplicationLookup = no_application,
 ) -> WorkerSpec:
     """Return an instance's spec from Cyme's parameters, its application and the defaults.
 
@@ -140,16 +140,16 @@ def effective_spec(
     enough for a pool that cannot grow, and ``min_concurrency=3`` alone for a pool that can. Without
     an instance, the result is the app's spec.
     """
-    explicit = explicit_spec(instance, app)
-    application = find_application(explicit) or Application()
+    own = explicit_spec(instance, app)
+    application = lookup(own) or Application()
     usual = replace(DEFAULT_SPEC, pool=application.pool or DEFAULT_SPEC.pool)
-    spec = replace(explicit.over(usual), broker=_broker_of(explicit, default_broker, application))
+    spec = replace(own.over(usual), broker=_broker_of(own, default_broker, application))
     limits = application.autoscale or (application.concurrency or 0,)
-    if explicit.min_concurrency is None and explicit.max_concurrency is None and max(limits):
+    if own.min_concurrency is None and own.max_concurrency is None and max(limits):
         least = max(1, min(limits)) if pool_of(spec).can_autoscale else max(limits)
         return replace(spec, min_concurrency=least, max_concurrency=max(limits))
-    maximum = explicit.max_concurrency or max(1, explicit.min_concurrency or 1)
-    minimum = explicit.min_concurrency or (1 if pool_of(spec).can_autoscale else maximum)
+    maximum = own.max_concurrency or max(1, own.min_concurrency or 1)
+    minimum = own.min_concurrency or (1 if pool_of(spec).can_autoscale else maximum)
     return replace(spec, min_concurrency=minimum, max_concurrency=maximum)
 
 
@@ -157,28 +157,25 @@ def broker_of(
     instance: Instance | None,
     app: App | None,
     default_broker: Broker,
-    find_application: ApplicationLookup = no_application,
+    lookup: ApplicationLookup = no_application,
 ) -> Broker:
     """Return the broker of an instance, or of an app alone, with its connection options."""
     specs = [record.spec for record in (instance, app) if record is not None]
     if not any(spec.celery_app or spec.extra_config for spec in specs):
         return next((spec.broker for spec in specs if spec.broker is not None), default_broker)
-    explicit = explicit_spec(instance, app)
-    return _broker_of(explicit, default_broker, find_application(explicit)) or default_broker
+    own = explicit_spec(instance, app)
+    return _broker_of(own, default_broker, lookup(own)) or default_broker
 
 
 def _broker_of(
-    explicit: WorkerSpec, default_broker: Broker | None, application: Application | None
+    own: WorkerSpec, default_broker: Broker | None, application: Application | None
 ) -> Broker | None:
-    if explicit.celery_app is None:
-        broker, options = (
-            explicit.broker or default_broker,
-            _options_in(explicit.extra_config or ""),
-        )
+    if own.celery_app is None:
+        broker, options = own.broker or default_broker, _options_in(own.extra_config or "")
     elif application is None:
-        return explicit.broker or default_broker
+        return own.broker or default_broker
     else:
-        broker = explicit.broker or application.broker or default_broker
+        broker = own.broker or application.broker or default_broker
         options = application.broker_options
     return replace(broker, options=options) if broker is not None else None
 
@@ -200,25 +197,25 @@ def explicit_settings(extra_config: str) -> Sequence[tuple[str, str]]:
         return ()
 
 
-def source_of(explicit: WorkerSpec, python: str) -> ApplicationSource | None:
+def source_of(own: WorkerSpec, python: str) -> ApplicationSource | None:
     """Return from where the application of a worker is loaded; None for Cyme's own."""
-    if explicit.celery_app is None:
+    if own.celery_app is None:
         return None
-    env = env_map(explicit)
-    if explicit.broker is not None:
-        env = {**env, BROKER_VARIABLE: explicit.broker.url, **SETS_BROKER}
-    if explicit.result_backend is not None:
-        env = {**env, BACKEND_VARIABLE: explicit.result_backend, **SETS_BACKEND}
-    if names := unconfirmed(explicit):
+    env = env_map(own)
+    if own.broker is not None:
+        env = {**env, BROKER_VARIABLE: own.broker.url, **SETS_BROKER}
+    if own.result_backend is not None:
+        env = {**env, BACKEND_VARIABLE: own.result_backend, **SETS_BACKEND}
+    if names := unconfirmed(own):
         env = {**env, UNCONFIRMED_VARIABLE: " and ".join(names)}
-    settings = explicit_settings(explicit.extra_config or "")
+    settings = explicit_settings(own.extra_config or "")
     return ApplicationSource(
-        celery_app=explicit.celery_app,
-        python=explicit.python or python,
-        workdir=explicit.workdir,
+        celery_app=own.celery_app,
+        python=own.python or python,
+        workdir=own.workdir,
         env=tuple(sorted(env.items())),
         settings=tuple(f"{name}={value}" for name, value in settings),
-        options=_loading_options(explicit.arguments or ""),
+        options=_loading_options(own.arguments or ""),
     )
 
 
@@ -296,12 +293,12 @@ def launch_of(
     """
     check_options(spec, application)
     given = read_arguments(spec.arguments or "").options
-    explicit = dict(read_settings(spec.extra_config or "").pairs)
+    own = dict(read_settings(spec.extra_config or "").pairs)
     broker = spec.broker or Broker("")
     config = {
         **usual_settings(spec, application),
         **settings_of(pool_of(spec)),
-        **explicit,
+        **own,
         **worker_settings(broker),  # Celery ignores parts of a broker's URL
     }
     env = _environment(spec, defaults)
@@ -321,7 +318,7 @@ def launch_of(
         # Cyme reaches a worker only through the control exchange that it listens on. The settings
         # that a pool needs restart no worker.
         "config": [
-            *{**_DIGESTED, "control_exchange": broker.options.control_exchange, **explicit}.items()
+            *{**_DIGESTED, "control_exchange": broker.options.control_exchange, **own}.items()
         ],
         "env": env,
         # A worker asks for messages in another way where one of its queues is of this type.
@@ -378,8 +375,8 @@ def _is_quorum(queue: Queue, application: Application | None) -> bool:
 
 def _pool(spec: WorkerSpec, application: Application | None) -> Sequence[tuple[str, str | None]]:
     pool = pool_of(spec)
-    is_configured = application is not None and (application.pool or "prefork") == pool.name
-    options = [] if is_configured and pool.name not in PATCHING_POOLS else [("-P", pool.option)]
+    is_set = application is not None and (application.pool or "prefork") == pool.name
+    options = [] if is_set and pool.name not in PATCHING_POOLS else [("-P", pool.option)]
     if pool.can_autoscale:
         return [*options, ("--autoscale", f"{spec.max_concurrency},{spec.min_concurrency}")]
     return [*options, ("--concurrency", f"{spec.max_concurrency}")]
@@ -394,13 +391,11 @@ def _features(
 ) -> Mapping[str, str | None]:
     """Return Cyme's default options, with the user's overrides applied."""
     # The option would override the user's setting.
-    is_configured = application is not None and "worker_send_task_events" in application.said
-    sends_task_events = defaults.task_events and not (
-        is_configured or "worker_send_task_events" in config
-    )
+    is_set = application is not None and "worker_send_task_events" in application.said
+    sends_events = defaults.task_events and not (is_set or "worker_send_task_events" in config)
     features: dict[str, str | None] = {
         "--loglevel": defaults.loglevel,
-        **({"-E": None} if sends_task_events else {}),
+        **({"-E": None} if sends_events else {}),
         "--without-gossip": None,
         "--heartbeat-interval": f"{HEARTBEAT_INTERVAL_S}",
     }

@@ -57,7 +57,7 @@ def start_applications(base: Base) -> KnownApplications:
     file = LastGoodFile(directory / "last-good.json")
     known = KnownApplications(loader, sys.executable, base.clock, base.records, file)
     known.follow_records()
-    base.records.find_application = known
+    base.records.application = known
     base.lifetimes.run(CodeWatch(known, base.journal, base.clock))
     return known
 

@@ -65,7 +65,7 @@ from cyme.http.server import HttpServer
 from cyme.models.records import Broker
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
-from cyme.monitoring.places import Places
+from cyme.monitoring.places import Namespaces
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
 from cyme.service.parts import Parts
@@ -267,7 +267,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         browser=KombuBrowser(branch_id),
         limit_reader=KombuLimitReader(branch_id),
         read_stacks=read_stacks,
-        on_run_by_hand=lambda *its: scheduler.note_run_by_hand(*its),  # noqa: PLW0108 - as above
+        on_run_by_hand=lambda *args: scheduler.note_run_by_hand(*args),  # noqa: PLW0108 - as above
     )
     service = Service(parts)
     base.lifetimes.at_end(partial(service.stop, PART_STOP_TIMEOUT_S))
@@ -300,17 +300,17 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     run, service = base.lifetimes.run, parts.service
     telemetry = service.telemetry
     if base.settings.traces_url is not None:
-        traces = TraceExporter(collector_outbox(base.settings.traces_url), telemetry.told)
+        traces = TraceExporter(collector_outbox(base.settings.traces_url), telemetry.sighting)
         telemetry.follow(traces.note)
         run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
-    places = Places(
+    namespaces = Namespaces(
         identify=partial(identify_places, base.branch_id),
         records=base.records,
         clock=base.clock,
         default_broker=base.default.broker,
     )
-    base.records.namespace_of = places.place_of
-    run(places)
+    base.records.namespace_of = namespaces.namespace_of
+    run(namespaces)
     run(telemetry)
     run(
         OrphanWorkers(

@@ -41,47 +41,42 @@ def warn_of(session: Session, app: Row) -> None:
 
 def lines_of(session: Session, app: str) -> Iterator[str]:
     """Yield the settings, queues and tasks of an app's application."""
-    application = _read(session, app)
-    if application is None:
+    found = _read(session, app)
+    if found is None:
         return
-    notes = _notes(application)
+    notes = _notes(found)
     if notes:
         yield "application"
         yield from (f"  {one_line(each)}" for each in notes)
-    if order := application.get("restart_order"):  # an older branch does not report it
+    if order := found.get("restart_order"):  # an older branch does not report it
         yield "restarts"
         yield f"  {order}: {_ORDERS.get(order, 'see the manual')}"
-        yield f"  reason: {one_line(application['restart_order_reason'])}"
+        yield f"  reason: {one_line(found['restart_order_reason'])}"
     yield "settings"
-    yield from table(session, _SETTINGS, application["settings"], indent="  ")
-    if application["queues"]:
+    yield from table(session, _SETTINGS, found["settings"], indent="  ")
+    if found["queues"]:
         yield "queues of the application"
-        rows = [
-            {**each, "consumed": each["name"] in application["consumed"]}
-            for each in application["queues"]
-        ]
+        rows = [{**each, "consumed": each["name"] in found["consumed"]} for each in found["queues"]]
         yield from table(session, _QUEUES, rows, indent="  ")
-    if application["tasks"]:
-        yield f"tasks of the application, which runs with Celery {application['celery']}"
-        yield from (f"  {one_line(name)}" for name in application["tasks"])
+    if found["tasks"]:
+        yield f"tasks of the application, which runs with Celery {found['celery']}"
+        yield from (f"  {one_line(name)}" for name in found["tasks"])
 
 
-def _notes(application: Row | None) -> Sequence[str]:
+def _notes(found: Row | None) -> Sequence[str]:
     """Return the application's load errors and warnings."""
-    if not application:
+    if not found:
         return []
-    failures = application.get("load_failures", ())  # an older branch does not report them
+    failures = found.get("load_failures", ())  # an older branch does not report them
     notes = [f"Since {clock_time(each['since'])} {each['summary']}" for each in failures]
-    is_repeated = any(each["error"] == application["error"] for each in failures)
+    is_repeated = any(each["error"] == found["error"] for each in failures)
     return [
-        each
-        for each in ("" if is_repeated else application["error"], *notes, *application["doubts"])
-        if each
+        each for each in ("" if is_repeated else found["error"], *notes, *found["doubts"]) if each
     ]
 
 
 def _read(session: Session, app: str) -> Row | None:
-    application: Row | None = None
+    found: Row | None = None
     with suppress(ClientError):  # an older branch also answers with an error
-        application = session.get(app, "application")
-    return application
+        found = session.get(app, "application")
+    return found

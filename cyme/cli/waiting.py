@@ -185,14 +185,12 @@ def _worker_state(row: Row) -> tuple[object, ...]:
 def _why_not(name: str, first: Row, last: Row) -> str:
     """Describe an instance's state, and any restarts during the wait, which the state may hide."""
     state, reason = _state(last)
-    message = f"{name} is {state}{f' ({reason})' if reason else ''}."
+    text = f"{name} is {state}{f' ({reason})' if reason else ''}."
     restarts = int(last.get("restarts") or 0) - int(first.get("restarts") or 0)
     if restarts < 1:
-        return message
+        return text
     times = "once" if restarts == 1 else f"{restarts} times"
-    return (
-        f"{message} It was restarted {times} meanwhile; 'cyme describe instance {name}' shows why."
-    )
+    return f"{text} It was restarted {times} meanwhile; 'cyme describe instance {name}' shows why."
 
 
 def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Row | None]]:

@@ -28,21 +28,19 @@ AGREED_S: Final = 3600.0
 
 class ClockDifferences:
     def __init__(self) -> None:
-        self._samples: dict[BranchId, deque[tuple[float, float]]] = {}
+        self._seen: dict[BranchId, deque[tuple[float, float]]] = {}
 
     def note(self, branch: BranchId, now: float, ahead_s: float) -> None:
         """Record a heartbeat that arrived at the monotonic time ``now``.
 
         ``ahead_s`` is the local time minus the time in the heartbeat, so it includes the transit.
         """
-        if branch not in self._samples:
+        if branch not in self._seen:
             # Prune old entries, because branches keep coming and going.
-            self._samples = {
-                each: samples for each, samples in self._samples.items() if _new(samples, now)
-            }
-            if len(self._samples) >= BRANCHES_MAX:
+            self._seen = {each: seen for each, seen in self._seen.items() if _new(seen, now)}
+            if len(self._seen) >= BRANCHES_MAX:
                 return
-        self._samples.setdefault(branch, deque(maxlen=COMPARED_MAX)).append((now, ahead_s))
+        self._seen.setdefault(branch, deque(maxlen=COMPARED_MAX)).append((now, ahead_s))
 
     def fault(self, me: BranchId, now: float) -> str:
         """Return the text of an alert if this branch must raise one, else an empty string.
@@ -72,13 +70,11 @@ class ClockDifferences:
         return bool(found) and abs(median(found.values())) < AGREED_S
 
     def _found(self, now: float) -> dict[BranchId, float]:
-        return {
-            id_: min(each) for id_, samples in self._samples.items() if (each := _new(samples, now))
-        }
+        return {id_: min(each) for id_, seen in self._seen.items() if (each := _new(seen, now))}
 
 
-def _new(samples: Sequence[tuple[float, float]], now: float) -> list[float]:
-    return [ahead_s for at, ahead_s in samples if now - at < AGE_S_MAX]
+def _new(seen: Sequence[tuple[float, float]], now: float) -> list[float]:
+    return [ahead_s for at, ahead_s in seen if now - at < AGE_S_MAX]
 
 
 def _difference(ahead_s: float) -> str:

@@ -34,9 +34,9 @@ from cyme.cluster.protocol.actions import (
     Halt,
     Listen,
     MergeRecords,
+    NodeAction,
     Perform,
     Prepare,
-    ProtocolAction,
     Publish,
     Remember,
     ReportEvent,
@@ -129,7 +129,7 @@ class Driver:
         self._on_halt = on_halt
         self._supervisor: Supervisor | None = None
         self._examine: Callable[[Instance], tuple[Verdict, str]] | None = None
-        self._actions: deque[ProtocolAction] = deque()
+        self._actions: deque[NodeAction] = deque()
         self._performing = False
         self._log = RateLimitedLog(logger, clock)
         self._merger = RecordMerger(records, self.node.on_not_merged, self._log)
@@ -261,7 +261,7 @@ class Driver:
         why_not: str = result.get(timeout=timeout_s)
         return why_not
 
-    def do(self, actions: Sequence[ProtocolAction]) -> None:
+    def do(self, actions: Sequence[NodeAction]) -> None:
         self._actions.extend(actions)
         if self._performing:
             return

@@ -89,7 +89,7 @@ class LivenessCheck:
             if last_good == wanted or self._why_unfit(last_good):
                 return Verdict.UNFIT, why
         in_use = replace(instance, spec=self._spec_in_use(instance, app))
-        broker = broker_of(in_use, None, self._default_broker, self._records.find_application)
+        broker = broker_of(in_use, None, self._default_broker, self._records.application)
         try:
             control = self._brokers.control(broker)
         except Overloaded as exc:

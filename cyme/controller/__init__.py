@@ -13,7 +13,7 @@ Laws, which also apply to ``reports`` and ``features``:
 * A branch holds no lock while it calls another branch, which might be waiting for this one.
 
 All use cases raise the same errors. After an error, a write has changed nothing, unless its method
-says otherwise.
+states otherwise.
 
 * ``Forbidden``: the caller's role is too low.
 * ``InvalidRequest``: it has a fault for each bad parameter.

@@ -70,7 +70,7 @@ class Applications(UseCases):
         failures = self.load_failures(app, timeout_s=ASK_S)
         if not error and self._is_behind(record):
             error = failures[0].error if failures else _still_loading(record.spec)
-        known = self._records.find_application(record.spec)
+        known = self._records.application(record.spec)
         application = None if error else known
         return ApplicationInUse(
             application=application,
@@ -102,21 +102,21 @@ class Applications(UseCases):
     @remote(writes=False)
     def last_good_here(self, app: str, instance: str | None = None) -> LastGood | None:
         """Return the code that this branch uses for an app, or for one instance."""
-        its = self._records.instance(instance) if instance is not None else None
-        good = self._known.last_good(its, self._records.app(app))
+        own = self._records.instance(instance) if instance is not None else None
+        good = self._known.last_good(own, self._records.app(app))
         return good and replace(good, application=replace(good.application, files=()))
 
     @remote(writes=False)
     def application_here(self, app: str, instance: str | None = None) -> Application | None:
         """Return the known settings of the application of an app, or of one instance."""
         record = self._records.app(app)
-        its = self._records.instance(instance) if instance is not None else None
-        told, learning = explicit_spec(its, record), self._known
-        if learning.is_stand_in(told):
+        own = self._records.instance(instance) if instance is not None else None
+        spec, learning = explicit_spec(own, record), self._known
+        if learning.is_stand_in(spec):
             return None  # the caller, an older Cyme, would conclude that the new code loads
-        said = self._records.find_application(told)
+        application = self._records.application(spec)
         # The modification times of the files are useless on another machine.
-        return replace(said, files=()) if said is not None else None
+        return replace(application, files=()) if application is not None else None
 
     def learn(self) -> None:
         """Ask other branches for the application settings that this branch lacks."""
@@ -137,7 +137,7 @@ class Applications(UseCases):
         )
 
     def _is_unknown(self, app: App) -> bool:
-        return app.spec.celery_app is not None and self._records.find_application(app.spec) is None
+        return app.spec.celery_app is not None and self._records.application(app.spec) is None
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
         """Make sure that this branch knows the settings of an app's application.
@@ -154,14 +154,14 @@ class Applications(UseCases):
         learning = self._known
         if app.spec.celery_app is None:
             return
-        is_known = self._records.find_application(app.spec) is not None
+        is_known = self._records.application(app.spec) is not None
         if is_known and not is_to_be_current and not self._is_behind(app):
             return
         is_heard = self._ask_others(app, None, self._records.instances_of(app.name))
-        is_known = self._records.find_application(app.spec) is not None
+        is_known = self._records.application(app.spec) is not None
         may_be_old = is_known and not is_to_be_current
         if self._is_behind(app):
-            is_to_load = self._has_place(app.spec) or not is_heard
+            is_to_load = self._has_paths(app.spec) or not is_heard
         else:
             is_to_load = not is_heard and (not is_known or learning.is_here(app.spec))
         if is_to_load and not may_be_old:
@@ -173,29 +173,29 @@ class Applications(UseCases):
     def _is_behind(self, app: App) -> bool:
         return self._known.is_behind(None, app)
 
-    def _has_place(self, spec: WorkerSpec) -> bool:
+    def _has_paths(self, spec: WorkerSpec) -> bool:
         return not self._machine.lacks(spec.python, spec.workdir)
 
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
         """Return the spec of an instance or app, with the last good code until new code loads."""
         return self._known.spec_in_use(instance, app)
 
-    def load_here(self, told: WorkerSpec, timeout_s: float) -> None:
+    def load_here(self, spec: WorkerSpec, timeout_s: float) -> None:
         """Load an application on this machine if its code changed. Raises like ``insist_on``.
 
         After a timeout, loading continues in the background for the next caller.
         """
-        loading = gevent.spawn(_failure_of, self._known.load_for, told)
+        loading = gevent.spawn(_failure_of, self._known.load_for, spec)
         try:
             failure = loading.get(timeout=timeout_s)
         except gevent.Timeout:
-            raise DeadlineExceeded(_still_loading(told)) from None
+            raise DeadlineExceeded(_still_loading(spec)) from None
         if failure is not None:
             raise failure
 
-    def break_off(self, told: WorkerSpec) -> None:
+    def break_off(self, spec: WorkerSpec) -> None:
         """Abort a load in progress, so that the next caller starts a new one."""
-        self._known.break_off_for(told)
+        self._known.break_off_for(spec)
 
     def insist_on_queues(self, app: str, queues: Iterable[str], timeout_s: float) -> None:
         """Call ``insist_on`` if a queue has no record, as the application may declare it."""
@@ -217,7 +217,7 @@ class Applications(UseCases):
         with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
             for user in users:
                 spec = explicit_spec(user, record)
-                if spec.celery_app is None or self._records.find_application(spec) is not None:
+                if spec.celery_app is None or self._records.application(spec) is not None:
                     continue
                 if not self._ask_others(record, user, instances if user is None else [user]):
                     self.load_here(spec, self._deadlines.left_s(deadline))
@@ -282,8 +282,8 @@ class Applications(UseCases):
         """Return how to load the application of an app or its instances; None if there is none."""
         instances = (None, *self._records.instances_of(app.name))
         every = (self.spec_in_use(instance, app) for instance in instances)
-        told = next((spec for spec in every if spec.celery_app is not None), WorkerSpec())
-        return source_of(told, OWN_PYTHON)
+        named = next((spec for spec in every if spec.celery_app is not None), WorkerSpec())
+        return source_of(named, OWN_PYTHON)
 
     def sender_of(self, app: App, timeout_s: float) -> ApplicationSource:
         """Return how to run an app's application on this machine to send tasks.
@@ -298,7 +298,7 @@ class Applications(UseCases):
         if source is None:
             raise NotSupported(f"The app {app.name!r} has no application that could send tasks.")
         self.insist_on(app, timeout_s)
-        application = self._records.find_application(app.spec)
+        application = self._records.application(app.spec)
         names_broker = application is not None and application.broker_url
         if names_broker or BROKER_VARIABLE in dict(source.env):
             return source
@@ -331,8 +331,8 @@ class Applications(UseCases):
         )
 
 
-def _still_loading(told: WorkerSpec) -> str:
-    return f"The application {told.celery_app!r} is still loading in the background."
+def _still_loading(spec: WorkerSpec) -> str:
+    return f"The application {spec.celery_app!r} is still loading in the background."
 
 
 def _with_variable(source: ApplicationSource, name: str, value: str) -> ApplicationSource:
@@ -352,9 +352,9 @@ class ApplicationInUse:
     load_failures: Sequence[LoadFailure] = ()  # on the branches that run its instances
 
 
-def _failure_of(load: Callable[[WorkerSpec], None], told: WorkerSpec) -> CymeError | None:
+def _failure_of(load: Callable[[WorkerSpec], None], spec: WorkerSpec) -> CymeError | None:
     try:
-        load(told)
+        load(spec)
     except CymeError as exc:
         return exc
     return None

@@ -201,7 +201,7 @@ class Branches(UseCases):
     def check_room_for_broker(self, instance: Instance, app: App) -> None:
         """Raise ``TooLarge`` if the instance's broker exceeds this branch's limit of brokers."""
         broker = effective_spec(
-            instance, app, self._default_broker, self._records.find_application
+            instance, app, self._default_broker, self._records.application
         ).broker
         if broker == self._default_broker:
             return

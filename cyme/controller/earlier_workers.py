@@ -36,7 +36,7 @@ class EarlierWorkers(UseCases):
         found = self._peers.ask_all(
             everyone, self.earlier_workers_here, app=app, instance=instance, timeout_s=GATHER_S
         )
-        workers = [worker for its in found.values() for worker in its]
+        workers = [worker for listed in found.values() for worker in listed]
         return sorted(workers, key=lambda worker: (worker.since, worker.pid))
 
     @remote(writes=False)

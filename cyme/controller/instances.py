@@ -303,14 +303,14 @@ class Instances(UseCases):
             )
         restart, action = partial(self._supervisor.restart, name), "restart requested"
         if self._supervisor.status(name).pids:
-            told = next_spec(self._records, instance)
+            spec = next_spec(self._records, instance)
             if name in self._loading:  # that load may hang on code that has since been fixed
-                self._applications.break_off(told)
+                self._applications.break_off(spec)
             try:
-                self._applications.load_here(told, LOAD_PART * timeout_s)
+                self._applications.load_here(spec, LOAD_PART * timeout_s)
             except DeadlineExceeded:
                 action += ", which waits until its application is loaded,"
-                later = partial(self._restart_once_loaded, instance, told)
+                later = partial(self._restart_once_loaded, instance, spec)
                 restart = partial(self._background.run, later)
                 self._loading.add(name)
             except WorkerStartFailed as exc:
@@ -320,9 +320,9 @@ class Instances(UseCases):
         self._writes.record("instance.restart-asked", caller, action, app=app, instance=name)
         restart()
 
-    def _restart_once_loaded(self, instance: Instance, told: WorkerSpec) -> None:
+    def _restart_once_loaded(self, instance: Instance, spec: WorkerSpec) -> None:
         try:
-            self._applications.load_here(told, LOADED_S)
+            self._applications.load_here(spec, LOADED_S)
         except CymeError as exc:
             why = f"its worker is not restarted and keeps running unchanged: {exc.detail}"
             self._journal.record("instance.withheld", why, app=instance.app, instance=instance.name)

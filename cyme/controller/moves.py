@@ -24,7 +24,7 @@ from cyme.peers.remote import remote
 
 #: How long a move waits for the start of a ``stop-first`` worker, in seconds.
 START_S = 15.0
-_ON_ITS_WAY = frozenset({InstanceState.PENDING, InstanceState.STARTING})
+_UNDER_WAY = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 
 
 @dataclass(eq=False, repr=False)
@@ -142,10 +142,10 @@ class Moves(UseCases):
                 branch=known.owner,
             )
             taken = self._members.take(known, timeout_s=self._deadlines.left_s(deadline))
-        if self._supervisor.status(known.name).state in _ON_ITS_WAY:
+        if self._supervisor.status(known.name).state in _UNDER_WAY:
             # Otherwise a drain would stop all of its stop-first workers at about the same time.
             wait_s = min(START_S, (deadline - self._clock.monotonic()) / 2)
-            self._supervisor.wait_for(known.name, set(InstanceState) - _ON_ITS_WAY, wait_s)
+            self._supervisor.wait_for(known.name, set(InstanceState) - _UNDER_WAY, wait_s)
         return taken
 
     def _target(self, instance: Instance, branch: str | None) -> BranchId:

@@ -74,12 +74,12 @@ class OwnSerializers(UseCases):
 
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:
         """Return the app, or instance, whose application has the options of a broker."""
-        default, said, found = self._default_broker, self._records.find_application, None
+        default, lookup, found = self._default_broker, self._records.application, None
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
-                application = said(self._applications.spec_in_use(instance, app))
+                application = lookup(self._applications.spec_in_use(instance, app))
                 if application is not None and application.broker_options == broker.options:
-                    if broker_key(broker_of(instance, app, default, said)) == broker_key(broker):
+                    if broker_key(broker_of(instance, app, default, lookup)) == broker_key(broker):
                         return app, instance
                     found = found or (app, instance)  # its workers may be on their earlier broker
         return found
@@ -88,9 +88,9 @@ class OwnSerializers(UseCases):
     def serialize_here(
         self, app: App, instance: str | None, body: str, *, timeout_s: float
     ) -> Serialized:
-        its = None if instance is None else self._records.instance(instance)
-        spec = self._applications.spec_in_use(its, app)
-        source, application = source_of(spec, OWN_PYTHON), self._records.find_application(spec)
+        record = None if instance is None else self._records.instance(instance)
+        spec = self._applications.spec_in_use(record, app)
+        source, application = source_of(spec, OWN_PYTHON), self._records.application(spec)
         if source is None:
             raise NotFound(f"The app {app.name!r} has no application.")
         name = app.name if instance is None else f"{app.name}/{instance}"

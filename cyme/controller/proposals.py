@@ -134,7 +134,7 @@ class Judge:
             return True
         if spec.celery_app is None:
             return False
-        application = self._records.find_application(spec)
+        application = self._records.application(spec)
         if application is None:
             return None
         # An older branch reports only ``accept_content``.
@@ -206,12 +206,12 @@ class Judge:
 
     def zone_of(self, app: App) -> str:
         """Return the time zone of an app's schedules that name none."""
-        application = self._records.find_application(app.spec)
+        application = self._records.application(app.spec)
         return (application.timezone if application is not None else "") or "UTC"
 
     def _check_together(self, instance: Instance | None, app: App) -> None:
-        given, said = explicit_spec(instance, app), self._records.find_application
-        check_spec(given, effective_spec(instance, app, self._default_broker, said), said(given))
+        given, find = explicit_spec(instance, app), self._records.application
+        check_spec(given, effective_spec(instance, app, self._default_broker, find), find(given))
         if (names := unconfirmed(given)) and self._accepts_pickle(given):
             raise InvalidRequest.of(names[0], why_refused(" and ".join(names)))
 
@@ -221,7 +221,7 @@ class Judge:
 
     def _undeclared(self, app: App, queues: Iterable[str]) -> Mapping[Remedy, str]:
         """Return a remedy for each undeclared queue, with a hint if its name looks like a typo."""
-        application = self._records.find_application(app.spec) or Application()
+        application = self._records.application(app.spec) or Application()
         missing = [
             name
             for name in queues
@@ -327,9 +327,7 @@ class Trial(Judge):
 
     def _is_declared(self, app: App, queue: str) -> bool:
         # A write loads the application first. Until that has happened it may declare any queue.
-        is_unknown = (
-            app.spec.celery_app is not None and self._records.find_application(app.spec) is None
-        )
+        is_unknown = app.spec.celery_app is not None and self._records.application(app.spec) is None
         return is_unknown or (app.name, queue) in self._queues or super()._is_declared(app, queue)
 
 

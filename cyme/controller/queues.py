@@ -45,7 +45,7 @@ class Queues(UseCases):
         self._applications.learn_queue(app, name)
         return self._find.queue(app, name)
 
-    def told(self, app: str, name: str) -> Queue:
+    def explicit(self, app: str, name: str) -> Queue:
         """Return Cyme's own declaration of a queue, ignoring the app's application."""
         queue = self._records.queue(self._find.app(app).name, name)
         if queue is None:

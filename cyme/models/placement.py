@@ -87,20 +87,18 @@ class Candidate:
     @property
     def left(self) -> float:
         """A score from 0 to 1 for the shared resources that remain with one more worker."""
-        reported = self.resources
-        more = max(0, self.instances - reported.instances) + 1
-        processors = reported.processors / (
-            reported.processors + reported.load + reported.slots + more
-        )
+        free = self.resources
+        more = max(0, self.instances - free.instances) + 1
+        processors = free.processors / (free.processors + free.load + free.slots + more)
         memory = 1.0
-        if reported.memory_bytes is not None:
-            memory = reported.memory_bytes / (reported.memory_bytes + more * WORKER_BYTES)
+        if free.memory_bytes is not None:
+            memory = free.memory_bytes / (free.memory_bytes + more * WORKER_BYTES)
         return processors * memory * (1.0 - min(1.0, self.fullness()))
 
     def with_more(self, more: int) -> Candidate:
         return replace(self, instances=self.instances + more)
 
-    def lacks(self, labels: Labels) -> Labels:
+    def gaps(self, labels: Labels) -> Labels:
         """Return the given labels that it lacks or has with another value."""
         return tuple(label for label in labels if label not in self.labels)
 
@@ -330,8 +328,6 @@ def _why_it_stays(instance: Instance, others: Sequence[Candidate]) -> str:
 
 def _lacking(candidates: Sequence[Candidate], needs: Needs) -> str:
     """Describe what the branches lack of an instance's needs. Only the first few are named."""
-    lacks = [
-        f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing
-    ]
-    more = f"; and {len(lacks) - LACKING_SHOWN_MAX} more" if len(lacks) > LACKING_SHOWN_MAX else ""
-    return f"no other branch can run it ({'; '.join(lacks[:LACKING_SHOWN_MAX])}{more})"
+    gaps = [f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing]
+    more = f"; and {len(gaps) - LACKING_SHOWN_MAX} more" if len(gaps) > LACKING_SHOWN_MAX else ""
+    return f"no other branch can run it ({'; '.join(gaps[:LACKING_SHOWN_MAX])}{more})"

@@ -132,16 +132,18 @@ class Collected:
 class _Ledgers(Mapping[str, TaskLedger]):
     """The ledgers by their keys. The key of any host name of a broker finds its ledger."""
 
-    def __init__(self, ledgers: Mapping[str, TaskLedger], place_of: Callable[[str], str]) -> None:
+    def __init__(
+        self, ledgers: Mapping[str, TaskLedger], namespace_of: Callable[[str], str]
+    ) -> None:
         self._ledgers = ledgers
-        self._place_of = place_of
+        self._namespace_of = namespace_of
 
     def __getitem__(self, key: str) -> TaskLedger:
-        return self._ledgers[self._place_of(key)]
+        return self._ledgers[self._namespace_of(key)]
 
     def __iter__(self) -> Iterator[str]:
         # Skip a ledger from before its name was known to be an alias: it would count twice.
-        return (key for key in self._ledgers if self._place_of(key) == key)
+        return (key for key in self._ledgers if self._namespace_of(key) == key)
 
     def __len__(self) -> int:
         return sum(1 for _ in self)
@@ -187,7 +189,7 @@ class Collecting(PeriodicTask):
         self._brokers: Mapping[Access, Broker] = {}
         self._owners: Mapping[str, frozenset[BranchId]] = {}
         self._is_outdated = True
-        self._said: list[Application | None] = []
+        self._applications: list[Application | None] = []
         self._changed_at = clock.monotonic()
         self._forgot_at = clock.monotonic()
         records.listen(self._on_records)  # callers ask for the leader even before the start
@@ -214,7 +216,7 @@ class Collecting(PeriodicTask):
 
     def _is_reading(self) -> bool:
         """Return whether a changed application is being read, so its broker is not known yet."""
-        return None in self._said and self._clock.monotonic() < self._changed_at + READ_S
+        return None in self._applications and self._clock.monotonic() < self._changed_at + READ_S
 
     # --- event leaders --------------------------------------------------------------------------
 
@@ -242,23 +244,23 @@ class Collecting(PeriodicTask):
                 self._records.apps(),
                 self._records.instances(),
                 self._default_broker,
-                self._records.find_application,
+                self._records.application,
             )
 
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
-        said = [
-            self._records.find_application(app.spec)
+        loaded = [
+            self._records.application(app.spec)
             for app in self._records.apps()
             if app.spec.celery_app
         ]
-        if list(map(id, said)) != list(map(id, self._said)):
+        if list(map(id, loaded)) != list(map(id, self._applications)):
             # An application was loaded, and may name another broker than the assumed one.
-            self._said, self._is_outdated = said, True
+            self._applications, self._is_outdated = loaded, True
         self._refresh()
         now = self._clock.monotonic()
         mine: dict[_Source, Broker] = {}
-        for (key, _), broker in self._by_place():
+        for (key, _), broker in self._by_namespace():
             branch = self._leader(key)
             if branch is not None:
                 self._seen_collecting[branch] = now
@@ -278,23 +280,23 @@ class Collecting(PeriodicTask):
             self._listen(source, mine[source])
         self._forget(now)
 
-    def _by_place(self) -> Iterator[tuple[Access, Broker]]:
-        """Return the brokers by the keys of their places, those with the place's own name first.
+    def _by_namespace(self) -> Iterator[tuple[Access, Broker]]:
+        """Return the brokers by the keys of their namespaces, those with the key's own host first.
 
         On RabbitMQ, the URL also lists the other names, so that it works while a node is down.
         """
-        place_of = self._records.namespace_of
+        namespace_of = self._records.namespace_of
         others = [
-            ((place_of(key), options), broker)
+            ((namespace_of(key), options), broker)
             for (key, options), broker in self._brokers.items()
-            if place_of(key) != key
+            if namespace_of(key) != key
         ]
         for access, broker in self._brokers.items():
-            if place_of(access[0]) == access[0]:
+            if namespace_of(access[0]) == access[0]:
                 urls = sorted(
-                    its.url
-                    for (key, _), its in others
-                    if key == access[0] and its.is_amqp and _login_of(its) == _login_of(broker)
+                    other.url
+                    for (key, _), other in others
+                    if key == access[0] and other.is_amqp and _login_of(other) == _login_of(broker)
                 )
                 yield access, replace(broker, url=";".join([broker.url, *urls]))
         yield from others
@@ -322,8 +324,8 @@ class Collecting(PeriodicTask):
             each.left_at = None if key in listening else each.left_at or now
         left = sorted((each.left_at, key) for key, each in self._collected.items() if each.left_at)
         excess = len(self._collected) - LEDGERS_MAX
-        for place, (left_at, key) in enumerate(left):
-            if place < excess or now - left_at > KEPT_S:
+        for index, (left_at, key) in enumerate(left):
+            if index < excess or now - left_at > KEPT_S:
                 del self._collected[key]
         self._seen_collecting = {
             branch: seen for branch, seen in self._seen_collecting.items() if now - seen < KEPT_S

@@ -1,4 +1,4 @@
-"""Groups failed tasks by their exception class and the place in the code that raised it."""
+"""Groups failed tasks by their exception class and the location in the code that raised it."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def grouped(tasks: Iterable[TaskSighting]) -> list[FailureGroup]:
     members: dict[str, list[TaskSighting]] = {}
     for task in tasks:
         members.setdefault(failure_id(task), []).append(task)
-    groups = [_group(key, its) for key, its in members.items()]
+    groups = [_group(key, alike) for key, alike in members.items()]
     return sorted(groups, key=lambda each: (-each.count, -each.last_at))
 
 

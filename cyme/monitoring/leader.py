@@ -24,7 +24,7 @@ def brokers_in_use(
     apps: Iterable[App],
     instances: Iterable[Instance],
     default: Broker,
-    said: ApplicationLookup = no_application,
+    lookup: ApplicationLookup = no_application,
 ) -> tuple[Mapping[Access, Broker], Mapping[str, frozenset[BranchId]]]:
     """Return the brokers that apps and instances use.
 
@@ -48,9 +48,9 @@ def brokers_in_use(
         return key
 
     for app in known.values():
-        noted(broker_of(None, app, default, said))
+        noted(broker_of(None, app, default, lookup))
     for instance in instances:
-        key = noted(broker_of(instance, known.get(instance.app), default, said))
+        key = noted(broker_of(instance, known.get(instance.app), default, lookup))
         owners.setdefault(key, set()).add(instance.owner)
     return (
         {

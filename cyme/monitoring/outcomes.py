@@ -85,25 +85,25 @@ class Outcomes:
 
     def _count(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
         if kind is TaskEventKind.SUCCEEDED:
-            its = self._of(task.name)
-            its.step(now).succeeded += 1
-            its.successes += 1
-            its.failures, its.retries, its.succeeded_at = 0, 0, now
+            stats = self._of(task.name)
+            stats.step(now).succeeded += 1
+            stats.successes += 1
+            stats.failures, stats.retries, stats.succeeded_at = 0, 0, now
         elif kind is TaskEventKind.FAILED:
-            its = self._of(task.name)
-            its.step(now).failed += 1
-            its.failures += 1
-            its.successes = 0
-            its.last, its.exception, its.failed_at = task, task.exception, now
+            stats = self._of(task.name)
+            stats.step(now).failed += 1
+            stats.failures += 1
+            stats.successes = 0
+            stats.last, stats.exception, stats.failed_at = task, task.exception, now
         # A retry without an exception is how a task waits for something.
         elif (
             kind is TaskEventKind.RETRIED
             and task.retries >= RETRIES_MIN
             and task.exception not in {"", "None"}
         ):
-            its = self._of(task.name)
-            its.retries += 1
-            its.last, its.exception, its.failed_at = task, task.exception, now
+            stats = self._of(task.name)
+            stats.retries += 1
+            stats.last, stats.exception, stats.failed_at = task, task.exception, now
 
     def _of(self, name: str) -> NameOutcomes:
         if name in self.by_name:

@@ -1,8 +1,8 @@
-"""Finds out which host names lead to the same place: a virtual host, or a Redis database.
+"""Finds out which host names lead to the same namespace: a virtual host, or a Redis database.
 
-All of these names lead to the same events and queues, which must be counted once. A place is
+All of these names lead to the same events and queues, which must be counted once. A namespace is
 identified by the key of one of its names. Each branch asks the brokers itself, and only about names
-that could be the same place.
+that could be the same namespace.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ NAMES_MAX: Final = 64
 _LOOPBACK: Final = ("localhost", "127.", "::1")
 
 
-class Places(PeriodicTask):
-    """Keeps the place of each broker's key.
+class Namespaces(PeriodicTask):
+    """Keeps the namespace of each broker's key.
 
     Args:
-        identify: Returns an id for each broker that answers. Brokers of one place get the same id.
+        identify: Returns an id for each broker that answers. It is the same within a namespace.
     """
 
     def __init__(
@@ -54,24 +54,24 @@ class Places(PeriodicTask):
         self._records = records
         self._clock = clock
         self._default_broker = default_broker
-        self._said: list[object] | None = None  # None after records have changed
+        self._loaded: list[object] | None = None  # None after records have changed
         self._brokers: Mapping[str, Broker] = {}
         self._ask_at = 0.0
         self._groups: Sequence[frozenset[str]] = ()
         self._owned: frozenset[str] = frozenset()
-        self._places: Mapping[str, str] = {}
+        self._namespaces: Mapping[str, str] = {}
 
     def start(self) -> None:
         self._records.listen(self._on_records)
         super().start()
 
-    def place_of(self, key: str) -> str:
-        """Return the key under which the place of a broker's key is known; never waits."""
-        return self._places.get(key, key)
+    def namespace_of(self, key: str) -> str:
+        """Return the key under which the namespace of a broker's key is known; never waits."""
+        return self._namespaces.get(key, key)
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
         if any(isinstance(record, App | Instance) for record in records):
-            self._said = None
+            self._loaded = None
             self.wake()
 
     def look(self) -> None:
@@ -79,7 +79,7 @@ class Places(PeriodicTask):
         self._refresh()
         if self._clock.monotonic() >= self._ask_at:
             self._ask()
-        self._places = {
+        self._namespaces = {
             key: min(used, key=self._rank)
             for group in self._groups
             for used in [group & self._brokers.keys()]
@@ -87,12 +87,14 @@ class Places(PeriodicTask):
         }
 
     def _refresh(self) -> None:
-        apps, said = self._records.apps(), self._records.find_application
-        known: list[object] = [said(app.spec) for app in apps if app.spec.celery_app]
-        if self._said is not None and list(map(id, known)) == list(map(id, self._said)):
+        apps, lookup = self._records.apps(), self._records.application
+        known: list[object] = [lookup(app.spec) for app in apps if app.spec.celery_app]
+        if self._loaded is not None and list(map(id, known)) == list(map(id, self._loaded)):
             return
-        self._said = known
-        in_use, owners = brokers_in_use(apps, self._records.instances(), self._default_broker, said)
+        self._loaded = known
+        in_use, owners = brokers_in_use(
+            apps, self._records.instances(), self._default_broker, lookup
+        )
         brokers = {key: broker for (key, _), broker in in_use.items()}
         if brokers != self._brokers:
             self._ask_at = 0.0
@@ -119,7 +121,7 @@ class Places(PeriodicTask):
         self._groups, self._ask_at = groups, self._clock.monotonic() + pause_s
 
     def _rank(self, key: str) -> tuple[bool, bool, str]:
-        """Order the names of a place so that the branch that leads the first can reach them all.
+        """Order a namespace's names so that the branch that leads the first can reach them all.
 
         That branch owns a worker there. Only branches on the broker's machine reach ``localhost``.
         """

@@ -36,18 +36,18 @@ class Consumption:
 
     Attributes:
         taken: How many messages they took since some moment in the past; None if not known.
-        untold: How many more they took since then whose queue is not known.
+        unassigned: How many more they took since then whose queue is not known.
     """
 
     nodes: frozenset[str] = frozenset()
     taken: int | None = None
-    untold: int = 0
+    unassigned: int = 0
 
     def taken_since(self, before: Consumption) -> int | None:
         """Return how many messages were taken meanwhile; None if that is not known."""
         if self.taken is None or before.taken is None or self.taken < before.taken:
             return None  # a count that fell was reset
-        is_comparable = (self.nodes, self.untold) == (before.nodes, before.untold)
+        is_comparable = (self.nodes, self.unassigned) == (before.nodes, before.unassigned)
         return self.taken - before.taken if is_comparable else None
 
 
@@ -56,7 +56,7 @@ def queues_by_broker(
     queues: Iterable[Queue],
     instances: Iterable[Instance],
     default: Broker,
-    said: ApplicationLookup = no_application,
+    lookup: ApplicationLookup = no_application,
 ) -> Mapping[Access, BrokerQueues]:
     """Return the queues of all brokers.
 
@@ -65,7 +65,7 @@ def queues_by_broker(
     consumer.
     """
     records = {app.name: app for app in apps}
-    of_apps = {name: broker_of(None, app, default, said) for name, app in records.items()}
+    of_apps = {name: broker_of(None, app, default, lookup) for name, app in records.items()}
     key_of = cache(broker_key)  # many records name the same few brokers
 
     def access(broker: Broker) -> Access:
@@ -76,18 +76,18 @@ def queues_by_broker(
     declared: list[tuple[AppName, str]] = [(queue.app, queue.name) for queue in queues]
     broadcasts: defaultdict[Access, set[str]] = defaultdict(set)
     for app in records.values():
-        if (its := said(app.spec)) is not None:
-            declared += [(app.name, queue.name) for queue in its.queues]
-            names = {queue.name for queue in its.queues if queue.is_broadcast}
+        if (loaded := lookup(app.spec)) is not None:
+            declared += [(app.name, queue.name) for queue in loaded.queues]
+            names = {queue.name for queue in loaded.queues if queue.is_broadcast}
             broadcasts[access(of_apps[app.name])] |= names
     for app_name, queue_name in declared:
         key = access(of_apps.get(app_name, default))
         found.setdefault(key, {}).setdefault(queue_name, set()).add(app_name)
     for instance in instances:
-        key = access(broker_of(instance, records.get(instance.app), default, said))
+        key = access(broker_of(instance, records.get(instance.app), default, lookup))
         consumed: Sequence[str] = instance.queues
-        if not consumed and (its := said(explicit_spec(instance, records.get(instance.app)))):
-            consumed = its.consumed  # a worker without explicit queues consumes from these
+        if not consumed and (loaded := lookup(explicit_spec(instance, records.get(instance.app)))):
+            consumed = loaded.consumed  # a worker without explicit queues consumes from these
         consumers.setdefault(key, {})[instance.name] = frozenset(consumed)
         for name in consumed:
             found.setdefault(key, {}).setdefault(name, set()).add(instance.app)
@@ -102,14 +102,14 @@ def queues_by_broker(
 
 
 def with_all_consumers(
-    plans: Mapping[Access, BrokerQueues], place_of: Callable[[str], str] = str
+    plans: Mapping[Access, BrokerQueues], namespace_of: Callable[[str], str] = str
 ) -> Mapping[Access, BrokerQueues]:
     """Return plans with all consumers of the same queues, however they reach the broker."""
     consumers: defaultdict[tuple[str, str], dict[str, frozenset[str]]] = defaultdict(dict)
     for access, plan in plans.items():
-        consumers[queues_at(access, place_of)].update(plan.consumers)
+        consumers[queues_at(access, namespace_of)].update(plan.consumers)
     return {
-        access: replace(plan, consumers=consumers[queues_at(access, place_of)])
+        access: replace(plan, consumers=consumers[queues_at(access, namespace_of)])
         for access, plan in plans.items()
     }
 
@@ -141,12 +141,12 @@ def consumption_of(
     found = {}
     for queue, nodes in consuming.items():
         taken = sum(received[node, queue] for node in nodes)
-        untold = 0
+        unassigned = 0
         for node in nodes:
             if len(consumers[node]) == 1:
                 taken += received[node, ""] + unplaced.get(node, 0)
             else:
-                untold += received[node, ""]
+                unassigned += received[node, ""]
         is_known = all(node in heard for node in nodes)
-        found[queue] = Consumption(frozenset(nodes), taken if is_known else None, untold)
+        found[queue] = Consumption(frozenset(nodes), taken if is_known else None, unassigned)
     return found

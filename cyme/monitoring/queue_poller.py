@@ -211,11 +211,11 @@ class BrokerQueuePoller(PeriodicTask):
             known.at, known.row = now, row
             if observed.depth is None:
                 continue
-            told, ours = observed.consumers, consumption.get(name, _NOBODY)
-            if told not in {None, len(ours.nodes)}:
+            counted, ours = observed.consumers, consumption.get(name, _NOBODY)
+            if counted not in {None, len(ours.nodes)}:
                 # The broker's count differs, as with unmanaged consumers, so ``taken`` is unknown.
                 ours = replace(ours, taken=None)
-            taken = 0 if told == 0 else ours.taken_since(known.consumption)
+            taken = 0 if counted == 0 else ours.taken_since(known.consumption)
             known.consumption = ours
             known.history.note(now, observed.depth, taken)
             in_rate, out_rate = known.history.rates()
@@ -225,7 +225,7 @@ class BrokerQueuePoller(PeriodicTask):
                 depth=observed.depth,
                 reserved=held,
                 is_growing=known.history.is_growing(),
-                consumers=len(ours.nodes) if told is None else told,
+                consumers=len(ours.nodes) if counted is None else counted,
                 oldest_s=known.history.age_s(now) if sent_at is None else max(0.0, wall - sent_at),
                 in_rate=in_rate,
                 out_rate=out_rate,

@@ -112,15 +112,15 @@ class QueueMonitor(PeriodicTask):
 
     def judge(self) -> None:
         """Start watching the brokers that this branch leads, and stop watching the others."""
-        apps, instances, said = (
+        apps, instances, lookup = (
             self._records.apps(),
             self._records.instances(),
-            self._records.find_application,
+            self._records.application,
         )
-        brokers, _ = brokers_in_use(apps, instances, self._default_broker, said)
+        brokers, _ = brokers_in_use(apps, instances, self._default_broker, lookup)
         declared = (queue for app in apps for queue in self._records.queues_of(app.name))
         queues = with_all_consumers(
-            queues_by_broker(apps, declared, instances, self._default_broker, said),
+            queues_by_broker(apps, declared, instances, self._default_broker, lookup),
             self._records.namespace_of,
         )
         filled = (access for access, plan in queues.items() if plan.queues)
@@ -167,14 +167,14 @@ class QueueMonitor(PeriodicTask):
 
     def known(self) -> tuple[QueueVitals, ...]:
         """Return the figures of the last poll."""
-        told: list[QueueVitals] = []
+        rows: list[QueueVitals] = []
         size = 0
         for row in chain.from_iterable(each.rows() for each in self._watched.values()):
             size += _ROW_BYTES + sum(map(len, (row.app, row.name, row.broker, row.error)))
             if size > BYTES_MAX:
                 break
-            told.append(row)
-        return tuple(told)
+            rows.append(row)
+        return tuple(rows)
 
     def ask(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
         """Return the current figures of a queue, or raise ``BrokerUnavailable``."""

@@ -137,8 +137,8 @@ class SeenTask:
 
     def take(self, event: TaskEvent) -> None:
         for field in _TEXTS:
-            if told := getattr(event, field):
-                setattr(self, field, told)
+            if value := getattr(event, field):
+                setattr(self, field, value)
         kind, retries = event.kind, event.retries or 0
         if kind is TaskEventKind.RECEIVED:
             self.deliveries = 1 if retries > self.retries else self.deliveries + 1
@@ -223,7 +223,7 @@ class RecentTasks:
         self._keep(task)
         return task if is_news else None
 
-    def mark_resent(self, uuid: str, at: float | None) -> None:
+    def set_resent(self, uuid: str, at: float | None) -> None:
         """Record that a failed task was sent again at ``at``. None undoes that."""
         for tasks in (self._open, self._ended):
             if (task := tasks.get(uuid)) is not None:

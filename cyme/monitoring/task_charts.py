@@ -88,14 +88,14 @@ def by_name(figures: Iterable[NameFigures]) -> tuple[NameFigures, ...]:
     names: dict[tuple[str, str], list[NameFigures]] = {}
     for each in figures:
         names.setdefault((each.app, each.name), []).append(each)
-    rows = [NameFigures(app=app, name=name, **_sums(its)) for (app, name), its in names.items()]
+    rows = [NameFigures(app=app, name=name, **_sums(parts)) for (app, name), parts in names.items()]
     return tuple(sorted(rows, key=lambda row: (-row.failed, -row.ended, row.app, row.name)))
 
 
 def _sums(parts: Sequence[TaskFigures]) -> dict[str, Any]:
     """Combine the figures of several parts. A figure that no part has is left out."""
-    told = {
+    values = {
         name: [value for part in parts if (value := getattr(part, name, None)) is not None]
         for name in (*_SUMS, *_LARGEST)
     }
-    return {name: (sum if name in _SUMS else max)(told[name]) for name in told if told[name]}
+    return {name: (sum if name in _SUMS else max)(values[name]) for name in values if values[name]}

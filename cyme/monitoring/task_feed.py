@@ -24,7 +24,7 @@ from cyme.models.records import BranchId
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_filter import WorkerPlace
+from cyme.monitoring.task_filter import WorkerLocation
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 
@@ -92,10 +92,10 @@ class TaskFeed:
     """
 
     def __init__(
-        self, clock: Clock, place_of: Callable[[str], WorkerPlace], branch_id: str
+        self, clock: Clock, locate: Callable[[str], WorkerLocation], branch_id: str
     ) -> None:
         self._clock = clock
-        self._place_of = place_of
+        self._locate = locate
         self._branch_id = branch_id
         self._wanted_until = float("-inf")
         self._seq = 0
@@ -112,7 +112,7 @@ class TaskFeed:
         if self.is_wanted:
             self._seq += 1
             if self._rate.take(self._clock.monotonic()):
-                self._kept.append(self._told(task, event))
+                self._kept.append(self._event_of(task, event))
                 self._arrived.set()
 
     def page(self, after: Cursor | None, *, wait_s: float) -> TaskPage:
@@ -132,8 +132,8 @@ class TaskFeed:
         left_out = self._seq - seq - len(events)
         return TaskPage(events=events, cursor=(self._seq, 0), left_out=left_out)
 
-    def _told(self, task: SeenTask, event: TaskEvent) -> Event:
-        place = self._place_of(task.worker)
+    def _event_of(self, task: SeenTask, event: TaskEvent) -> Event:
+        where = self._locate(task.worker)
         data: dict[str, object] = {
             "uuid": task.uuid,
             "name": task.name,
@@ -151,9 +151,9 @@ class TaskFeed:
             at=event.at,
             kind=f"task.{event.kind}",
             reason=f"{subject} {_WORDS[event.kind]}{because}",
-            app=task.app or place.app,
-            instance=place.instance,
-            branch=place.branch or self._branch_id,
+            app=task.app or where.app,
+            instance=where.instance,
+            branch=where.branch or self._branch_id,
             data={name: value for name, value in data.items() if value not in (None, "", 0)},
         )
 

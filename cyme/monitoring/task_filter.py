@@ -37,7 +37,7 @@ class TaskFilter:
         apps: The task's app must be one of these. A task with an unknown app does not match.
         text: Text that must occur in the id, the name, the URL, the queue, the worker, its release
             or the exception, ignoring case. For a task that ended long ago, an id must be complete.
-        in_arguments: Whether ``text`` may also be in the arguments, as ``has_argument`` says.
+        in_arguments: Whether ``text`` may also be in the arguments, as ``has_argument`` defines.
         limit: The maximum number of tasks, 1 to ``LIMIT_MAX``.
         workers: Celery's node names of the workers that have the task, or had it last.
         since: Its latest event was at this time or later, in seconds since 1970 UTC.
@@ -74,7 +74,7 @@ class TaskCount:
 
 
 @dataclass(frozen=True, slots=True)
-class WorkerPlace:
+class WorkerLocation:
     """The instance, app and branch of a worker. They are None if it is no known instance."""
 
     instance: str | None = None
@@ -82,7 +82,7 @@ class WorkerPlace:
     branch: str | None = None
 
 
-NOWHERE: Final = WorkerPlace()
+NOWHERE: Final = WorkerLocation()
 
 
 def state_of(word: str) -> str:
@@ -99,7 +99,7 @@ def state_of(word: str) -> str:
 
 
 def matcher(
-    wanted: TaskFilter, place_of: Callable[[str], WorkerPlace]
+    wanted: TaskFilter, locate: Callable[[str], WorkerLocation]
 ) -> Callable[[SeenTask | TaskSighting], bool]:
     """Return a predicate for the tasks that match a filter."""
     checks: list[Callable[[Any], bool]] = [
@@ -108,9 +108,9 @@ def matcher(
         if (values := getattr(wanted, field)) is not None
     ]
     if (apps := wanted.apps) is not None:
-        checks.append(lambda task: (task.app or place_of(task.worker).app) in apps)
+        checks.append(lambda task: (task.app or locate(task.worker).app) in apps)
     if (instances := wanted.instances) is not None:
-        checks.append(lambda task: place_of(task.worker).instance in instances)
+        checks.append(lambda task: locate(task.worker).instance in instances)
     if (root := wanted.root) is not None:
         checks.append(lambda task: root in (task.root, task.uuid))
     if (group := wanted.group) is not None:
@@ -135,8 +135,8 @@ def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: 
 
 
 def _contains(text: str, in_arguments: bool, task: SeenTask | TaskSighting) -> bool:
-    told = (task.uuid, task.name, task.url, task.queue, task.worker, task.exception, task.release)
-    if any(text in each.lower() for each in told if each):
+    texts = (task.uuid, task.name, task.url, task.queue, task.worker, task.exception, task.release)
+    if any(text in each.lower() for each in texts if each):
         return True
     return in_arguments and has_argument(text, task.args, task.kwargs)
 

@@ -25,7 +25,7 @@ PAGE_MAX: Final = 1_000
 BYTES_MAX: Final = 600_000
 
 #: The fields that only the first events of a task contain.
-_TOLD_FIRST: Final = (
+_REPORTED_FIRST: Final = (
     *("name", "queue", "app", "instance", "sent_at", "received_at", "started_at"),
     *("url", "root", "parent", "group", "args", "kwargs"),
 )
@@ -63,8 +63,8 @@ def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
     """Fill in a task's fields from an earlier record, if its first events were missed."""
     if task.name:
         return task
-    told = {name: getattr(task, name) or getattr(earlier, name) for name in _TOLD_FIRST}
-    return replace(task, **told)
+    merged = {name: getattr(task, name) or getattr(earlier, name) for name in _REPORTED_FIRST}
+    return replace(task, **merged)
 
 
 def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
@@ -82,14 +82,14 @@ def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
     newer = TaskFilter(releases=wanted.releases, group=wanted.group)
     matches = matcher(newer, lambda _node: NOWHERE)
     latest: dict[str, tuple[int, TaskSighting]] = {}
-    told_to = 0
+    whole_to = 0
     for part in parts:
         try:
             tasks = _decode(part.packed)
         except msgspec.DecodeError:
             continue  # the other branch has a later version with another format
-        placed = [(position_of(task.at, task.uuid), task) for task in tasks]
-        for position, task in placed:
+        ordered = [(position_of(task.at, task.uuid), task) for task in tasks]
+        for position, task in ordered:
             if not matches(task):
                 continue
             at, other = latest.get(task.uuid, (position, task))
@@ -97,9 +97,9 @@ def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
                 max(at, position),
                 (completed(task, other) if at <= position else completed(other, task)),
             )
-        if placed and not part.is_whole:
-            told_to = max(told_to, placed[-1][0])
+        if ordered and not part.is_whole:
+            whole_to = max(whole_to, ordered[-1][0])
     every = sorted(latest.values(), key=lambda each: each[0], reverse=True)
-    page = [each for each in every if each[0] >= told_to][: wanted.limit]
-    has_more = bool(page) and (told_to > 0 or len(page) < len(every))
+    page = [each for each in every if each[0] >= whole_to][: wanted.limit]
+    has_more = bool(page) and (whole_to > 0 or len(page) < len(every))
     return TaskList(tasks=tuple(task for _, task in page), cursor=page[-1][0] if has_more else None)

@@ -110,7 +110,7 @@ class _Worker:
     heartbeat_at: float = 0.0
     release: str = ""
     #: Whether it sends task events; None until it has had a task.
-    tells: bool | None = None
+    sends_events: bool | None = None
     #: The latest process with this node name, when it was first seen, and the earlier processes.
     pid: int | None = None
     pid_since: float = 0.0
@@ -125,7 +125,7 @@ class _Worker:
         if self.pid is not None:
             self.pids_before = (*self.pids_before, self.pid)[-PIDS_MAX:]
             self.pid_since = now
-        self.pid, self.tells = pid, None
+        self.pid, self.sends_events = pid, None
 
 
 #: A broker counts as busy for this many seconds after a retry.
@@ -247,13 +247,13 @@ class TaskLedger:
             worker.active = 0
         elif event.active is not None:
             worker.active = max(0, event.active)
-            if worker.active and worker.tells is None:
-                worker.tells = False
+            if worker.active and worker.sends_events is None:
+                worker.sends_events = False
 
     def _record_active(self, task: SeenTask, event: TaskEvent, now: float) -> None:
         """Update a worker's count of active tasks, until its next heartbeat reports the count."""
         worker = self._worker(event.node, now)
-        worker.online = worker.tells = True
+        worker.online = worker.sends_events = True
         task.release = worker.release
         if task.kind is TaskEventKind.STARTED and not task.active_on:
             task.active_on = event.node
@@ -278,8 +278,8 @@ class TaskLedger:
         self._labels = {}
         timed = ((name, OTHER, queue, None, "") for name, queue in (*self.runtimes, *self.waits))
         for name, worker, queue, _, exception in (*self._rows, *timed):
-            told = {"name": name, "worker": worker, "queue": queue, "exception": exception}
-            for kind, value in told.items():
+            labels = {"name": name, "worker": worker, "queue": queue, "exception": exception}
+            for kind, value in labels.items():
                 self._labels.setdefault(kind, {})[value] = value
 
     def has_left(self, task: SeenTask, now: float) -> bool:
@@ -337,7 +337,7 @@ class TaskLedger:
             HeardWorker(
                 node=node,
                 is_up=(is_up := each.online and not each.is_silent(now)),
-                is_heard=is_up and each.tells is not False,
+                is_heard=is_up and each.sends_events is not False,
                 active=each.active,
                 seen_at=each.seen_at,
             )

@@ -28,7 +28,7 @@ from cyme.monitoring.lost_task_finder import LateTasks, LostTasks
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
-from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerPlace, matcher
+from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
@@ -113,8 +113,8 @@ class TaskMonitor:
     ) -> None:
         self._records = records
         self._clock = clock
-        self.history = TaskHistory(history, clock=clock, told=self.told, queues=queues)
-        self.task_feed = TaskFeed(clock, self.place_of, records.branch_id)
+        self.history = TaskHistory(history, clock=clock, sighting=self.sighting, queues=queues)
+        self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put, self.history.note]
         self.collecting = Collecting(
             listener_of=listener_of,
@@ -159,14 +159,14 @@ class TaskMonitor:
 
     def _shows_arguments(self, node: str) -> bool:
         """Return whether the arguments of a worker's tasks may be shown."""
-        place = self.place_of(node)
-        records = (self._records.instance(place.instance or ""), self._records.app(place.app or ""))
-        told = (record.spec.show_arguments for record in records if record is not None)
-        return next((each for each in told if each is not None), False)
+        where = self.locate(node)
+        records = (self._records.instance(where.instance or ""), self._records.app(where.app or ""))
+        flags = (record.spec.show_arguments for record in records if record is not None)
+        return next((each for each in flags if each is not None), False)
 
     def _secrets_of(self, node: str) -> set[str]:
-        place = self.place_of(node)
-        records = (self._records.instance(place.instance or ""), self._records.app(place.app or ""))
+        where = self.locate(node)
+        records = (self._records.instance(where.instance or ""), self._records.app(where.app or ""))
         return {each for record in records if record is not None for each in record.spec.secrets}
 
     def note_sent(
@@ -197,14 +197,14 @@ class TaskMonitor:
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the matching tasks that this branch knows, the newest first."""
         known = self._newer_than_written()
-        latest = nlargest(limit, filter(matcher(wanted, self.place_of), known.values()), _position)
+        latest = nlargest(limit, filter(matcher(wanted, self.locate), known.values()), _position)
         written = self._written(wanted, limit, known.keys(), timeout_s=timeout_s)
-        return nlargest(limit, [*map(self.told, latest), *written], _position)
+        return nlargest(limit, [*map(self.sighting, latest), *written], _position)
 
     def count(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
         """Count the tasks that ``search`` finds."""
         known = self._newer_than_written()
-        latest = sum(map(matcher(wanted, self.place_of), known.values()))
+        latest = sum(map(matcher(wanted, self.locate), known.values()))
         written = self.history.count(wanted, list(known), timeout_s=timeout_s)
         return replace(written, count=written.count + latest)
 
@@ -236,11 +236,11 @@ class TaskMonitor:
         known = {task.uuid: task for task in self.history.find(uuids, timeout_s=timeout_s)}
         for ledger in self.collecting.ledgers().values():
             for seen in filter(None, map(ledger.recents.find, uuids)):
-                told, written = self.told(seen), known.get(seen.uuid)
+                latest, written = self.sighting(seen), known.get(seen.uuid)
                 # On a tie the written record wins, because it has more fields. Its time is rounded,
                 # so compare positions.
-                if written is None or first_position(written.at) < first_position(told.at):
-                    known[seen.uuid] = told
+                if written is None or first_position(written.at) < first_position(latest.at):
+                    known[seen.uuid] = latest
         return list(known.values())
 
     def seen(self, uuid: str) -> SeenTask | None:
@@ -248,14 +248,14 @@ class TaskMonitor:
         found = (ledger.recents.find(uuid) for ledger in self.collecting.ledgers().values())
         return next((task for task in found if task is not None), None)
 
-    def told(self, task: SeenTask) -> TaskSighting:
-        place = self.place_of(task.worker)
-        return task.sighting(app=place.app, instance=place.instance)
+    def sighting(self, task: SeenTask) -> TaskSighting:
+        where = self.locate(task.worker)
+        return task.sighting(app=where.app, instance=where.instance)
 
-    def place_of(self, node: str) -> WorkerPlace:
+    def locate(self, node: str) -> WorkerLocation:
         """Return the instance, app and branch of a worker, by its node name."""
         name, _, branch = node.partition("@")
         instance = self._records.instance_or_tombstone(name)
         if instance is None:
-            return WorkerPlace(branch=branch) if name in {_SENDER, _OTHER_SENDER} else NOWHERE
-        return WorkerPlace(instance=instance.name, app=instance.app, branch=branch)
+            return WorkerLocation(branch=branch) if name in {_SENDER, _OTHER_SENDER} else NOWHERE
+        return WorkerLocation(instance=instance.name, app=instance.app, branch=branch)

@@ -60,9 +60,9 @@ def merged_totals(parts: Iterable[TaskTotals]) -> TaskTotals:
     known = list(parts)
     succeeded: Counter[int] = Counter()
     failed: Counter[int] = Counter()
-    for at, its_succeeded, its_failed in (step for part in known for step in part.series):
-        succeeded[at] += its_succeeded
-        failed[at] += its_failed
+    for at, successes, failures in (step for part in known for step in part.series):
+        succeeded[at] += successes
+        failed[at] += failures
     sums = {
         each.name: sum(getattr(part, each.name) for part in known)
         for each in fields(TaskTotals)

@@ -25,7 +25,7 @@ class BrokerPlan:
     """
 
     broker: Broker
-    place_of: Callable[[str], str] = field(default=str, compare=False)
+    namespace_of: Callable[[str], str] = field(default=str, compare=False)
     variants: dict[Broker, set[str]] = field(default_factory=dict)
     queues: dict[str, set[str]] = field(default_factory=dict)
     tasks: dict[str, Set[str]] = field(default_factory=dict)
@@ -33,7 +33,7 @@ class BrokerPlan:
 
     def is_of(self, broker: Broker) -> bool:
         """Return whether another URL leads to the same queues and workers."""
-        return _place(broker, self.place_of) == _place(self.broker, self.place_of)
+        return _key(broker, self.namespace_of) == _key(self.broker, self.namespace_of)
 
     def apps_of(self, queue: str, name: str) -> Set[str]:
         """Return the apps that a task in a queue may belong to; ``queue`` may be unknown."""
@@ -44,19 +44,21 @@ class BrokerPlan:
 
 def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[BrokerPlan]:
     """Return a plan for each broker that has a queue or an instance."""
-    apps, instances, said = records.apps(), records.instances(), records.find_application
-    brokers, _ = brokers_in_use(apps, instances, default_broker, said)
+    apps, instances, lookup = records.apps(), records.instances(), records.application
+    brokers, _ = brokers_in_use(apps, instances, default_broker, lookup)
     declared = (queue for app in apps for queue in records.queues_of(app.name))
     by_name: Mapping[str, Instance] = {each.name: each for each in instances}
     tasks: Mapping[str, Set[str]] = {
-        app.name: frozenset(its.tasks) for app in apps if (its := said(app.spec)) is not None
+        app.name: frozenset(loaded.tasks)
+        for app in apps
+        if (loaded := lookup(app.spec)) is not None
     }
     plans: dict[object, BrokerPlan] = {}
-    found = queues_by_broker(apps, declared, instances, default_broker, said)
+    found = queues_by_broker(apps, declared, instances, default_broker, lookup)
     for access, queues in found.items():
         broker = brokers.get(access, default_broker)
         plan = plans.setdefault(
-            _place(broker, records.namespace_of), BrokerPlan(broker, records.namespace_of)
+            _key(broker, records.namespace_of), BrokerPlan(broker, records.namespace_of)
         )
         users = dict(queues.queues)
         for instance in map(by_name.__getitem__, queues.consumers):
@@ -69,7 +71,7 @@ def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[Broke
     return list(plans.values())
 
 
-def _place(broker: Broker, place_of: Callable[[str], str]) -> object:
+def _key(broker: Broker, namespace_of: Callable[[str], str]) -> object:
     return queues_at(
-        (broker_key(broker), broker.options), place_of
+        (broker_key(broker), broker.options), namespace_of
     ), broker.options.control_exchange

@@ -1,7 +1,7 @@
 """Use cases of worker logs: any branch can read or follow the log of any worker.
 
 The owner of an instance reads its log in chunks, from a position that the reader sends. So the
-owner keeps no state for a reader. Reading continues at the same place after the branch restarts,
+owner keeps no state for a reader. Reading continues at the same position after the branch restarts,
 and after the instance moves away and comes back.
 """
 
@@ -218,7 +218,7 @@ class LogReading:
                 piece = self._read(owner, wait_s=0.0)
             except NotOwner as exc:
                 raise Unavailable(f"Instance {self._name!r} is moving. Try again.") from exc
-            text += b"".join(self._told(piece))
+            text += b"".join(self._chunks(piece))
             has_more = bool(piece.read_bytes and piece.left_bytes)
             if not has_more or len(text) >= CHUNK_BYTES:
                 after = LogCursor(branch=owner, position=piece.position, read_at=read_at)
@@ -267,7 +267,7 @@ class LogReading:
             if not piece.read_bytes:
                 return
             left_bytes -= piece.read_bytes
-            yield from self._told(piece)
+            yield from self._chunks(piece)
 
     def _followed(self) -> Iterator[bytes]:
         while True:
@@ -284,7 +284,7 @@ class LogReading:
                 yield b""
                 gevent.sleep(RETRY_S)
             except (Unavailable, DeadlineExceeded):
-                yield from self._told_silent()
+                yield from self._silence_notice()
                 gevent.sleep(RETRY_S)
             except CymeError as exc:
                 yield _note(f"the log cannot be read: {exc.detail}")
@@ -293,7 +293,7 @@ class LogReading:
                 if self._silent:
                     self._silent = False
                     yield _note(f"branch {owner} answers again")
-                yield from self._told(piece)
+                yield from self._chunks(piece)
                 waited_s = time.monotonic() - asked_at
                 if not piece.text and waited_s < min(WAIT_S, POLL_PERIOD_S):
                     gevent.sleep(RETRY_S)  # the owner had too many waiting calls
@@ -303,7 +303,7 @@ class LogReading:
         # The worker often moved because the old branch is unreachable.
         with suppress(CymeError):
             piece = self._read(self._branch, wait_s=0.0, left=True)
-            yield from self._told(piece)
+            yield from self._chunks(piece)
             yield from self._rest(min(piece.left_bytes, rest_bytes_max))
             if piece.left_bytes > rest_bytes_max:
                 yield _note(f"the last lines on branch {self._branch} are left out")
@@ -311,14 +311,14 @@ class LogReading:
         self._branch, self._silent = owner, False
         self._lines, self._since = None, self._opened_at
 
-    def _told_silent(self) -> Iterator[bytes]:
+    def _silence_notice(self) -> Iterator[bytes]:
         if self._silent:
             yield b""
             return
         self._silent = True
         yield _note(f"branch {self._branch} cannot be reached; waiting for it")
 
-    def _told(self, piece: LogPiece) -> Iterator[bytes]:
+    def _chunks(self, piece: LogPiece) -> Iterator[bytes]:
         if piece.lost:
             yield _note(f"lines of {self._name} were rotated away before they could be read")
         yield piece.text

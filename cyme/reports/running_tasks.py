@@ -70,7 +70,7 @@ class RunningTasks(UseCases):
         by_broker: dict[Broker, list[str]] = {}
         for each in instances:
             by_broker.setdefault(self._find.broker_of(each), []).append(each.name)
-        told: dict[str, WorkerTasks] = {}
+        answers: dict[str, WorkerTasks] = {}
 
         def ask(some: tuple[Broker, tuple[str, ...]]) -> None:
             broker, names = some
@@ -80,7 +80,7 @@ class RunningTasks(UseCases):
                 )
             except CymeError:
                 return  # its workers are reported as silent
-            told.update({each.instance: each for each in found})
+            answers.update({each.instance: each for each in found})
 
         asked = [
             (broker, tuple(names[start : start + WORKERS_MAX]))
@@ -89,7 +89,7 @@ class RunningTasks(UseCases):
         ]
         for_all(asked, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
         return [
-            told.get(each.name, WorkerTasks(instance=each.name, app=each.app, answers=False))
+            answers.get(each.name, WorkerTasks(instance=each.name, app=each.app, answers=False))
             for each in instances
         ]
 

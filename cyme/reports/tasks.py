@@ -123,7 +123,7 @@ class TaskReports(UseCases):
         latest = (known.get(task.uuid, task) for task in tasks)
         # A sighting may lack the arguments that its task was found by.
         recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
-        matches = matcher(recheck, self._telemetry.place_of)
+        matches = matcher(recheck, self._telemetry.locate)
         return tuple(task for task in latest if matches(task))
 
     def count(self, wanted: TaskFilter) -> TaskCount:
@@ -176,7 +176,7 @@ class TaskReports(UseCases):
         """Ask an earlier Cyme, and filter again here, as it ignores filters that it lacks."""
         most = replace(wanted, limit=LIMIT_MAX)
         seen = self._peers.ask(branch, self.recent_tasks_here, wanted=most, timeout_s=timeout_s)
-        matches = matcher(wanted, self._telemetry.place_of)
+        matches = matcher(wanted, self._telemetry.locate)
         return found_tasks([task for task in seen if matches(task)][:limit], is_whole=True)
 
     @remote(writes=False)
@@ -186,9 +186,9 @@ class TaskReports(UseCases):
         Branches of earlier versions use this call.
         """
         limit = min(max(0, wanted.limit), LIMIT_MAX)
-        matches = matcher(wanted, self._telemetry.place_of)
+        matches = matcher(wanted, self._telemetry.locate)
         return tuple(
-            self._telemetry.told(task)
+            self._telemetry.sighting(task)
             for ledger in self._telemetry.collecting.ledgers().values()
             for task in ledger.recents.newest(matches, limit)
         )
@@ -197,10 +197,10 @@ class TaskReports(UseCases):
         sources = self._telemetry.collecting.sources()
         others = [branch for branch in self._members.ids() if branch not in sources]
         for branches in (sorted(sources), others):  # most requests are for a task of the last hour
-            told = self._peers.ask_all(
+            answers = self._peers.ask_all(
                 branches, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
             )
-            if seen := [each for each in told.values() if each is not None]:
+            if seen := [each for each in answers.values() if each is not None]:
                 return reduce(lambda known, each: completed(each, known), sorted(seen, key=_age))
         raise NotFound.of(
             "task",

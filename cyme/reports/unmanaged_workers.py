@@ -89,7 +89,7 @@ class UnmanagedWorkers(UseCases):
         """Survey the brokers whose survey is old, or on which a worker has come or gone."""
         plans = self._led()
         brokers = {plan.broker for plan in plans}
-        self._latest = {each: its for each, its in self._latest.items() if each in brokers}
+        self._latest = {each: latest for each, latest in self._latest.items() if each in brokers}
         due = [plan for plan in plans if self._is_due(plan)]
         for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=TIMEOUT_S)
 
@@ -137,9 +137,9 @@ class UnmanagedWorkers(UseCases):
         failures: dict[str, Counter[str]] = {}
         for row in self._ledger(plan).counts():
             if row.kind is not TaskEventKind.SENT:
-                its = failures.setdefault(row.worker, Counter())
+                counts = failures.setdefault(row.worker, Counter())
                 if row.kind is TaskEventKind.FAILED:
-                    its[row.exception] += row.count
+                    counts[row.exception] += row.count
         found = (
             self._described(plan, node, survey, heard.get(node), failures.get(node))
             for node in nodes

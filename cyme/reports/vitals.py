@@ -82,9 +82,9 @@ class Vitals(UseCases):
         asked = [each.id for each in self._members.view().branches if not each.is_absent]
         found = self._peers.ask_all(asked, self.vitals_share_here, timeout_s=GATHER_S)
         shares = {branch: found[branch] for branch in asked if branch in found}
-        told = shares.values()
-        busy = {node: count for share in told for node, count in share.busy.items()}
-        queues = {(row.app, row.name, row.broker): row for share in told for row in share.queues}
+        answers = shares.values()
+        busy = {node: count for share in answers for node, count in share.busy.items()}
+        queues = {(row.app, row.name, row.broker): row for share in answers for row in share.queues}
         instances = (
             replace(each, busy=busy.get(node_name(each.name, branch)))
             for branch, share in shares.items()
@@ -94,12 +94,12 @@ class Vitals(UseCases):
             as_of=self._clock.wall(),
             branches={branch: share.branch for branch, share in shares.items()},
             instances=with_earlier_workers(
-                instances, (worker for share in told for worker in share.earlier_workers)
+                instances, (worker for share in answers for worker in share.earlier_workers)
             ),
             queues=tuple(queues[key] for key in sorted(queues)),
-            tasks=merged_totals(share.tasks for share in told),
+            tasks=merged_totals(share.tasks for share in answers),
             alerts=_each_once(
-                alert for share in told for alert in share.alerts + share.newer_alerts
+                alert for share in answers for alert in share.alerts + share.newer_alerts
             ),
             missing=tuple(branch for branch in asked if branch not in shares),
         )

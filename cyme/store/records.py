@@ -92,7 +92,7 @@ class RecordStore(RecordIndex):
         self._log = RateLimitedLog(logger, clock, period_s=DROPPED_LOG_PERIOD_S)
         self.loaded = False
         #: Returns the settings of the records' applications.
-        self.find_application: ApplicationLookup = no_application
+        self.application: ApplicationLookup = no_application
         #: Returns the same key for all keys of brokers that lead to one namespace.
         self.namespace_of: Callable[[str], str] = str
 

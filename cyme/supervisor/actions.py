@@ -164,7 +164,7 @@ class ActionRunner:
     def _kill_leftovers(self, managed: ManagedInstance) -> None:
         if killed := self._workers.kill_leftovers(managed.name):
             why = f"ended {killed} processes that its worker left behind"
-            self._instances.record_event("instance.swept", why, managed)
+            self._instances.report("instance.swept", why, managed)
 
     def _start(self, managed: ManagedInstance) -> None:
         """Start the worker, and report any failure to the rules."""
@@ -197,9 +197,7 @@ class ActionRunner:
             memory = decide.started(managed.memory, process, managed.unscaled, now)
             self._accept(managed, Decision(memory))
             if why_cold:
-                self._instances.record_event(
-                    "instance.cold-start", f"{COLD_START}: {why_cold}", managed
-                )
+                self._instances.report("instance.cold-start", f"{COLD_START}: {why_cold}", managed)
             elif managed.launch is not None and managed.launch.preload:
                 managed.forked = process
                 self._instances.touch_pending()

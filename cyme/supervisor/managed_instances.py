@@ -116,7 +116,7 @@ class ManagedInstances:
         was = {"was": before.state.value} if before.state is not after.state else {}
         for event in decision.events:
             facts = {"state": after.state.value, **was}
-            self.record_event(event.kind, event.reason, managed, **facts)
+            self.report(event.kind, event.reason, managed, **facts)
             was = {}
         if before.state is after.state:
             return
@@ -134,7 +134,7 @@ class ManagedInstances:
         instances = self.by_name.values()
         self.touch(*(i.name for i in instances if i.memory.state is InstanceState.PENDING))
 
-    def record_event(self, kind: str, reason: str, managed: ManagedInstance, **facts: str) -> None:
+    def report(self, kind: str, reason: str, managed: ManagedInstance, **facts: str) -> None:
         self.journal.record(kind, reason, app=managed.app, instance=managed.name, **facts)
 
     def announce(self) -> None:
@@ -223,7 +223,7 @@ class ManagedInstances:
         managed.survived = True
         why = f"its worker was already running as process {process.pid}"
         facts = {"state": managed.memory.state.value, "was": before.state.value}
-        self.record_event("instance.adopted", why, managed, **facts)
+        self.report("instance.adopted", why, managed, **facts)
 
     # --- desired state --------------------------------------------------------------------------
 
@@ -246,7 +246,7 @@ class ManagedInstances:
             why = _why_gone(record)
             managed.unwanted(why, removed=True)
             if is_there and before not in (ManagedAs.STANDBY, ManagedAs.GONE):
-                self.record_event("instance.moved-away", why, managed)
+                self.report("instance.moved-away", why, managed)
         elif managed_as is not ManagedAs.HELD:
             self._follow(managed, record)
         if self.is_emptied:

@@ -151,7 +151,7 @@ class OrphanWorkers(PeriodicTask):
 
     def _broker_of(self, instance: Instance) -> Broker:
         app = self._records.app_or_tombstone(instance.app)
-        return broker_of(instance, app, self._default_broker, self._records.find_application)
+        return broker_of(instance, app, self._default_broker, self._records.application)
 
     def _search(self, broker: Broker, those: Mapping[str, Orphan]) -> None:
         search, now = self._searches[broker], self._clock.monotonic()

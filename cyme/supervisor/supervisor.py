@@ -189,7 +189,7 @@ class Supervisor:
         records = self._instances.records
         for managed in by_source.values():
             spec = self._instances.spec_in_use(managed.record, records.app(managed.app))
-            if records.find_application(spec) is not managed.application:
+            if records.application(spec) is not managed.application:
                 self._instances.learnt(managed)
 
     def _reconcile(self, name: str, *, is_touched: bool) -> None:
@@ -360,13 +360,10 @@ class Supervisor:
         if managed.managed_as is ManagedAs.GONE:
             managed.reported = None
             return
-        status, reported = self._status_of(managed), managed.reported
-        if reported == (managed.managed_as, status):
+        status, last = self._status_of(managed), managed.reported
+        if last == (managed.managed_as, status):
             return
-        is_same = reported and (reported[0], reported[1].state) == (
-            managed.managed_as,
-            status.state,
-        )
+        is_same = last and (last[0], last[1].state) == (managed.managed_as, status.state)
         if is_same and now - managed.reported_at < SAME_STATE_PERIOD_S:
             self._instances.touched.add(managed.name)  # report it in a later round
             return

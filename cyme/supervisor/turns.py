@@ -31,19 +31,19 @@ class RestartTurns(PeriodicTask):
         self._peers = peers
         self._clock = clock
         self._kept: dict[str, tuple[str, float]] = {}  # by app: the turn's holder, and its expiry
-        self._told: dict[tuple[str, str], str] = {}  # the last answer for each local instance
+        self._answers: dict[tuple[str, str], str] = {}  # the last answer for each local instance
         self._left: set[tuple[str, str]] = set()  # whose turns are to be given back
         peers.serve(self)
 
     def take(self, app: str, instance: str) -> str:
         """Ask for the turn; return which other instance has it, or nothing. It never waits."""
         if self._peers.is_first(f"turns of {app}", lambda info: info.is_alive):
-            self._told[app, instance] = self.take_turn_here(app, instance, leave=False)
-        return self._told.setdefault((app, instance), _SOMEBODY)
+            self._answers[app, instance] = self.take_turn_here(app, instance, leave=False)
+        return self._answers.setdefault((app, instance), _SOMEBODY)
 
     def leave(self, app: str, instance: str) -> None:
         """Release the turn. It expires if its branch cannot be reached."""
-        if self._told.pop((app, instance), None) is not None:
+        if self._answers.pop((app, instance), None) is not None:
             self.take_turn_here(app, instance, leave=True)
             self._left.add((app, instance))
 
@@ -65,10 +65,10 @@ class RestartTurns(PeriodicTask):
         """Request, renew and release the turns of this branch's instances."""
         while self._left:
             self._ask(*self._left.pop(), leave=True)
-        for app, instance in list(self._told):
-            told = self._ask(app, instance, leave=False)
-            if (app, instance) in self._told:
-                self._told[app, instance] = told
+        for app, instance in list(self._answers):
+            answer = self._ask(app, instance, leave=False)
+            if (app, instance) in self._answers:
+                self._answers[app, instance] = answer
 
     def _ask(self, app: str, instance: str, *, leave: bool) -> str:
         """Ask the branch that keeps the turns; try the next if it is silent or too old."""

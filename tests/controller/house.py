@@ -152,7 +152,7 @@ class House:
         self.run_by_hand = []
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
-        self.known = self.records.find_application = KnownApplications(
+        self.known = self.records.application = KnownApplications(
             self.code, "/python", self.clock, self.records
         )
         self.known.follow_records()

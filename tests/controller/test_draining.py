@@ -211,8 +211,8 @@ def test_a_branch_hands_all_over_before_it_stops_and_is_then_as_it_was(
     monkeypatch.setattr(house.supervisor, "wait_left", lambda *_, **__: look())
     assert house.operator.draining.drain_and_wait() == {"p": "it is pinned to branch 'b1'"}
     assert owned(town, "b1") == ["p"]
-    told = "it takes none until its last worker has ended, and some after a kill"
-    assert seen == [(True, False)] * 7, told
+    expected = "it takes none until its last worker has ended, and some after a kill"
+    assert seen == [(True, False)] * 7, expected
     assert house.service.branches.get("b1").drained is was_drained
 
 

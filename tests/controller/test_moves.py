@@ -44,8 +44,8 @@ def test_an_instance_moves_wherever_that_is_asked_and_both_sides_record_it(town,
         town["b2"].last_event().reason == "move from branch 'b1' to this branch requested by otto"
     )
     for _ in ("b3 may not have heard, and asks b1", "b3 has heard, and asks b2"):
-        told = town["b3"].operator.events.history("shop", "w1")
-        assert [(event.branch, event.kind) for event in told] == [
+        history = town["b3"].operator.events.history("shop", "w1")
+        assert [(event.branch, event.kind) for event in history] == [
             ("b1", "instance.created"),
             ("b1", "instance.handed-over"),
             ("b2", "instance.move-asked"),

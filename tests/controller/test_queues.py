@@ -128,7 +128,7 @@ def test_queues_that_an_application_declares_are_known_without_a_record(house):
     assert admin.consumers.add("shop", "w1", "news")
     assert house.service.find.queue("shop", "mail").exchange == "post"
     with pytest.raises(NotFound):
-        house.service.queues.told("shop", "mail")
+        house.service.queues.explicit("shop", "mail")
     with pytest.raises(Conflict, match="declares the queue 'mail'"):
         admin.queues.delete("shop", "mail")
     tried = house.service.dry_run(ADMIN).put_instance

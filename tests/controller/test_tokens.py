@@ -16,8 +16,8 @@ def test_tokens_are_made_listed_and_revoked_on_the_branch_that_knows_them(town, 
     tokens = town["b1"].admin.tokens
     secret = make(town["b1"], branch)
     assert [each for each, house in town.houses.items() if house.kept_tokens.list()] == [branch]
-    (told,) = tokens.of(branch)
-    assert (told.name, told.role) == ("ci", Role.OPERATOR)
+    (listed,) = tokens.of(branch)
+    assert (listed.name, listed.role) == ("ci", Role.OPERATOR)
     tokens.revoke(branch, "ci")
     assert tokens.of(branch) == ()
     created, revoked = town[branch].journal.recent(2)

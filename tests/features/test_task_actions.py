@@ -57,7 +57,7 @@ def failed_ago(kept, seconds):
     kept.kept = [replace(each, failed_at=WALL_S - seconds) for each in kept.kept]
 
 
-def tell(town, *events):
+def send_events(town, *events):
     """Have a worker tell of tasks, whoever listens."""
     for number, (uuid, kind) in enumerate(events):
         event = TaskEvent(kind, uuid, "w1@b2", WALL_S + number, name="shop.charge")
@@ -123,8 +123,8 @@ def test_the_application_sends_to_the_broker_of_its_workers(town):
     here.code.there["own"] = Application(tasks=("own.add",), broker_url="redis://own/1")
     here.admin.apps.put("own", {"celery_app": "own"})
     here.operator.task_sending.send("own", "own.add")
-    told, own = (dict(source.env) for source in here.tasks.sources)
-    assert told["CELERY_BROKER_URL"] == BROKER.url
+    expected, own = (dict(source.env) for source in here.tasks.sources)
+    assert expected["CELERY_BROKER_URL"] == BROKER.url
     assert "CELERY_BROKER_URL" not in own
 
 
@@ -163,7 +163,9 @@ def test_an_app_without_an_application_names_the_queue(town):
 
 def test_failed_tasks_that_match_run_again_once(town):
     failed = TaskEventKind.FAILED
-    tell(town, ("a", failed), ("b", failed), ("gone", failed), ("c", TaskEventKind.SUCCEEDED))
+    send_events(
+        town, ("a", failed), ("b", failed), ("gone", failed), ("c", TaskEventKind.SUCCEEDED)
+    )
     kept = keep(town, "a", "x", "b", "c", "b")
     dry = retry_all(town["b1"], dry_run=True)
     assert (dry.state, dry.matched, dry.kept, dry.sent) == (RetryState.DONE, 3, 2, 0)
@@ -193,7 +195,7 @@ def test_a_retry_of_a_group_applies_the_other_filters_to_the_history(remembering
 
 
 def test_one_failed_task_runs_again(town):
-    tell(town, ("a", TaskEventKind.FAILED), ("b", TaskEventKind.STARTED))
+    send_events(town, ("a", TaskEventKind.FAILED), ("b", TaskEventKind.STARTED))
     kept = keep(town, "x", "a", "b", "old")
     town["b1"].operator.task_retries.retry("a")
     town["b2"].operator.task_retries.retry("old")
@@ -203,7 +205,7 @@ def test_one_failed_task_runs_again(town):
 
 
 def test_a_task_that_failed_while_no_branch_listened_runs_again(town):
-    tell(town, ("a", TaskEventKind.RECEIVED))
+    send_events(town, ("a", TaskEventKind.RECEIVED))
     kept = keep(town, "a")
     (before,) = kept.kept
     with pytest.raises(Conflict, match="has not failed: it is RECEIVED"):
@@ -217,7 +219,7 @@ def test_kept_tasks_without_events_run_again_if_their_messages_match(remembering
     town = remembering
     town["b1"].declare("orders", app="shop")
     town.gossip()
-    tell(town, ("known", TaskEventKind.FAILED), ("done", TaskEventKind.SUCCEEDED))
+    send_events(town, ("known", TaskEventKind.FAILED), ("done", TaskEventKind.SUCCEEDED))
     kept = keep(town, "known", "done", "unheard", "other-name", "other-cluster")
     failed_ago(kept, 60)
     details = KeptDetails(name="shop.charge", queue="orders")
@@ -290,7 +292,7 @@ def test_without_a_history_a_task_without_events_is_retried_only_by_its_id(town)
 
 
 def test_a_retry_says_that_its_limit_left_tasks_out(town):
-    tell(town, *((uuid, TaskEventKind.FAILED) for uuid in "abc"))
+    send_events(town, *((uuid, TaskEventKind.FAILED) for uuid in "abc"))
     keep(town, *"abc")
     retry_all = town["b1"].operator.task_retries.retry_all
     (dry,) = retry_all(TaskFilter(limit=2), rate=1.0, dry_run=True)
@@ -299,7 +301,7 @@ def test_a_retry_says_that_its_limit_left_tasks_out(town):
 
 def test_the_result_of_an_earlier_run_is_none_of_the_next_one(town):
     uuid = str(uuid4())
-    tell(town, (uuid, TaskEventKind.FAILED))
+    send_events(town, (uuid, TaskEventKind.FAILED))
     keep(town, uuid)
     for house in town:
         house.tasks.outcomes[uuid] = TaskOutcome(state=TaskState.FAILURE)
@@ -310,7 +312,7 @@ def test_the_result_of_an_earlier_run_is_none_of_the_next_one(town):
     assert state() is TaskState.FAILURE
     town["b1"].operator.task_retries.retry(uuid)
     assert state() is TaskState.PENDING
-    tell(town, (uuid, TaskEventKind.STARTED))
+    send_events(town, (uuid, TaskEventKind.STARTED))
     assert state() is TaskState.STARTED
 
 
@@ -318,7 +320,7 @@ def test_each_broker_has_its_own_tasks(town):
     here, other = town["b1"].operator, Broker("redis://other/0")
     here.apps.put("else", {"broker": other})
     town.gossip()
-    tell(town, ("a", TaskEventKind.FAILED))
+    send_events(town, ("a", TaskEventKind.FAILED))
     keep(town, "a")
     begun = here.task_retries.retry_all(TaskFilter(limit=10), rate=9.0, dry_run=True)
     assert {each.broker: each.matched for each in begun} == {
@@ -336,7 +338,7 @@ def test_the_latest_retries_are_remembered(town, monkeypatch):
 def test_a_broker_that_goes_away_is_waited_for(town, monkeypatch):
     monkeypatch.setattr("cyme.features.retrying.run.AWAY_RETRY_S", 0.01)
     ids = [f"t{number}" for number in range(6)]
-    tell(town, *((uuid, TaskEventKind.FAILED) for uuid in ids))
+    send_events(town, *((uuid, TaskEventKind.FAILED) for uuid in ids))
     kept = keep(town, *ids)
     kept.fails_at = 3
     assert retry_all(town["b1"]).sent == 6
@@ -345,7 +347,7 @@ def test_a_broker_that_goes_away_is_waited_for(town, monkeypatch):
 
 def test_others_run_after_each_task_that_takes_long_to_send(town, monkeypatch):
     ids = [str(number) for number in range(30)]
-    tell(town, *((uuid, TaskEventKind.FAILED) for uuid in ids))
+    send_events(town, *((uuid, TaskEventKind.FAILED) for uuid in ids))
     kept, seen = keep(town, *ids), set()
 
     def send_slowly(task, send=kept.send):
@@ -366,7 +368,7 @@ def test_others_run_after_each_task_that_takes_long_to_send(town, monkeypatch):
 
 
 def test_a_retry_that_goes_on_can_be_stopped(town):
-    tell(town, ("a", TaskEventKind.FAILED), ("b", TaskEventKind.FAILED))
+    send_events(town, ("a", TaskEventKind.FAILED), ("b", TaskEventKind.FAILED))
     kept = keep(town, "a", "b")
     retries, wanted = town["b1"].operator.task_retries, TaskFilter(limit=10)
     retries.retry_all(wanted, rate=0.01, dry_run=False)
@@ -392,8 +394,8 @@ def revoked(town):
 
 def test_a_cancelled_task_is_known_to_all_branches_and_to_workers_once(town):
     cancel(town["b1"], "a")
-    (told,) = revoked(town)
-    assert "'task_id': ['a']" in told
+    (expected,) = revoked(town)
+    assert "'task_id': ['a']" in expected
     assert all("a" in house.cancelled for house in town)
     with pytest.raises(Conflict, match="was cancelled"):
         town["b1"].operator.task_retries.retry("a")
@@ -409,7 +411,7 @@ def test_workers_are_told_though_the_branch_that_was_to_does_not_answer(town):
 
 
 def test_a_task_that_is_over_is_not_cancelled(town):
-    tell(town, ("a", TaskEventKind.SUCCEEDED))
+    send_events(town, ("a", TaskEventKind.SUCCEEDED))
     with pytest.raises(Conflict, match="has already ended: it is SUCCESS"):
         cancel(town["b1"], "a")
     assert revoked(town) == []
@@ -418,7 +420,7 @@ def test_a_task_that_is_over_is_not_cancelled(town):
 def test_a_running_task_is_not_ended_where_its_pool_cannot(town):
     town["b1"].operator.apps.put("shop", {"pool": "threads"})
     town.gossip()
-    tell(town, ("a", TaskEventKind.STARTED))
+    send_events(town, ("a", TaskEventKind.STARTED))
     with pytest.raises(Conflict, match="'threads' cannot end it"):
         cancel(town["b1"], "a", terminate=True)
     cancel(town["b1"], "a")
@@ -469,8 +471,8 @@ def test_limits_are_those_that_workers_tell_and_take(town):
         limits.change("shop", "shop.charge", {"soft_time_limit": 5.0})
     calls = [call for house in town for call in house.controls.calls]
     assert ("rate_limit", "w1@b2", "{'task_name': 'shop.charge', 'rate_limit': '0'}") in calls
-    told = "{'task_name': 'shop.charge', 'hard': 60.0, 'soft': 5.0}"
-    assert ("time_limit", "w1@b2", told) in calls, "the other limit stays"
+    expected = "{'task_name': 'shop.charge', 'hard': 60.0, 'soft': 5.0}"
+    assert ("time_limit", "w1@b2", expected) in calls, "the other limit stays"
     with pytest.raises(NotFound):
         limits.change("shop", "shop.unknown", {"rate_limit": "1/s"})
     put(town, "w2")

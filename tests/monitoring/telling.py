@@ -9,7 +9,7 @@ from tests.controller.house import BROKER
 from tests.waiting import eventually
 
 
-def told(kind, uuid="u1", after_s=0.0, **more):
+def task_event(kind, uuid="u1", after_s=0.0, **more):
     """Return an event of a task on the worker ``w1@b1``."""
     return TaskEvent(TaskEventKind(kind), uuid, more.pop("node", "w1@b1"), WALL_S + after_s, **more)
 

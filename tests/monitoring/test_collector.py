@@ -10,7 +10,7 @@ from cyme.monitoring import collector as collecting
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
-from tests.monitoring.telling import collector, gone, judge, judged, leave, told
+from tests.monitoring.telling import collector, gone, judge, judged, leave, task_event
 from tests.waiting import eventually
 
 BROKER_KEY = broker_key(BROKER)
@@ -59,7 +59,7 @@ def test_a_branch_with_instances_on_a_broker_listens_to_it(town):
 
 def test_who_hands_on_listens_no_more_and_keeps_what_it_knows(town):
     first, other = collector(town)
-    first.listeners.tell(BROKER, told("started"))
+    first.listeners.tell(BROKER, task_event("started"))
     leave(town, first)
     ledgers = first.service.telemetry.collecting.ledgers()
     assert ledgers[BROKER_KEY].events == 1
@@ -123,7 +123,7 @@ def test_workers_that_were_silent_for_an_hour_are_forgotten(town):
 
 def test_a_broker_that_is_reached_in_another_way_is_listened_to_in_that_way(town):
     first, _ = collector(town)
-    first.listeners.tell(BROKER, told("started"))
+    first.listeners.tell(BROKER, task_event("started"))
     anew = Broker(BROKER.url.replace("hush", "aaah"))
     town["b1"].admin.apps.put("shop", {"broker": anew})
     town.gossip()
@@ -173,11 +173,11 @@ def test_events_are_heard_once_wherever_applications_tell_them(alone):
         "three": "{'global_keyprefix': 'x'}",
     }
 
-    def said(told):
-        transport = options.get(told.celery_app or "", "{}")
+    def lookup(spec):
+        transport = options.get(spec.celery_app or "", "{}")
         return Application(broker_options=BrokerOptions(transport=transport))
 
-    alone.records.find_application = said
+    alone.records.application = lookup
     broker = Broker("redis://127.0.0.1:6379/1")
     for name in options:
         alone.admin.apps.put(name, {"broker": broker, "celery_app": name})
@@ -185,13 +185,13 @@ def test_events_are_heard_once_wherever_applications_tell_them(alone):
     judge(alone)
     assert alone.listeners.log == [("start", broker.url)] * 2
     (ledger,) = alone.service.telemetry.collecting.ledgers().values()
-    alone.listeners.tell(broker, told("started"))
+    alone.listeners.tell(broker, task_event("started"))
     assert ledger.events == 1
 
 
 def test_the_broker_that_an_application_names_is_heard_while_its_next_release_is_read(alone):
     known = {"/srv/shop-1": Application(broker_url=OTHER.url)}
-    alone.records.find_application = lambda told: known.get(told.workdir or "")
+    alone.records.application = lambda spec: known.get(spec.workdir or "")
     alone.admin.apps.put("mails", {"celery_app": "mails", "workdir": "/srv/shop-1"})
     judge(alone)
     alone.admin.apps.put("mails", {"workdir": "/srv/shop-2"})

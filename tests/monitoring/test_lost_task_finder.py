@@ -6,7 +6,7 @@ from cyme.models.status import InstanceState, InstanceStatus
 from cyme.monitoring.local_workers import LocalWorkers
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
-from tests.monitoring.telling import collector, judge, judged, told
+from tests.monitoring.telling import collector, judge, judged, task_event
 
 
 @pytest.fixture
@@ -43,7 +43,9 @@ def elsewhere(town):
 
 @pytest.mark.parametrize("node", ["w1@b2", "w2@b1"])
 def test_a_task_is_lost_when_its_worker_ended(town, node):
-    listening = take(town, told("started", node=node), told("received", "u2", node=node))
+    listening = take(
+        town, task_event("started", node=node), task_event("received", "u2", node=node)
+    )
     name, branch = node.split("@")
     town[branch].supervisor.running_s[name] = 99.0
     assert polled(listening, "u1", "u2") == ["STARTED", "RECEIVED"]
@@ -52,7 +54,7 @@ def test_a_task_is_lost_when_its_worker_ended(town, node):
 
 
 def test_a_task_is_lost_with_a_worker_that_was_killed_and_started_again_at_once(town):
-    listening = take(town, told("started", pid=7))
+    listening = take(town, task_event("started", pid=7))
     town["b1"].supervisor.running_s["w1"] = town["b2"].supervisor.running_s["w1"] = 9.5
     for pid, state in ((7, "STARTED"), (8, "LOST")):
         running = InstanceStatus(state=InstanceState.RUNNING, reason="", pids=(pid,))
@@ -62,7 +64,7 @@ def test_a_task_is_lost_with_a_worker_that_was_killed_and_started_again_at_once(
 
 @pytest.mark.parametrize("node", ["w1@b2", "w2@b1"])
 def test_an_earlier_worker_keeps_only_the_tasks_that_it_lists(town, node):
-    listening = take(town, told("started", node=node), told("started", "u2", node=node))
+    listening = take(town, task_event("started", node=node), task_event("started", "u2", node=node))
     name, branch = node.split("@")
     town[branch].supervisor.running_s[name] = 1.0  # the worker that ran u2 was killed
     town[branch].supervisor.listed[name] = ("u1",)
@@ -71,7 +73,7 @@ def test_an_earlier_worker_keeps_only_the_tasks_that_it_lists(town, node):
 
 def test_an_older_branch_is_asked_how_long_its_workers_have_run(town, monkeypatch):
     other, node = elsewhere(town)
-    listening = take(town, told("started", node=node))
+    listening = take(town, task_event("started", node=node))
 
     def unknown(*_, **__):
         raise NotSupported("no such call")
@@ -91,18 +93,18 @@ def test_a_task_that_is_acknowledged_late_is_delivered_again(town):
     other.tasks.late = {"late"}
     names = ("late", "soon")
     collector(town)[0].machine.missing = {"/srv/venv/bin/python"}
-    listening = take(town, *(told("started", each, node=node, name=each) for each in names))
+    listening = take(town, *(task_event("started", each, node=node, name=each) for each in names))
     for _ in range(3):
         assert polled(listening, *names) == ["PENDING", "LOST"]
     assert len(other.tasks.sources) == 1
 
 
 def test_what_a_worker_tells_while_its_application_is_asked_counts(town, monkeypatch):
-    listening = take(town, told("started", name="add"))
+    listening = take(town, task_event("started", name="add"))
     finder = listening.service.telemetry.lost_tasks
 
     def late_tasks(_app, _names):
-        listening.listeners.tell(BROKER, told("succeeded", after_s=0.5))
+        listening.listeners.tell(BROKER, task_event("succeeded", after_s=0.5))
         return ()
 
     monkeypatch.setattr(finder, "_late_tasks", late_tasks)
@@ -110,21 +112,21 @@ def test_what_a_worker_tells_while_its_application_is_asked_counts(town, monkeyp
 
 
 def test_the_worker_of_an_instance_that_is_deleted_may_finish_its_task(town):
-    listening = take(town, told("started", node="w9@b2"))
+    listening = take(town, task_event("started", node="w9@b2"))
     town["b2"].supervisor.running_s["w9"] = 99.0
     assert polled(listening) == ["STARTED"]
 
 
 def test_a_branch_that_does_not_tell_leaves_its_tasks_as_they_are(town):
     other, node = elsewhere(town)
-    listening = take(town, told("started", node=node))
+    listening = take(town, task_event("started", node=node))
     town.cut.add(str(other.records.branch_id))
     assert polled(listening) == ["STARTED"]
 
 
 def test_a_task_is_lost_when_another_branch_took_its_instance_over(town):
     other, node = elsewhere(town)
-    listening = take(town, told("started", node=node))
+    listening = take(town, task_event("started", node=node))
     town.change(str(other.records.branch_id), state=BranchState.FAILED)
     assert polled(listening) == ["STARTED"]
     listening.give_away(node.partition("@")[0], str(listening.records.branch_id))
@@ -132,7 +134,7 @@ def test_a_task_is_lost_when_another_branch_took_its_instance_over(town):
 
 
 def test_a_task_whose_end_may_have_been_missed_is_forgotten(town):
-    listening = take(town, told("started"))
+    listening = take(town, task_event("started"))
     listening.listeners.listening[BROKER.url].on_shed(3)
     listening.clock.advance(10.0)
     with pytest.raises(NotFound):
@@ -140,7 +142,7 @@ def test_a_task_whose_end_may_have_been_missed_is_forgotten(town):
 
 
 def test_a_branch_that_listens_no_more_concludes_nothing(town):
-    listening = take(town, told("started"))
+    listening = take(town, task_event("started"))
     town.change(str(listening.records.branch_id), state=BranchState.LEAVING)
     judge(*town.houses.values())
     assert polled(listening) == ["STARTED"]

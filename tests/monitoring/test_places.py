@@ -1,13 +1,13 @@
 """Host names of one broker count as one place."""
 
 import pytest
+from cyme.monitoring.namespaces import AGAIN_S, UNANSWERED_S, Namespaces
 
 from cyme.brokers.keys import broker_key
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
-from cyme.monitoring.places import AGAIN_S, UNANSWERED_S, Places
 from tests.controller.house import BROKER
-from tests.monitoring.telling import judge, told
+from tests.monitoring.telling import judge, task_event
 
 ONE, TWO, APART = (Broker(f"amqp://guest:guest@{host}/shop") for host in ("n1", "n2", "other"))
 LOCAL = Broker("amqp://guest:guest@localhost/shop")
@@ -20,11 +20,11 @@ class Ground:
         self.house = house
         self.words = {ONE: "cluster", TWO: "cluster", LOCAL: "cluster", APART: "apart"}
         self.asked = []
-        self.places = Places(
+        self.namespaces = Namespaces(
             identify=self.identify, records=house.records, clock=house.clock, default_broker=BROKER
         )
-        house.records.namespace_of = self.places.place_of
-        house.records.listen(self.places._on_records)
+        house.records.namespace_of = self.namespaces.namespace_of
+        house.records.listen(self.namespaces._on_records)
         house.members.change("b2", state=BranchState.FAILED)
 
     def identify(self, brokers):
@@ -34,10 +34,10 @@ class Ground:
     def use(self, *brokers):
         for broker in brokers:
             self.house.admin.apps.put(broker.hostname, {"broker": broker})
-        self.places.look()
+        self.namespaces.look()
 
-    def place(self, broker):
-        return self.places.place_of(broker_key(broker))
+    def namespace(self, broker):
+        return self.namespaces.namespace_of(broker_key(broker))
 
 
 @pytest.fixture
@@ -49,15 +49,15 @@ def test_only_names_that_could_be_one_place_are_compared_and_seldom(ground):
     ground.use(ONE)
     assert ground.asked == []
     ground.use(TWO, APART)
-    ground.places.look()
+    ground.namespaces.look()
     assert ground.asked == [{ONE, TWO, APART}]
-    assert ground.place(TWO) == broker_key(ONE) != ground.place(APART)
+    assert ground.namespace(TWO) == broker_key(ONE) != ground.namespace(APART)
 
 
 def test_a_place_goes_by_a_local_name_since_other_machines_cannot_reach_that(ground):
     ground.words[early := Broker("amqp://guest:guest@amqp/shop")] = "cluster"
     ground.use(early, LOCAL)
-    assert ground.place(early) == broker_key(LOCAL)
+    assert ground.namespace(early) == broker_key(LOCAL)
 
 
 def test_a_node_that_is_down_stays_in_its_place_until_it_says_otherwise(ground):
@@ -65,12 +65,12 @@ def test_a_node_that_is_down_stays_in_its_place_until_it_says_otherwise(ground):
     for down in (ONE, TWO):
         del ground.words[down]
         ground.house.clock.advance(AGAIN_S)
-        ground.places.look()
-        assert ground.place(TWO) == broker_key(ONE)
+        ground.namespaces.look()
+        assert ground.namespace(TWO) == broker_key(ONE)
     ground.words |= {ONE: "cluster", TWO: "on its own"}
     ground.house.clock.advance(UNANSWERED_S)
-    ground.places.look()
-    assert ground.place(TWO) == broker_key(TWO)
+    ground.namespaces.look()
+    assert ground.namespace(TWO) == broker_key(TWO)
 
 
 def test_one_listener_with_all_names_counts_the_events_of_a_place(ground):
@@ -78,7 +78,7 @@ def test_one_listener_with_all_names_counts_the_events_of_a_place(ground):
     ground.use(ONE, TWO)
     judge(house)
     assert [url for url in house.listeners.listening if "shop" in url] == [both.url]
-    house.listeners.tell(both, told("started"))
+    house.listeners.tell(both, task_event("started"))
     ledgers = house.service.telemetry.collecting.ledgers()
     assert sum(each.events for each in ledgers.values()) == 1
     assert ledgers[broker_key(TWO)] is ledgers[broker_key(ONE)]

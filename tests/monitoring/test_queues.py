@@ -58,7 +58,7 @@ class Watched(House):
         for watched in self.watch._watched.values():
             watched.poll()
 
-    def holds(self, name, depth, **more):
+    def has_queue(self, name, depth, **more):
         self.probes.statuses[name] = QueueStatus(depth=depth, **more)  # type: ignore[arg-type]
 
 
@@ -73,7 +73,7 @@ def house(monkeypatch):
 
 def test_tells_what_waits_in_declared_queues(house):
     house.declare("mails", "orders")
-    house.holds("mails", 7)
+    house.has_queue("mails", 7)
     house.poll()
     assert (house.row("mails").depth, house.row("orders").depth) == (7, 0)
     assert house.row("mails").broker == BROKER.masked_url
@@ -86,7 +86,7 @@ def test_tells_what_waits_in_declared_queues(house):
 def test_each_app_that_knows_a_queue_has_a_row_and_it_is_looked_at_once(house):
     house.declare("mails")
     house.declare("mails", app="bank")
-    house.holds("mails", 3)
+    house.has_queue("mails", 3)
     house.poll()
     assert {(row.app, row.depth) for row in house.watch.known()} == {("bank", 3), ("shop", 3)}
     assert house.probes.looks[-1] == (BROKER.url, ("mails",))
@@ -182,7 +182,7 @@ def test_a_broker_is_looked_at_more_often_while_somebody_asks(house):
 
 def test_looks_are_taken_by_themselves(house):
     house.declare("mails")
-    house.holds("mails", 4)
+    house.has_queue("mails", 4)
     house.watch.start()
     eventually(lambda: house.watch.known() and house.row("mails").depth == 4)
 
@@ -197,7 +197,7 @@ def test_a_question_gets_a_fresh_look_and_older_figures_show_their_age(house):
     house.declare("mails")
     house.watch.start()
     assert [row.depth for row in house.watch.rows()] == [0]
-    house.holds("mails", 4)
+    house.has_queue("mails", 4)
     house.clock.advance(20.0)
     assert (house.row("mails").depth, house.row("mails").age_s) == (0, 20.0)
     assert [(row.depth, row.age_s) for row in house.watch.rows()] == [(4, 0.0)]
@@ -211,7 +211,7 @@ def test_tasks_that_workers_have_taken_wait_too_and_idle_workers_are_not_asked(h
     house.ledger.take(WorkerEvent("w3@b1", now, online=True, active=0), now)
     take(house, 2, 0)  # w1 is silent, so its events count
     house.inspections.answers["w2@b1"] = WorkerAnswer(reserved=6)
-    house.holds("mails", 3)
+    house.has_queue("mails", 3)
     house.poll()
     assert (house.row("mails").reserved, house.row("mails").waiting) == (8, 11)
     assert house.inspections.asked[0] == ("w1@b1", "w2@b1")
@@ -229,7 +229,7 @@ def test_consumers_are_the_instances_that_run(house):
     house.poll()
 
     assert house.row("mails").consumers == 2
-    house.holds("mails", 1, consumers=9)  # a broker that counts them is believed
+    house.has_queue("mails", 1, consumers=9)  # a broker that counts them is believed
     house.poll()
     assert house.row("mails").consumers == 9
 
@@ -244,14 +244,12 @@ def take(house, count, start):
 
 def test_consumers_count_for_all_apps_however_they_reach_the_broker(house):
     options = BrokerOptions(transport="{'visibility_timeout': 9}")
-    house.records.find_application = lambda told: (
-        told.celery_app and Application(broker_options=options)
-    )
+    house.records.application = lambda spec: spec.celery_app and Application(broker_options=options)
     house.declare("mails")
     house.declare("mails", app="bank")
     house.admin.apps.put("bank", {"celery_app": "bank"})
     house.put("w1", queues=("mails",))
-    house.holds("mails", 3)
+    house.has_queue("mails", 3)
     house.poll()
     assert (house.row("mails").consumers, house.row("mails", "bank").consumers) == (1, 1)
 
@@ -260,11 +258,11 @@ def test_rates_follow_from_what_workers_take(house):
     house.declare("mails")
     house.put("w1", queues=["mails"])
     take(house, 5, 0)
-    house.holds("mails", 100)
+    house.has_queue("mails", 100)
     house.poll()
     house.clock.advance(10.0)
     take(house, 20, 100)
-    house.holds("mails", 110)
+    house.has_queue("mails", 110)
     house.poll()
 
     assert (house.row("mails").in_rate, house.row("mails").out_rate) == (3.0, 2.0)
@@ -276,7 +274,7 @@ def test_rates_and_ages_are_not_known_where_workers_do_not_tell_of_tasks(house):
     for _ in range(10):
         now = house.clock.wall()
         house.ledger.take(WorkerEvent("w1@b1", now, True, active=1), now)
-        house.holds("mails", 100, consumers=1)
+        house.has_queue("mails", 100, consumers=1)
         house.poll()
         house.clock.advance(30.0)
     row = house.row("mails")
@@ -286,7 +284,7 @@ def test_rates_and_ages_are_not_known_where_workers_do_not_tell_of_tasks(house):
 def test_that_strangers_consume_shows_where_the_broker_counts_nobody(house):
     house.declare("mails")
     for depth in (100, 60):
-        house.holds("mails", depth)
+        house.has_queue("mails", depth)
         house.poll()
         house.clock.advance(10.0)
     assert (house.row("mails").consumers, house.row("mails").out_rate) == (0, 4.0)
@@ -297,7 +295,7 @@ def test_rates_are_not_known_where_strangers_consume_too(house):
     house.put("w1", queues=["mails"])
     for _ in range(2):
         take(house, 5, 0)
-        house.holds("mails", 100, consumers=2)
+        house.has_queue("mails", 100, consumers=2)
         house.poll()
         house.clock.advance(10.0)
 
@@ -307,11 +305,11 @@ def test_rates_are_not_known_where_strangers_consume_too(house):
 def test_the_oldest_message_grows_older_between_two_looks_unless_it_says_its_age(house):
     house.declare("mails")
     for depth, wait_s in ((0, 10.0), (5, 20.0)):
-        house.holds("mails", depth, consumers=0)
+        house.has_queue("mails", depth, consumers=0)
         house.poll()
         house.clock.advance(wait_s)
     assert house.row("mails").oldest_s == pytest.approx(30.0)
-    house.holds("mails", 5, oldest_at=house.clock.wall() - 3600.0)
+    house.has_queue("mails", 5, oldest_at=house.clock.wall() - 3600.0)
     house.poll()
     assert house.row("mails").oldest_s == pytest.approx(3600.0)
 
@@ -323,7 +321,7 @@ def test_the_oldest_message_grows_older_between_two_looks_unless_it_says_its_age
 def test_a_queue_can_be_asked_and_purged_at_once(house, broker):
     house.declare("mails")
     house.poll()
-    house.holds("mails", 9)
+    house.has_queue("mails", 9)
     row = house.watch.ask(broker, "shop", "mails", timeout_s=T)
     assert (row.app, row.name, row.depth) == ("shop", "mails", 9)
     with pytest.raises(Conflict):
@@ -337,11 +335,11 @@ def test_who_asks_uses_a_login_of_its_own_and_hears_that_it_does_not_work(house)
     house.declare("mails")
     house.put("w1", queues=["mails"])
     house.poll()
-    house.holds("mails", 9)
+    house.has_queue("mails", 9)
     other = Broker("redis://:other@127.0.0.1:7000/0")
     assert broker_key(other) == broker_key(BROKER)
-    told = house.watch.ask(other, "shop", "mails", timeout_s=T)
-    assert (told.depth, told.consumers) == (9, 1)
+    answer = house.watch.ask(other, "shop", "mails", timeout_s=T)
+    assert (answer.depth, answer.consumers) == (9, 1)
     house.probes.down.add(other.url)
     with pytest.raises(BrokerUnavailable):
         house.watch.ask(other, "shop", "mails", timeout_s=T)

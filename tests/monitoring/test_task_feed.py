@@ -8,11 +8,11 @@ from cyme.events.event import EventFilter
 from cyme.monitoring import task_feed
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_feed import KEPT_MAX, LEASE_S, PER_S_MAX, TaskFeed, TaskPage
-from cyme.monitoring.task_filter import NOWHERE, WorkerPlace
+from cyme.monitoring.task_filter import NOWHERE, WorkerLocation
 from cyme.testing import FakeClock
 from tests.controller.house import BROKER
 from tests.controller.town import Town
-from tests.monitoring.telling import collector, gone, judge, judged, told
+from tests.monitoring.telling import collector, gone, judge, judged, task_event
 from tests.waiting import eventually
 
 #: The place before all events.
@@ -32,8 +32,8 @@ class Heard:
 
     def __init__(self):
         self.clock = FakeClock()
-        places = {"w1@b1": WorkerPlace("w1", "shop", "b1")}
-        self.feed = TaskFeed(self.clock, lambda node: places.get(node, NOWHERE), "b2")
+        locations = {"w1@b1": WorkerLocation("w1", "shop", "b1")}
+        self.feed = TaskFeed(self.clock, lambda node: locations.get(node, NOWHERE), "b2")
         self.recents = RecentTasks()
 
     def hear(self, *events):
@@ -41,7 +41,7 @@ class Heard:
             self.feed.put(self.recents.take(event), event)
 
     def hear_of(self, *numbers):
-        self.hear(*(told("received", f"u{number}", name="add") for number in numbers))
+        self.hear(*(task_event("received", f"u{number}", name="add") for number in numbers))
 
     def page(self, after=None, wait_s=0.0):
         return self.feed.page(after, wait_s=wait_s)
@@ -65,9 +65,9 @@ def test_events_are_kept_for_nobody_while_nobody_asks(heard):
 def test_an_event_tells_whose_it_is_and_no_more_than_is_known(heard):
     heard.page()
     heard.hear(
-        told("received", name="add", queue="q", retries=1),
-        told("failed", after_s=1, exception="ValueError('x')"),
-        told("started", "u2", node="celery@elsewhere"),
+        task_event("received", name="add", queue="q", retries=1),
+        task_event("failed", after_s=1, exception="ValueError('x')"),
+        task_event("started", "u2", node="celery@elsewhere"),
     )
     first, second, third = heard.page(NOTHING).events
     assert (first.kind, first.app, first.instance) == ("task.received", "shop", "w1")
@@ -127,12 +127,12 @@ def feed_of(house):
     return house.service.telemetry.task_feed
 
 
-def tell_until_seen(house, *seen):
+def send_until_seen(house, *seen):
     """Have the workers of a branch tell of tasks until all who watch have seen one."""
     number = itertools.count()
 
     def all_see():
-        house.listeners.tell(BROKER, told("received", f"u{next(number)}", name="add"))
+        house.listeners.tell(BROKER, task_event("received", f"u{next(number)}", name="add"))
         return all(seen)
 
     eventually(all_see)
@@ -156,7 +156,7 @@ def test_who_watches_any_branch_sees_what_the_collector_hears(town):
     for house in town.houses.values():
         house.service.telemetry.start()
     eventually(lambda: feed_of(listening).is_wanted)
-    tell_until_seen(listening, *seen)
+    send_until_seen(listening, *seen)
     assert {event.kind for events in seen for event in events} == {"task.received"}
     assert not feed_of(other).is_wanted
 
@@ -181,7 +181,7 @@ def test_a_collector_that_does_not_answer_is_asked_again_and_left_when_another_t
     eventually(lambda: len([1 for _, call in town.asked if call == "task_events_here"]) >= 2)
     gone(town, listening)
     judge(other)
-    tell_until_seen(other, came)
+    send_until_seen(other, came)
 
 
 def test_a_fault_ends_no_pulling(house, monkeypatch):
@@ -199,4 +199,4 @@ def test_a_fault_ends_no_pulling(house, monkeypatch):
     monkeypatch.setattr(feed_of(house), "page", page)
     came = watched(house)
     house.service.telemetry.start()
-    tell_until_seen(house, came)
+    send_until_seen(house, came)

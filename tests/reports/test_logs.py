@@ -55,15 +55,15 @@ def test_a_log_is_read_through_any_branch(town, through):
 
 def test_what_is_written_meanwhile_does_not_keep_a_reader_for_ever(town):
     town["b1"].logs.write("w1", *["x" * 99] * 3_000)
-    told = b""
+    received = b""
     for count, piece in enumerate(
         town["b2"].service.logs.open("w1", None, lines=None, since=None, follow=False)
     ):
         assert count < 100, "it goes on and on"
         town["b1"].logs.write("w1", *["y" * 99] * 1_000)
-        told += piece
-    assert told.startswith(b"x" * 99 + b"\n")
-    assert told.count(b"x" * 99) == 3_000
+        received += piece
+    assert received.startswith(b"x" * 99 + b"\n")
+    assert received.count(b"x" * 99) == 3_000
 
 
 @pytest.mark.parametrize("through", ["b1", "b2"])
@@ -103,10 +103,10 @@ def test_a_reader_that_is_behind_misses_nothing_when_the_worker_moves(town):
     reader.next()
     town["b1"].logs.write("w1", *["x" * 99] * 3_000)
     town["b1"].give_away("w1", "b2")
-    told = ""
-    while "runs on branch b2 now" not in told:
-        told += reader.next()
-    assert told.count("x" * 99) == 3_000
+    received = ""
+    while "runs on branch b2 now" not in received:
+        received += reader.next()
+    assert received.count("x" * 99) == 3_000
 
 
 def test_a_reader_waits_for_a_branch_that_is_away_and_goes_on_where_the_worker_is(town):

@@ -47,9 +47,9 @@ def test_each_branch_tells_what_all_workers_run_however_many_there_are(town, mon
         house.members.statuses["w2"] = (house.supervisor.status("w2"), 0.0)
         house.inspections.answers["w2@b2"] = WorkerAnswer()
     for house in town:
-        told = house.service.running_tasks.running()
-        assert [(each.instance, each.answers) for each in told] == [("w1", True), ("w2", True)]
-        assert [each.uuid for each in told[0].tasks] == ["a"]
+        reported = house.service.running_tasks.running()
+        assert [(each.instance, each.answers) for each in reported] == [("w1", True), ("w2", True)]
+        assert [each.uuid for each in reported[0].tasks] == ["a"]
 
 
 def test_the_branch_of_the_worker_reads_the_process_that_runs_the_task(town):

@@ -5,10 +5,10 @@ from cyme.models.records import Broker
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import SendOptions, WebhookRequest
 from cyme.monitoring import tasks
-from cyme.monitoring.task_filter import TaskFilter, WorkerPlace
+from cyme.monitoring.task_filter import TaskFilter, WorkerLocation
 from tests.controller.house import BROKER
 from tests.controller.town import Town
-from tests.monitoring.telling import collector, judged, leave, told
+from tests.monitoring.telling import collector, judged, leave, task_event
 from tests.waiting import eventually
 
 
@@ -30,9 +30,9 @@ def test_any_branch_tells_how_tasks_go(town):
     listening, _ = collector(town)
     listening.listeners.tell(
         BROKER,
-        told("succeeded", "u1"),
-        told("failed", "u2", exception="E()"),
-        told("retried", "u3"),
+        task_event("succeeded", "u1"),
+        task_event("failed", "u2", exception="E()"),
+        task_event("retried", "u3"),
     )
     for house in town.houses.values():
         totals = house.service.vitals.cluster().tasks
@@ -44,8 +44,8 @@ def test_any_branch_shows_the_tasks_that_were_seen_lately(town):
     for number in range(5):
         listening.listeners.tell(
             BROKER,
-            told("received", f"u{number}", number, name="add", queue="q"),
-            told("succeeded", f"u{number}", number + 0.5, runtime_s=0.5),
+            task_event("received", f"u{number}", number, name="add", queue="q"),
+            task_event("succeeded", f"u{number}", number + 0.5, runtime_s=0.5),
         )
     assert recent(other) == ["u4", "u3", "u2", "u1", "u0"]
     assert recent(other, limit=2) == ["u4", "u3"]
@@ -63,11 +63,11 @@ def test_a_task_that_nobody_saw_is_not_found(town):
 
 def test_what_the_collector_before_knew_is_told_with_what_the_next_one_knows(town):
     first, _ = collector(town)
-    first.listeners.tell(BROKER, told("received", name="add"), told("failed", "u0"))
+    first.listeners.tell(BROKER, task_event("received", name="add"), task_event("failed", "u0"))
     leave(town, first)
     second, _ = collector(town)
     assert second is not first
-    second.listeners.tell(BROKER, told("failed", after_s=2))
+    second.listeners.tell(BROKER, task_event("failed", after_s=2))
     for house in town.houses.values():
         assert recent(house) == ["u1", "u0"]
         assert house.service.vitals.cluster().tasks.failed == 2
@@ -78,7 +78,7 @@ def test_what_the_collector_before_knew_is_told_with_what_the_next_one_knows(tow
 
 def test_a_branch_that_cannot_be_asked_is_left_out(town):
     listening, other = collector(town)
-    listening.listeners.tell(BROKER, told("succeeded"))
+    listening.listeners.tell(BROKER, task_event("succeeded"))
     town.cut.add(str(listening.records.branch_id))
     assert recent(other) == []
     assert other.service.vitals.cluster().tasks.succeeded == 0
@@ -106,8 +106,8 @@ def test_a_queued_url_is_seen_before_a_worker_takes_it(town):
     listening, _ = collector(town)
     (ledger,) = listening.service.telemetry.collecting.ledgers().values()
     assert {each.worker for each in ledger.counts()} == {"cyme@b1", "cyme@b2", "cyme@b3"}
-    place = listening.service.telemetry.place_of("cyme@b2")
-    assert (place.branch, place.instance) == ("b2", None)
+    where = listening.service.telemetry.locate("cyme@b2")
+    assert (where.branch, where.instance) == ("b2", None)
 
 
 def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
@@ -115,7 +115,9 @@ def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
     town["b1"].admin.apps.put("shop", {"env": (("API_TOKEN", "hushhush"),)})
     town.gossip()
     listening, _ = collector(town)
-    listening.listeners.tell(BROKER, told("failed", node="cyme@b1", exception="E('hushhush')"))
+    listening.listeners.tell(
+        BROKER, task_event("failed", node="cyme@b1", exception="E('hushhush')")
+    )
     failed = listening.service.task_reports.find("u1")
     assert (failed.app, failed.instance) == ("shop", "cyme")
     assert "hushhush" not in failed.exception
@@ -124,7 +126,7 @@ def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
     telemetry = listening.service.telemetry
     (ledger,) = telemetry.collecting.ledgers().values()
     (sender,) = {each.worker for each in ledger.counts()} - {"cyme@b1"}
-    assert telemetry.place_of(sender) == WorkerPlace(branch=listening.records.branch_id)
+    assert telemetry.locate(sender) == WorkerLocation(branch=listening.records.branch_id)
 
 
 def test_many_are_told_of_at_once_and_a_collector_that_is_away_costs_only_that(town, monkeypatch):

@@ -11,7 +11,7 @@ from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.monitoring.history.tasks import writer
-from tests.monitoring.telling import collector, judged, leave, told
+from tests.monitoring.telling import collector, judged, leave, task_event
 
 
 @pytest.fixture
@@ -36,8 +36,8 @@ def hear(town, *numbers, **more):
     for number in numbers:
         listening.listeners.tell(
             BROKER,
-            told("received", f"u{number}", number, name="add", queue="q"),
-            told("succeeded", f"u{number}", number + 0.5, runtime_s=0.5, **more),
+            task_event("received", f"u{number}", number, name="add", queue="q"),
+            task_event("succeeded", f"u{number}", number + 0.5, runtime_s=0.5, **more),
         )
     listening.service.telemetry.history.write()
     return listening
@@ -75,11 +75,13 @@ def test_what_several_collectors_wrote_is_one_list_page_by_page(town):
 
 def test_a_task_that_ended_after_another_branch_took_over_runs_no_more(town):
     listening, _ = collector(town)
-    listening.listeners.tell(BROKER, *(told("started", uuid, name="add") for uuid in ("u1", "u2")))
+    listening.listeners.tell(
+        BROKER, *(task_event("started", uuid, name="add") for uuid in ("u1", "u2"))
+    )
     listening.service.telemetry.history.write(whole=True)
     hand_over(town)
     listening, _ = collector(town)
-    listening.listeners.tell(BROKER, told("succeeded", "u1", 1))
+    listening.listeners.tell(BROKER, task_event("succeeded", "u1", 1))
     for house in town.houses.values():
         assert pages(house, states=("STARTED",)) == [["u2"]]
         assert pages(house, names=("add",)) == [["u1", "u2"]]
@@ -126,7 +128,7 @@ def test_a_branch_of_an_earlier_version_is_asked_as_it_knows(town):
 def test_what_was_heard_since_it_was_written_counts(town):
     listening = hear(town, *range(9))
     for number in range(3, 9):
-        event = told("received", f"u{number}", 20 + number, retries=1)
+        event = task_event("received", f"u{number}", 20 + number, retries=1)
         listening.listeners.tell(BROKER, event)
     for house in town.houses.values():
         assert list(chain(*pages(house, limit=2, states=("SUCCESS",)))) == ["u2", "u1", "u0"]
@@ -136,7 +138,7 @@ def test_what_was_heard_since_it_was_written_counts(town):
 
 def test_a_search_through_much_that_is_out_of_date_ends_in_time(town, monkeypatch):
     listening = hear(town, *range(9))
-    listening.listeners.tell(BROKER, *(told("received", f"u{each}", 20) for each in range(9)))
+    listening.listeners.tell(BROKER, *(task_event("received", f"u{each}", 20) for each in range(9)))
     telemetry, asked = listening.service.telemetry, []
     search = telemetry.history.search
 
@@ -154,25 +156,27 @@ def test_a_search_through_much_that_is_out_of_date_ends_in_time(town, monkeypatc
 def test_a_failed_task_that_is_sent_again_waits_until_a_worker_takes_it(town, is_written):
     listening, other = collector(town)
     reports, history = other.service.task_reports, listening.service.telemetry.history
-    listening.listeners.tell(BROKER, told("received", "a", 100), told("failed", "a", 200.0))
+    listening.listeners.tell(
+        BROKER, task_event("received", "a", 100), task_event("failed", "a", 200.0)
+    )
     if is_written:
         history.write()
 
-    def mark_resent(at):
+    def set_resent(at):
         for ledger in listening.service.telemetry.collecting.ledgers().values():
-            ledger.recents.mark_resent("a", at)
+            ledger.recents.set_resent("a", at)
 
     def states():
         listed = (pages(other, states=(each,)) for each in ("FAILURE", "PENDING"))
         return reports.find("a").state, *listed
 
     assert states() == ("FAILURE", [["a"]], [[]])
-    mark_resent(WALL_S + 300.0)
+    set_resent(WALL_S + 300.0)
     assert states() == ("PENDING", [[]], [["a"]])
     assert pages(other, since=WALL_S + 250.0) == [["a"]]
     assert pages(other, until=WALL_S + 250.0) == [[]]
     history.write()
-    mark_resent(None)  # no queue has taken it
+    set_resent(None)  # no queue has taken it
     assert states() == ("FAILURE", [["a"]], [[]])
 
 
@@ -180,9 +184,9 @@ def test_a_task_is_shown_with_those_around_it(town):
     listening, other = collector(town)
     for uuid, more in {"r": {}, "a": {"parent": "r"}, "b": {"parent": "r"}}.items():
         root = "r" if more else ""
-        event = told("received", uuid, ord(uuid), name="add", root=root, **more)
+        event = task_event("received", uuid, ord(uuid), name="add", root=root, **more)
         listening.listeners.tell(BROKER, event)
-    failed = told("failed", "a", 200.0004, exception="E()", traceback="  in f")
+    failed = task_event("failed", "a", 200.0004, exception="E()", traceback="  in f")
     listening.listeners.tell(BROKER, failed)
     listening.service.telemetry.history.write()
     reports = other.service.task_reports

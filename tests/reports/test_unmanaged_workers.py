@@ -31,9 +31,9 @@ def test_a_worker_that_answers_is_compared_with_the_apps_of_its_queues(town):
     town["b2"].surveys.workers = {"w1@b2": old, "w1@laptop": old, "else@box": WorkerProfile()}
     found = listed(town)
     assert found.keys() == {"w1@laptop", "else@box"}
-    its = found["w1@laptop"]
-    assert (its.apps, its.shared_queues) == (("shop",), ("orders",))
-    assert its.missing_tasks == ("shop.charge",)
+    laptop = found["w1@laptop"]
+    assert (laptop.apps, laptop.shared_queues) == (("shop",), ("orders",))
+    assert laptop.missing_tasks == ("shop.charge",)
     assert found["else@box"].problems == ()
 
 

@@ -58,9 +58,9 @@ def test_who_cannot_be_asked_or_is_late_is_named_and_left_out(town, monkeypatch)
 
 def test_it_is_gathered_once_for_all_who_ask_at_about_the_same_time(town):
     house = town["b1"]
-    told = [gevent.spawn(house.service.vitals.cluster) for _ in range(10)]
-    gevent.joinall(told, timeout=5.0)
-    assert (len({id(each.value) for each in told}), len(town.asked)) == (1, 2)
+    reported = [gevent.spawn(house.service.vitals.cluster) for _ in range(10)]
+    gevent.joinall(reported, timeout=5.0)
+    assert (len({id(each.value) for each in reported}), len(town.asked)) == (1, 2)
     house.clock.advance(2.1)
     house.service.vitals.cluster()
     assert len(town.asked) == 4
@@ -135,11 +135,11 @@ def test_what_somebody_should_look_at_is_told_once_the_newest_first(town):
             since=since,
         )
 
-    told = {
+    reported = {
         "b1": (alert("new", 9.0, "b1"), alert("both", 5.0, "b1")),
         "b2": (alert("both", 4.0, "b2"), alert("old", 1.0, "b2")),
     }
-    for branch, alerts in told.items():
+    for branch, alerts in reported.items():
         town[branch].alerts = tuple(alerts)
     seen = town["b1"].service.vitals.cluster().alerts
     assert [each.id for each in seen] == ["b1 new", "b2 both", "b2 old"]

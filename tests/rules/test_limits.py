@@ -11,7 +11,7 @@ from cyme.models.limits import LimitUsage, TaskLimit, read_rate
 from cyme.models.policies import content_of
 from cyme.models.records import EPOCH_STAMP, Policy
 from cyme.worker_protocol.limits import definitions
-from tests.rules.monitoring.test_recent_tasks import RECEIVED, seen, told
+from tests.rules.monitoring.test_recent_tasks import RECEIVED, seen, task_event
 
 CALL = TaskLimit(task="call", at_once=2)
 
@@ -125,7 +125,7 @@ def test_a_limit_that_the_broker_does_not_permit_is_a_fault():
 
 
 def test_a_parked_task_is_pending_and_its_return_is_no_redelivery():
-    parked, again = told("parked", 2.0), told("received", 3.0, node="w2@b1")
+    parked, again = task_event("parked", 2.0), task_event("received", 3.0, node="w2@b1")
     assert seen(RECEIVED, parked).state == "PENDING"
     for task in (seen(RECEIVED, parked, again), seen(again, RECEIVED, parked)):
         assert (task.state, task.worker, task.deliveries) == ("RECEIVED", "w2@b1", 1)

@@ -207,17 +207,14 @@ def _of_scaling(service: Service) -> Iterator[Family]:
         ("cyme_scaling_workers_wanted", "wanted"),
         ("cyme_scaling_workers_needed", "needed"),
     ):
-        sums = [
-            (app, sum(getattr(each, figure) for each in members)) for app, members in apps.items()
-        ]
+        sums = [(app, sum(getattr(each, figure) for each in own)) for app, own in apps.items()]
         yield _family(metric, sums)
     waits = {
-        app: [each.wait_s for each in members if each.wait_s is not None]
-        for app, members in apps.items()
+        app: [each.wait_s for each in own if each.wait_s is not None] for app, own in apps.items()
     }
     yield _family(
         "cyme_scaling_wait_seconds",
-        [(app, max(waits_s)) for app, waits_s in waits.items() if waits_s],
+        [(app, max(each_s)) for app, each_s in waits.items() if each_s],
     )
 
 

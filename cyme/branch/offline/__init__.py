@@ -107,13 +107,13 @@ def open_directory(
 
 
 def _transport(path: Path, settings: Settings, broker: str | None, opened: ExitStack) -> InProcess:
-    place = BranchDirectory(path)
+    files = BranchDirectory(path)
     try:
-        place.open()
+        files.open()
     except DirectoryLocked:
         return _copied(path, settings, opened)
-    opened.callback(place.close)
-    branch = place.branch_id(None)
+    opened.callback(files.close)
+    branch = files.branch_id(None)
     url = settings.database
     if url is None:
         if not (path / DATABASE_FILE).is_file():

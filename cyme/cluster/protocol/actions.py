@@ -146,7 +146,7 @@ class Remember:
     branches: Mapping[str, str]
 
 
-ProtocolAction = (
+NodeAction = (
     Publish
     | Send
     | SendBack

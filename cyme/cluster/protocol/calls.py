@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from dataclasses import dataclass, replace
 
-from cyme.cluster.protocol.actions import Link, Perform, ProtocolAction, Send, SendBack, Settle
+from cyme.cluster.protocol.actions import Link, NodeAction, Perform, Send, SendBack, Settle
 from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.membership import LocalBranch
 from cyme.cluster.protocol.messages import Answer, Call
@@ -100,7 +100,7 @@ class CallTable:
         method: str,
         arguments: bytes,
         timeout_s: float,
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         """Ask the current life of a branch to perform a call.
 
         Exactly one ``Settle`` follows, within ``CALL_S_MAX``. ``call`` is a unique id of 32
@@ -126,20 +126,20 @@ class CallTable:
         self._asked[call] = _Asked(message, endpoint, now, now + budget_s, now + RESEND_S_FIRST)
         return [Send(endpoint, message)]
 
-    def on_answer(self, message: Answer) -> list[ProtocolAction]:
+    def on_answer(self, message: Answer) -> list[NodeAction]:
         asked = self._asked.get(message.id)
         if asked is None or asked.message.target != message.sender.branch:
             return []
         del self._asked[message.id]
         return [Settle(message.id, ok=message.ok, value=message.value)]
 
-    def on_gone(self, now: float, branch: BranchId) -> list[ProtocolAction]:
+    def on_gone(self, now: float, branch: BranchId) -> list[NodeAction]:
         return [
             self._in_doubt(asked, f"branch {branch!r} failed or left, {_age(now, asked)}")
             for asked in self._asked_of(branch)
         ]
 
-    def on_life(self, now: float, branch: BranchId, boot: int) -> list[ProtocolAction]:
+    def on_life(self, now: float, branch: BranchId, boot: int) -> list[NodeAction]:
         """Handle a branch's new life: settle the calls to its other lives as unanswered."""
         return [
             self._in_doubt(asked, f"branch {branch!r} was restarted, {_age(now, asked)}")
@@ -149,7 +149,7 @@ class CallTable:
 
     # --- calls of others ------------------------------------------------------------------------
 
-    def on_call(self, now: float, link: Link, message: Call) -> list[ProtocolAction]:
+    def on_call(self, now: float, link: Link, message: Call) -> list[NodeAction]:
         """Handle a call of another branch, which may be a retry.
 
         A call to another branch, or to another life of this one, is dropped. The caller learns from
@@ -182,7 +182,7 @@ class CallTable:
 
     def on_performed(
         self, now: float, call: str, *, ok: bool, value: bytes, reads: bool = False
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         performing = self._performing.pop(call, None)
         if performing is None:
             return []
@@ -193,12 +193,12 @@ class CallTable:
 
     # --- time -----------------------------------------------------------------------------------
 
-    def on_tick(self, now: float) -> list[ProtocolAction]:
+    def on_tick(self, now: float) -> list[NodeAction]:
         """Forget expired state, settle the calls that timed out, and resend unanswered ones."""
         while self._performing and next(iter(self._performing.values())).until <= now:
             self._performing.popitem(last=False)
         self._done.forget(now)
-        actions: list[ProtocolAction] = []
+        actions: list[NodeAction] = []
         for asked in list(self._asked.values()):
             if now >= asked.deadline:
                 after_s = asked.deadline - asked.asked_at

@@ -7,7 +7,7 @@ sync.
 
 from __future__ import annotations
 
-from cyme.cluster.protocol.actions import Link, MergeRecords, ProtocolAction
+from cyme.cluster.protocol.actions import Link, MergeRecords, NodeAction
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.gossip import GossipOutbox
 from cyme.cluster.protocol.item_table import ItemTable, is_plausible
@@ -69,7 +69,7 @@ class ItemExchange:
         syncs: SyncSchedule,
         outbox: GossipOutbox,
         peers: Peers,
-        actions: list[ProtocolAction],
+        actions: list[NodeAction],
     ) -> None:
         self._cluster = cluster
         self._me = cluster.local

@@ -16,7 +16,7 @@ Laws:
 
 from __future__ import annotations
 
-from cyme.cluster.protocol.actions import Halt, Link, ProtocolAction, ReportEvent, Send, SendBack
+from cyme.cluster.protocol.actions import Halt, Link, NodeAction, ReportEvent, Send, SendBack
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.failure_detector import LocalHealth
 from cyme.cluster.protocol.gossip import GossipOutbox
@@ -55,7 +55,7 @@ class Identity:
         health: LocalHealth,
         pings: Pings,
         outbox: GossipOutbox,
-        actions: list[ProtocolAction],
+        actions: list[NodeAction],
     ) -> None:
         self._cluster = cluster
         self._me = cluster.local

@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from cyme.cluster.protocol.actions import Abandon, Prepare, ProtocolAction, ReportEvent, Write
+from cyme.cluster.protocol.actions import Abandon, NodeAction, Prepare, ReportEvent, Write
 from cyme.cluster.protocol.cluster_state import ClusterState, Configuration
 from cyme.cluster.protocol.ownership_policy import (
     OwnershipPolicy,
@@ -115,14 +115,14 @@ class Migrations:
 
     # --- inputs ---------------------------------------------------------------------------------
 
-    def on_tick(self, now: float) -> list[ProtocolAction]:
+    def on_tick(self, now: float) -> list[NodeAction]:
         if now >= self._next_look:
             self._next_look = now + POLL_S
             self._look(now)
         if not self._migrations or not self._is_settled(now):
             return []
         due = [one for one in self._migrations.values() if now >= one.due]
-        actions: list[ProtocolAction] = []
+        actions: list[NodeAction] = []
         room = self._room() if due else Room(0, 0)
         for one in due:
             waited = one.stage is _Stage.QUEUED
@@ -131,7 +131,7 @@ class Migrations:
                 room = Room(room.slots - 1, room.instances - 1)
         return actions
 
-    def take(self, now: float, instance: Instance) -> list[ProtocolAction]:
+    def take(self, now: float, instance: Instance) -> list[NodeAction]:
         """Begin a move to this branch; an ``Abandon`` action reports that it failed."""
         record = _latest(self._view.instance(instance.name), instance)
         one = self._migrations.get(record.name)
@@ -151,7 +151,7 @@ class Migrations:
 
     def on_standby(
         self, now: float, instance: Instance, *, running: bool, why: str
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         """Handle the result of a ``Prepare``; abandon a worker that is no longer wanted."""
         one = self._migrations.get(instance.name)
         if one is None:
@@ -165,9 +165,7 @@ class Migrations:
         one.stage, one.due = _Stage.READY, now
         return self._write(now, one) if self._is_settled(now) else []
 
-    def on_applied(
-        self, now: float, before: Instance | None, after: Instance
-    ) -> list[ProtocolAction]:
+    def on_applied(self, now: float, before: Instance | None, after: Instance) -> list[NodeAction]:
         """Handle a changed record: finish or give up its migration, or notice a lost instance."""
         one = self._migrations.get(after.name)
         if one is None:
@@ -184,7 +182,7 @@ class Migrations:
             return self._unwritten(now, one, pause_s=0.0)
         return []
 
-    def on_not_written(self, now: float, instance: Instance) -> list[ProtocolAction]:
+    def on_not_written(self, now: float, instance: Instance) -> list[NodeAction]:
         one = self._migrations.get(instance.name)
         if one is None or one.stage is not _Stage.WRITING or instance.epoch != one.epoch:
             return []
@@ -213,7 +211,7 @@ class Migrations:
                     record=record, kept=kept, due=now, failures=rest.failures
                 )
 
-    def _lost(self, now: float, before: Instance | None, after: Instance) -> list[ProtocolAction]:
+    def _lost(self, now: float, before: Instance | None, after: Instance) -> list[NodeAction]:
         """Handle the loss of an instance to another branch; keep the worker if this is its home."""
         me = self._view.me
         if before is None or (before.owner, before.generation) != (me, after.generation):
@@ -236,7 +234,7 @@ class Migrations:
         owned = self._view.owned(self._view.me) + len(self._migrations)
         return owned >= self._view.profile.instances_max
 
-    def _stay(self, now: float, record: Instance) -> list[ProtocolAction]:
+    def _stay(self, now: float, record: Instance) -> list[NodeAction]:
         """Make this branch, which owns an instance already, its home."""
         if record.home == self._view.me:
             return []
@@ -247,7 +245,7 @@ class Migrations:
 
     # --- one move -------------------------------------------------------------------------------
 
-    def _go_on(self, now: float, one: _Migration, room: Room) -> list[ProtocolAction]:
+    def _go_on(self, now: float, one: _Migration, room: Room) -> list[NodeAction]:
         match one.stage:
             case _Stage.QUEUED:
                 return self._begin(now, one, room)
@@ -258,7 +256,7 @@ class Migrations:
                 return self._prepare(now, one)  # its worker may have ended meanwhile
         return self._unwritten(now, one, pause_s=0.0)
 
-    def _begin(self, now: float, one: _Migration, room: Room) -> list[ProtocolAction]:
+    def _begin(self, now: float, one: _Migration, room: Room) -> list[NodeAction]:
         is_late = one.moves and now >= one.ends
         if is_late or not takes(self._view):
             why_not = "it waited too long behind other moves" if is_late else _DRAINED
@@ -267,7 +265,7 @@ class Migrations:
             return self._give_up(now, one, "this branch is full", self._policy.retry_s)
         return self._prepare(now, one) if room.slots > 0 else []
 
-    def _prepare(self, now: float, one: _Migration) -> list[ProtocolAction]:
+    def _prepare(self, now: float, one: _Migration) -> list[NodeAction]:
         app = self._view.app(one.record.app)
         if app is None:
             one.due = now + self._policy.settle_s
@@ -277,7 +275,7 @@ class Migrations:
         one.stage, one.due = _Stage.PREPARING, now + self._policy.prepare_s
         return [Prepare(one.record)]
 
-    def _write(self, now: float, one: _Migration) -> list[ProtocolAction]:
+    def _write(self, now: float, one: _Migration) -> list[NodeAction]:
         if not takes(self._view):
             return self._give_up(now, one, _DRAINED)
         one.stage, one.due = _Stage.WRITING, now + self._policy.write_s
@@ -285,7 +283,7 @@ class Migrations:
         me = self._view.me
         return [Write(replace(one.record, owner=me, home=me, epoch=one.epoch))]
 
-    def _unwritten(self, now: float, one: _Migration, pause_s: float) -> list[ProtocolAction]:
+    def _unwritten(self, now: float, one: _Migration, pause_s: float) -> list[NodeAction]:
         one.writes += 1
         if one.writes >= self._policy.tries_max:
             why = "the change of owner could not be stored"
@@ -293,7 +291,7 @@ class Migrations:
         one.stage, one.due = _Stage.READY, now + pause_s
         return []
 
-    def _failed(self, now: float, one: _Migration, why: str) -> list[ProtocolAction]:
+    def _failed(self, now: float, one: _Migration, why: str) -> list[NodeAction]:
         doublings = min(one.failures, DOUBLINGS_MAX)
         pause_s = min(self._policy.retry_s * 2**doublings, self._policy.retry_s_max)
         one.failures += 1
@@ -302,7 +300,7 @@ class Migrations:
         one.stage, one.due = _Stage.QUEUED, now + pause_s
         return [_event(_kind(one, "not-"), why, one.record, again_s=pause_s)]
 
-    def _done(self, one: _Migration, latest: Instance) -> list[ProtocolAction]:
+    def _done(self, one: _Migration, latest: Instance) -> list[NodeAction]:
         del self._migrations[latest.name]
         self._rests.pop(latest.name, None)
         if latest.generation != one.record.generation:
@@ -322,7 +320,7 @@ class Migrations:
 
     def _give_up(
         self, now: float, one: _Migration, why: str, pause_s: float = 0.0
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         record = one.record
         self._migrations.pop(record.name, None)
         self._rests[record.name] = _Rest(

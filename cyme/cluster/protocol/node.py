@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
-from cyme.cluster.protocol.actions import Link, ProtocolAction, Publish, ReportEvent, Settle
+from cyme.cluster.protocol.actions import Link, NodeAction, Publish, ReportEvent, Settle
 from cyme.cluster.protocol.calls import CallTable
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.exchange import ItemExchange
@@ -88,7 +88,7 @@ class Node:
     def __init__(self, settings: NodeSettings, records: Iterable[Record]) -> None:
         me = LocalBranch(settings.branch, settings.boot, settings.profile)
         self._me = me
-        self._actions: list[ProtocolAction] = []
+        self._actions: list[NodeAction] = []
         self._random = Random(settings.seed)  # noqa: S311 - not used for secrets
         self.cluster = ClusterState(me, records, fenced=bool(settings.known))
         self._joining = Joining(settings.joins, settings.known)
@@ -126,14 +126,14 @@ class Node:
 
     # --- time -----------------------------------------------------------------------------------
 
-    def start(self, now: float) -> list[ProtocolAction]:
+    def start(self, now: float) -> list[NodeAction]:
         self._ticked_at = self._next_heartbeat = now
         self.cluster.fence.start(now)
         self._syncs.start(now)
         self._peers.start(now)
         return self._done(now)
 
-    def on_tick(self, now: float) -> list[ProtocolAction]:
+    def on_tick(self, now: float) -> list[NodeAction]:
         """Do the work that is due. After a stall, pass in the waiting messages first."""
         self._check_lateness(now)
         self._peers.on_tick(now)
@@ -152,7 +152,7 @@ class Node:
             self._actions += self.ownership.on_tick(now)
         return self._done(now)
 
-    def on_slept(self, now: float, slept_s: float) -> list[ProtocolAction]:
+    def on_slept(self, now: float, slept_s: float) -> list[NodeAction]:
         """Handle a sleep of the machine, which the monotonic clock does not count."""
         self._raise_fence(
             now, f"this machine slept for {slept_s:.0f} s, or its clock was set ahead"
@@ -192,7 +192,7 @@ class Node:
 
     # --- messages -------------------------------------------------------------------------------
 
-    def on_message(self, now: float, link: Link | None, message: Message) -> list[ProtocolAction]:
+    def on_message(self, now: float, link: Link | None, message: Message) -> list[NodeAction]:
         """Handle a message; ``link`` leads back to its sender, and is None if it was published."""
         if message.sender.branch != self._me.id:
             self.cluster.fence.heard()
@@ -202,7 +202,7 @@ class Node:
             self._peers.identity.on_message(now, link, message)
         return self._done(now)
 
-    def on_found(self, now: float, endpoint: str) -> list[ProtocolAction]:
+    def on_found(self, now: float, endpoint: str) -> list[NodeAction]:
         self._peers.on_found(endpoint)
         return self._done(now)
 
@@ -223,9 +223,7 @@ class Node:
 
     # --- records --------------------------------------------------------------------------------
 
-    def on_applied(
-        self, now: float, records: Sequence[Record], *, here: bool
-    ) -> list[ProtocolAction]:
+    def on_applied(self, now: float, records: Sequence[Record], *, here: bool) -> list[NodeAction]:
         """Handle records that were stored and applied; ``here`` means this branch wrote them."""
         for record in records:
             before = self.cluster.table.get(key_of(record))
@@ -256,31 +254,31 @@ class Node:
         for record in records:
             self.cluster.forget(record)
 
-    def on_status(self, now: float, instance: str, status: InstanceStatus) -> list[ProtocolAction]:
+    def on_status(self, now: float, instance: str, status: InstanceStatus) -> list[NodeAction]:
         self._exchange.statuses.on_status(instance, status)
         return self._done(now)
 
     # --- ownership ------------------------------------------------------------------------------
 
-    def on_not_written(self, now: float, instance: Instance) -> list[ProtocolAction]:
+    def on_not_written(self, now: float, instance: Instance) -> list[NodeAction]:
         self._actions += self.ownership.on_not_written(now, instance)
         return self._done(now)
 
     def on_examined(
         self, now: float, instance: Instance, verdict: Verdict, why: str = ""
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         self._check_stall(now)
         self._actions += self.ownership.on_examined(now, instance, verdict, why)
         return self._done(now)
 
     def on_standby(
         self, now: float, instance: Instance, *, running: bool, why: str = ""
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         self._check_stall(now)
         self._actions += self.ownership.on_standby(now, instance, running=running, why=why)
         return self._done(now)
 
-    def take(self, now: float, instance: Instance) -> list[ProtocolAction]:
+    def take(self, now: float, instance: Instance) -> list[NodeAction]:
         """Begin to move an instance here, at the request of its living owner."""
         self._check_stall(now)
         self._actions += self.ownership.take(now, instance)
@@ -297,7 +295,7 @@ class Node:
         method: str,
         arguments: bytes,
         timeout_s: float,
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         """Ask another branch to perform a call; exactly one ``Settle`` follows by the deadline."""
         member = self.cluster.members.get(target)
         if member is None or not member.present:
@@ -317,45 +315,45 @@ class Node:
 
     def on_performed(
         self, now: float, call: str, *, ok: bool, value: bytes, reads: bool = False
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         self._actions += self._calls.on_performed(now, call, ok=ok, value=value, reads=reads)
         return self._done(now)
 
     # --- this branch's state, and the deletion of others ----------------------------------------
 
-    def change_profile(self, now: float, profile: Profile) -> list[ProtocolAction]:
+    def change_profile(self, now: float, profile: Profile) -> list[NodeAction]:
         """Announce a new profile of this branch. The endpoints and the nonce must not change."""
         self._me.profile = profile
         self._peers.identity.announce_change()
         return self._done(now)
 
-    def leave(self, now: float) -> list[ProtocolAction]:
+    def leave(self, now: float) -> list[NodeAction]:
         """Announce that this branch is about to stop. Its workers stay, and it is expected back."""
         self._me.state = BranchState.LEAVING
         self._peers.identity.announce_change()
         return self._done(now)
 
-    def left(self, now: float) -> list[ProtocolAction]:
+    def left(self, now: float) -> list[NodeAction]:
         """Announce that this branch has stopped, and flush all gossip.
 
         The messages are sent three times, because no branch can sync with this one afterwards.
         """
         self._me.state = BranchState.LEFT
         self._peers.identity.announce_change()
-        last: list[ProtocolAction] = []
+        last: list[NodeAction] = []
         while self._outbox.waits:
             last.append(Publish(self._outbox.flush(now)))
         self._actions += last * 3
         return self._done(now)
 
-    def delete_branch(self, now: float, branch: str) -> list[ProtocolAction]:
+    def delete_branch(self, now: float, branch: str) -> list[NodeAction]:
         """Declare that an absent branch is permanently gone; a present branch is not affected."""
         self._peers.delete(now, branch)
         return self._done(now)
 
     # --- the end of every input -----------------------------------------------------------------
 
-    def _done(self, now: float) -> list[ProtocolAction]:
+    def _done(self, now: float) -> list[NodeAction]:
         """Return the actions of an input, with those that follow from what it changed."""
         self._actions += self._exchange.merges.begin()
         self._peers.follow_changes(now)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cyme.cluster.protocol.actions import ProtocolAction, Write
+from cyme.cluster.protocol.actions import NodeAction, Write
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.migration import Migrations
 from cyme.cluster.protocol.ownership_policy import (
@@ -42,7 +42,7 @@ class Ownership:
         self.on_examined = self._takeovers.on_examined
         self.on_standby = self._migrations.on_standby
 
-    def on_tick(self, now: float) -> list[ProtocolAction]:
+    def on_tick(self, now: float) -> list[NodeAction]:
         """Look for instances to take, and give up the attempts that timed out.
 
         Call this while the branch is fenced, too. It then finds the instances that are away from
@@ -51,18 +51,16 @@ class Ownership:
         actions = self._migrations.on_tick(now) + self._rehome(now)
         return actions + self._takeovers.on_tick(now, self._migrations.names)
 
-    def on_applied(
-        self, now: float, before: Instance | None, after: Instance
-    ) -> list[ProtocolAction]:
+    def on_applied(self, now: float, before: Instance | None, after: Instance) -> list[NodeAction]:
         """Handle a record that any branch changed. The view must already contain it."""
         actions = self._takeovers.on_applied(after)
         return actions + self._migrations.on_applied(now, before, after)
 
-    def on_not_written(self, now: float, instance: Instance) -> list[ProtocolAction]:
+    def on_not_written(self, now: float, instance: Instance) -> list[NodeAction]:
         actions = self._takeovers.on_not_written(now, instance)
         return actions + self._migrations.on_not_written(now, instance)
 
-    def take(self, now: float, instance: Instance) -> list[ProtocolAction]:
+    def take(self, now: float, instance: Instance) -> list[NodeAction]:
         """Begin to move an instance here, at the request of its living owner.
 
         The move ends with ``instance`` owned here, or with ``Abandon``.
@@ -70,7 +68,7 @@ class Ownership:
         self._takeovers.drop(instance.name)
         return self._migrations.take(now, instance)
 
-    def _rehome(self, now: float) -> list[ProtocolAction]:
+    def _rehome(self, now: float) -> list[NodeAction]:
         """Make this branch the home of the instances that it owns and whose home was deleted.
 
         Those instances must stay where they run, even if the deleted branch returns. Only the owner

@@ -9,7 +9,7 @@ from random import Random
 from cyme.cluster.protocol.actions import (
     Link,
     Listen,
-    ProtocolAction,
+    NodeAction,
     Remember,
     ReportEvent,
     Send,
@@ -58,7 +58,7 @@ class Peers:
         syncs: SyncSchedule,
         calls: CallTable,
         random: Random,
-        actions: list[ProtocolAction],
+        actions: list[NodeAction],
     ) -> None:
         self._cluster = cluster
         self._me = cluster.local

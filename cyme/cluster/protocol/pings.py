@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cyme.cluster.protocol.actions import Link, ProtocolAction, Send
+from cyme.cluster.protocol.actions import Link, NodeAction, Send
 from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.membership import LocalBranch
 from cyme.cluster.protocol.messages import Ping, Pong
@@ -70,7 +70,7 @@ class Pings:
             return None
         return self._sent.pop(number)
 
-    def confront(self, now: float, statement: Statement) -> list[ProtocolAction]:
+    def confront(self, now: float, statement: Statement) -> list[NodeAction]:
         if not self.may_confront(now, statement.branch):
             return []
         return [Send(statement.profile.calls_at, self.ping(now, statement.branch, statement))]

@@ -26,7 +26,7 @@ from itertools import chain, islice, zip_longest
 from random import Random
 from typing import TypeVar
 
-from cyme.cluster.protocol.actions import Link, ProtocolAction, Send, SendBack
+from cyme.cluster.protocol.actions import Link, NodeAction, Send, SendBack
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.item_table import ItemTable
 from cyme.cluster.protocol.latest import Latest
@@ -109,7 +109,7 @@ class Sync:
             ),
         )
 
-    def on_digest(self, link: Link, message: Digest) -> list[ProtocolAction]:
+    def on_digest(self, link: Link, message: Digest) -> list[NodeAction]:
         table = self._table
         if table.is_known_to(message):
             return []
@@ -126,7 +126,7 @@ class Sync:
             )
         ]
 
-    def on_buckets(self, link: Link, message: Buckets) -> list[ProtocolAction]:
+    def on_buckets(self, link: Link, message: Buckets) -> list[NodeAction]:
         if len(message.digests) != BUCKETS:
             return []
         table = self._table
@@ -151,7 +151,7 @@ class Sync:
             for buckets, summaries in islice(self._summarized(differing), MESSAGES_MAX)
         ]
 
-    def on_summaries(self, link: Link, message: Summaries) -> list[ProtocolAction]:
+    def on_summaries(self, link: Link, message: Summaries) -> list[NodeAction]:
         """Send the items that differ or that the peer lacks, and request the peer's versions."""
         table = self._table
         theirs = dict(message.summaries)
@@ -160,7 +160,7 @@ class Sync:
         lacked = (key for bucket in valid for key in table.keys_in(bucket) if key not in theirs)
         return self._items(link, chain(differing, lacked), wanted=differing)
 
-    def on_items(self, link: Link, message: Items) -> tuple[list[Item], list[ProtocolAction]]:
+    def on_items(self, link: Link, message: Items) -> tuple[list[Item], list[NodeAction]]:
         """Handle received items, and send the items that the peer requested.
 
         Returns:
@@ -199,9 +199,7 @@ class Sync:
         if batch:
             yield batch, summaries
 
-    def _items(
-        self, link: Link, keys: Iterable[Key], *, wanted: Iterable[Key]
-    ) -> list[ProtocolAction]:
+    def _items(self, link: Link, keys: Iterable[Key], *, wanted: Iterable[Key]) -> list[NodeAction]:
         items = (item for key in keys if (item := self._table.get(key)) is not None)
         pairs = zip_longest(
             _parts(items, self._size_of, ITEMS_MAX, ITEMS_BYTES_MAX),
@@ -241,8 +239,8 @@ class SyncSchedule:
         """Queue a sync with a branch that may have items that this one missed."""
         self._soon.setdefault(branch, None)
 
-    def on_tick(self, now: float) -> list[ProtocolAction]:
-        actions: list[ProtocolAction] = []
+    def on_tick(self, now: float) -> list[NodeAction]:
+        actions: list[NodeAction] = []
         present = self._members.present()
         if present and self._fence.wants_round(now):
             actions += self._begin_round(now, self._random.choice(present))
@@ -257,10 +255,10 @@ class SyncSchedule:
                 actions.append(self._begin(now, self._random.choice(present)))
         return actions
 
-    def begin_first(self, now: float, member: Member) -> list[ProtocolAction]:
+    def begin_first(self, now: float, member: Member) -> list[NodeAction]:
         return self._begin_round(now, member) if self._fence.up else [self._begin(now, member)]
 
-    def on_buckets(self, now: float, link: Link, message: Buckets) -> list[ProtocolAction]:
+    def on_buckets(self, now: float, link: Link, message: Buckets) -> list[NodeAction]:
         """Send the summaries of the differing buckets. A fenced branch follows them with a ping."""
         actions = self.sync.on_buckets(link, message)
         peer = message.sender.branch
@@ -270,7 +268,7 @@ class SyncSchedule:
             actions.append(SendBack(link, ping))
         return actions
 
-    def _begin(self, now: float, member: Member) -> ProtocolAction:
+    def _begin(self, now: float, member: Member) -> NodeAction:
         ages = (
             (each.id, round(now - each.heard_at, 1))
             for each in self._members.present()
@@ -278,7 +276,7 @@ class SyncSchedule:
         )
         return self.sync.begin(member.calls_at, ages)
 
-    def _begin_round(self, now: float, member: Member) -> list[ProtocolAction]:
+    def _begin_round(self, now: float, member: Member) -> list[NodeAction]:
         ping = self._pings.ping(now, member.id)
         self._fence.begin_round(now, member.id, ping.number)
         return [self._begin(now, member), Send(member.calls_at, ping)]

@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from cyme.cluster.protocol.actions import Examine, ProtocolAction, ReportEvent, Write
+from cyme.cluster.protocol.actions import Examine, NodeAction, ReportEvent, Write
 from cyme.cluster.protocol.cluster_state import ClusterState, Configuration
 from cyme.cluster.protocol.ownership_policy import (
     OwnershipPolicy,
@@ -92,7 +92,7 @@ class Takeovers:
     def drop(self, name: str) -> None:
         self._takeovers.pop(name, None)
 
-    def on_tick(self, now: float, taken: Collection[str]) -> list[ProtocolAction]:
+    def on_tick(self, now: float, taken: Collection[str]) -> list[NodeAction]:
         """Begin to examine the instances that are due, except those in ``taken``."""
         if self._began is None:
             self._began = self._next_look = now
@@ -117,7 +117,7 @@ class Takeovers:
 
     def on_examined(
         self, now: float, instance: Instance, verdict: Verdict, why: str
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         """Take over an instance that is free; otherwise try again later."""
         takeover = self._takeovers.get(instance.name)
         if (
@@ -143,7 +143,7 @@ class Takeovers:
         detail = f"{self._fate(owner)}, but {reason}: {why}"
         return self._put_off(now, takeover, pause_s, verdict, detail)
 
-    def on_applied(self, after: Instance) -> list[ProtocolAction]:
+    def on_applied(self, after: Instance) -> list[NodeAction]:
         takeover = self._takeovers.get(after.name)
         if takeover is None:
             return []
@@ -166,7 +166,7 @@ class Takeovers:
             )
         ]
 
-    def on_not_written(self, now: float, instance: Instance) -> list[ProtocolAction]:
+    def on_not_written(self, now: float, instance: Instance) -> list[NodeAction]:
         takeover = self._takeovers.get(instance.name)
         if takeover is None or not takeover.writing or instance.epoch != takeover.record.epoch + 1:
             return []
@@ -227,7 +227,7 @@ class Takeovers:
 
     # --- one takeover ---------------------------------------------------------------------------
 
-    def _begin(self, now: float, name: str, rank: int) -> list[ProtocolAction]:
+    def _begin(self, now: float, name: str, rank: int) -> list[NodeAction]:
         record = self._view.instance(name)
         assert record is not None
         takeover = _Takeover(
@@ -239,7 +239,7 @@ class Takeovers:
         self._takeovers[name] = takeover
         return [Examine(record)]
 
-    def _take_over(self, now: float, takeover: _Takeover) -> list[ProtocolAction]:
+    def _take_over(self, now: float, takeover: _Takeover) -> list[NodeAction]:
         record, me = takeover.record, self._view.me
         room = self._view.profile.instances_max > self._view.owned(me)
         gone = self._grace_s(record) is not None
@@ -261,7 +261,7 @@ class Takeovers:
         is_unknown = self._view.state(home) is None and now >= since + self._policy.forget_s
         return is_unknown or home in self._view.deleted()
 
-    def _expire(self, now: float) -> list[ProtocolAction]:
+    def _expire(self, now: float) -> list[NodeAction]:
         reason = "this branch could not find out in time whether it may take it over"
         return [
             action
@@ -274,7 +274,7 @@ class Takeovers:
 
     def _put_off(
         self, now: float, takeover: _Takeover, pause_s: float, cause: str, reason: str
-    ) -> list[ProtocolAction]:
+    ) -> list[NodeAction]:
         """Postpone a takeover, and report the reason unless it is the same as last time."""
         record = takeover.record
         self._takeovers.pop(record.name, None)

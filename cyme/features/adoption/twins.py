@@ -80,11 +80,11 @@ class Twins(UseCases):
         base = app.spec if app is not None else WorkerSpec()
         given = _parameters(worker, wish, app, notes)
         check_changes(given)
-        told = spec_with(WorkerSpec(), given).over(base)
-        self._applications.load_here(told, timeout_s - ANSWER_S)
-        application = self._records.find_application(told) or Application()
-        broker = told.broker or application.broker or self._default_broker
-        spec = replace(told, broker=replace(broker, options=application.broker_options))
+        own_spec = spec_with(WorkerSpec(), given).over(base)
+        self._applications.load_here(own_spec, timeout_s - ANSWER_S)
+        application = self._records.application(own_spec) or Application()
+        broker = own_spec.broker or application.broker or self._default_broker
+        spec = replace(own_spec, broker=replace(broker, options=application.broker_options))
         profile = self._profile(worker, workers, spec)
         _check_tasks(worker, profile, application)
         is_own = profile.pid == worker.reported_pid
@@ -99,16 +99,18 @@ class Twins(UseCases):
         if application.is_direct:
             notes.append("Tasks for the old worker's own queue (worker_direct) will not be run.")
         shared = {} if app else {name: given[name] for name in _OF_APPS if name in given}
-        its = spec_with(base, shared)
+        common = spec_with(base, shared)
         own = {
             name: value
             for name, value in given.items()
-            if name.endswith("concurrency") or spec_with(its, {name: value}) != its
+            if name.endswith("concurrency") or spec_with(common, {name: value}) != common
         }
         if "env" in own:
-            own |= unset_for(dict(its.env or ()), own["env"])
+            own |= unset_for(dict(common.env or ()), own["env"])
         name = app.name if app else wish.app or self._new_app_name(worker)
-        adoption = self._adoption(worker, name, wish, {**given, "queues": ",".join(queues)}, told)
+        adoption = self._adoption(
+            worker, name, wish, {**given, "queues": ",".join(queues)}, own_spec
+        )
         declared = {each.name for each in application.queues}
         declared.update(each.name for each in self._records.queues_of(name))
         return Twin(
@@ -178,15 +180,15 @@ class Twins(UseCases):
         app: str,
         wish: Wish,
         given: Mapping[str, Any],
-        told: WorkerSpec,
+        own_spec: WorkerSpec,
     ) -> Adoption:
         taken = [each.name for each in self._records.instances()]
         if wish.name in taken:
             raise Conflict(f"There is an instance {wish.name!r} already. Choose another name.")
         short = usable_name(worker.node.partition("@")[0])
         name = wish.name or free_name(instance_name(short, app), taken)
-        command, env = worker.command, dict(told.env or ())
-        shown = {**{each: getattr(told, each) for each in _CODE}, **given}
+        command, env = worker.command, dict(own_spec.env or ())
+        shown = {**{each: getattr(own_spec, each) for each in _CODE}, **given}
         beat = arguments_of({**command.options, **command.beat_options})
         return Adoption(
             node=worker.node,

@@ -91,7 +91,7 @@ class AlertCopies:
         for branch in [each for each in self._kept if self._is_away(each)]:
             alerts, holders = self._kept.pop(branch)
             if self._is_first_of(holders, f"branch {branch}"):
-                yield from (alert for alert in alerts if not self._is_told_elsewhere(alert))
+                yield from (alert for alert in alerts if not self._is_reported_elsewhere(alert))
 
     def _is_first_of(self, holders: Collection[_Life], key: str) -> bool:
         return self._peers.is_first(key, lambda info: (info.id, info.boot) in holders)
@@ -100,7 +100,7 @@ class AlertCopies:
         info = self._members.info(branch)
         return info is None or (info.is_absent and info.heard_s >= AWAY_S)
 
-    def _is_told_elsewhere(self, alert: Alert) -> bool:
+    def _is_reported_elsewhere(self, alert: Alert) -> bool:
         """Return whether another branch now reports the alert with the same id."""
         info = self._members.info(alert.subject) if alert.is_shared else None
         return info is not None and info.state is BranchState.FAILED

@@ -51,9 +51,9 @@ class AlertMonitor(PeriodicTask):
 
     def resume(self) -> None:
         """Resume the open alerts from before a restart, so that they are eventually resolved."""
-        told = EventFilter(kinds=("alert.*",), branches=(self._me,))
+        wanted = EventFilter(kinds=("alert.*",), branches=(self._me,))
         open_alerts: dict[object, Alert] = {}
-        for event in self._journal.find(told, ALERTS_MAX):
+        for event in self._journal.find(wanted, ALERTS_MAX):
             kind, alert_id = event.data.get("alert"), str(event.data.get("id"))
             if event.kind == f"alert.{AlertState.RESOLVED}":
                 open_alerts.pop(alert_id, None)
@@ -81,10 +81,10 @@ class AlertMonitor(PeriodicTask):
         clock = self._sources.clock
         observed = Observed(self._sources, self._book.is_open)
         conditions = [*observed.conditions(), *self._undelivered()]
-        self._tell(
+        self._notify(
             self._book.see(conditions, observed.unseen, now=clock.monotonic(), wall=clock.wall())
         )
-        self._tell((AlertState.RESOLVED, alert) for alert in self._copies.left_behind())
+        self._notify((AlertState.RESOLVED, alert) for alert in self._copies.left_behind())
         self._share()
 
     def _undelivered(self) -> Iterator[Condition]:
@@ -93,9 +93,9 @@ class AlertMonitor(PeriodicTask):
 
     def _share(self) -> None:
         """Copy the open alerts to other branches, and resolve those that they have resolved."""
-        self._tell(self._book.end(self._copies.give(self._book.firing())))
+        self._notify(self._book.end(self._copies.give(self._book.firing())))
 
-    def _tell(self, notices: Iterable[Notice]) -> None:
+    def _notify(self, notices: Iterable[Notice]) -> None:
         for state, alert in notices:
             is_instance = alert.kind in OF_INSTANCES.values()
             self._journal.record(
@@ -108,7 +108,7 @@ class AlertMonitor(PeriodicTask):
                 id=alert.id,
                 since=_moment(alert.since),
             )
-            told = {
+            payload = {
                 "id": alert.id,
                 "kind": alert.kind,
                 "state": state,
@@ -121,7 +121,7 @@ class AlertMonitor(PeriodicTask):
                 "cluster": self._cluster,
             }
             is_of_target = alert.kind is AlertKind.ALERT_UNDELIVERED
-            self._targets.send(told, except_to=alert.subject if is_of_target else None)
+            self._targets.send(payload, except_to=alert.subject if is_of_target else None)
 
 
 def _moment(seconds: float) -> str:

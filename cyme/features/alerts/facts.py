@@ -141,7 +141,7 @@ class Observed:
                 instance = self._records.instance(subject)
                 is_mine = instance is None or instance.owner == self._me
             case AlertKind.BRANCH_FAILED:
-                is_mine = self._tells_of(subject)
+                is_mine = self._is_reporter_of(subject)
             case AlertKind.BROKER_LOST if subject in self._brokers:
                 broker, view = self._brokers[subject]
                 is_mine, is_known = self._sources.leads(broker), view.up is not None
@@ -160,7 +160,7 @@ class Observed:
         return Unseen.OVER if is_known else Unseen.UNKNOWN
 
     def _leads(self, app: App) -> bool:
-        broker = broker_of(None, app, self._sources.default_broker, self._records.find_application)
+        broker = broker_of(None, app, self._sources.default_broker, self._records.application)
         return self._sources.leads(broker)
 
     def _of_applications(self) -> Iterator[Condition]:
@@ -216,7 +216,7 @@ class Observed:
 
     def _of_branches(self) -> Iterator[Condition]:
         for info in self._branches.values():
-            if info.state is BranchState.FAILED and self._tells_of(info.id):
+            if info.state is BranchState.FAILED and self._is_reporter_of(info.id):
                 yield Condition(
                     AlertKey(AlertKind.BRANCH_FAILED, info.id),
                     f"branch {info.id} has been silent for {info.heard_s:.0f} s",
@@ -225,7 +225,7 @@ class Observed:
                     occurrence=f"{info.boot}.{info.incarnation}",
                 )
 
-    def _tells_of(self, branch: str) -> bool:
+    def _is_reporter_of(self, branch: str) -> bool:
         """Return whether this branch reports the failure and the return of another branch.
 
         That branch is not a candidate, because it does not know of its failure.

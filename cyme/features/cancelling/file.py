@@ -57,8 +57,8 @@ class CancelledTasks:
         except OSError as exc:
             logger.warning("cannot read the list of cancelled tasks: %s", exc)
             return
-        told = (line.partition(" ") for line in lines)
-        moments = {each: float(at) for at, _, each in told if each and _NUMBER.fullmatch(at)}
+        entries = (line.partition(" ") for line in lines)
+        moments = {each: float(at) for at, _, each in entries if each and _NUMBER.fullmatch(at)}
         self._know(self._kept(moments))
         self._file_has_more = len(moments) > len(self._moments)
 

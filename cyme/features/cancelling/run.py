@@ -139,7 +139,7 @@ class CancelRun(UseCases):
 
         def heard_of(uuid: str) -> TaskSighting | None:
             seen = self._telemetry.seen(uuid)
-            return None if seen is None else self._telemetry.told(seen)
+            return None if seen is None else self._telemetry.sighting(seen)
 
         return CancelSearch(
             self._request,
@@ -147,7 +147,7 @@ class CancelRun(UseCases):
             known={each.uuid: each for each in known if each.state in UNDER_WAY},
             cancelled=self._cancelled,
             heard_of=heard_of,
-            place_of=self._telemetry.place_of,
+            locate=self._telemetry.locate,
         )
 
     def _find_workers(self, with_matches: Container[str]) -> None:
@@ -188,8 +188,8 @@ class CancelRun(UseCases):
         try:
             # Tasks move both ways between queues and lines, so the lines are read twice.
             self._read_lines(search, passes, deadline, may_take=may_take)
-            for broker, its_queues in reversed(self._plan.variants.items()):
-                queues = left if broker == self._plan.broker else left & its_queues
+            for broker, own_queues in reversed(self._plan.variants.items()):
+                queues = left if broker == self._plan.broker else left & own_queues
                 left = left - queues
                 left_s = deadline - self._clock.monotonic()
                 browsing = self._browser.browse(broker, queues, may_take=may_take, timeout_s=left_s)
@@ -329,14 +329,14 @@ class CancelRun(UseCases):
 
     def _outcomes(self, matches: Mapping[str, Match]) -> dict[str, CancelOutcome]:
         """Return the outcomes from workers that can report them; for a dry run, a forecast."""
-        nodes = [node for node, its in self._holdings.items() if its.is_current]
+        nodes = [node for node, holding in self._holdings.items() if holding.is_current]
         if not self._request.dry_run:
             return self._ask_outcomes(nodes) if matches or self._request.uuid else {}
         forecast = {}
         for node in nodes:
-            its = self._holdings[node]
-            running = frozenset(each.uuid for each in its.tasks if each.runs)
-            ends = self._request.terminate and its.can_terminate
+            holding = self._holdings[node]
+            running = frozenset(each.uuid for each in holding.tasks if each.runs)
+            ends = self._request.terminate and holding.can_terminate
             forecast[node] = CancelOutcome(**{"terminated" if ends else "running": running})
         return forecast
 
@@ -344,7 +344,9 @@ class CancelRun(UseCases):
         since_s = self._clock.monotonic() - self._began_at + EVENT_S
         return self._ask(
             nodes,
-            lambda broker, its: self._surveys.outcomes(broker, its, since_s, timeout_s=ANSWER_S),
+            lambda broker, names: self._surveys.outcomes(
+                broker, names, since_s, timeout_s=ANSWER_S
+            ),
         )
 
     def _await_terminations(
@@ -352,7 +354,9 @@ class CancelRun(UseCases):
     ) -> dict[str, CancelOutcome]:
         deadline = self._clock.monotonic() + ENDING_S
         for _ in range(round(ENDING_S / ENDING_POLL_S)):
-            ending = [node for node, its in outcomes.items() if not its.ending.isdisjoint(matches)]
+            ending = [
+                node for node, each in outcomes.items() if not each.ending.isdisjoint(matches)
+            ]
             if not ending or self._clock.monotonic() > deadline:
                 break
             gevent.sleep(ENDING_POLL_S)
@@ -402,7 +406,7 @@ class CancelRun(UseCases):
         return (
             request.uuid is None
             and wanted == by_queue
-            and all(its and its <= set(wanted.apps or its) for its in apps)
+            and all(names and names <= set(wanted.apps or names) for names in apps)
             and self._unread.total() < min(wanted.limit, cancelled_tasks.COUNT_MAX) // 2
             # Some of the messages may be those of tasks that are cancelled already.
             and not self._cancelled.has_since(self._clock.wall() - RECENT_S)
@@ -421,7 +425,7 @@ class CancelRun(UseCases):
 
     def _prefetch(self, node: str) -> int:
         instance, records = self._plan.instances[node], self._records
-        application = records.find_application(explicit_spec(instance, records.app(instance.app)))
+        application = records.application(explicit_spec(instance, records.app(instance.app)))
         multiplier = application.prefetch_multiplier if application is not None else None
         slots = self._find.effective(instance).max_concurrency or 1
         return slots * (multiplier or PREFETCH_MULTIPLIER)

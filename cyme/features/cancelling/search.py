@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
-from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerPlace, matcher
+from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.broker_plans import BrokerPlan
 from cyme.reports.tasks import SELECTED_MAX
@@ -79,17 +79,17 @@ class CancelSearch:
         known: Mapping[str, TaskSighting],
         cancelled: Container[str],
         heard_of: Callable[[str], TaskSighting | None],
-        place_of: Callable[[str], WorkerPlace],
+        locate: Callable[[str], WorkerLocation],
     ) -> None:
         self._request = request
         self._plan = plan
         self._known = known
         self._cancelled = cancelled
         self._heard_of = heard_of
-        self._place_of = place_of
+        self._locate = locate
         wanted = request.wanted
         self._is_timed = wanted.since is not None or wanted.until is not None
-        self._fits = matcher(replace(timeless(wanted), apps=None, group=None), place_of)
+        self._fits = matcher(replace(timeless(wanted), apps=None, group=None), locate)
         self._is_in_time = matcher(
             TaskFilter(since=wanted.since, until=wanted.until), lambda _: NOWHERE
         )
@@ -158,7 +158,7 @@ class CancelSearch:
 
     def _apps_of(self, task: OpenTask, node: str) -> frozenset[str]:
         apps = frozenset(self._plan.apps_of(task.queue, task.name))
-        own = self._place_of(node).app if node in self._plan.instances else None
+        own = self._locate(node).app if node in self._plan.instances else None
         return apps if own is None else frozenset({own})
 
 

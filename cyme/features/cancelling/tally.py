@@ -22,7 +22,7 @@ def tally(
     """Return the counts; ``holdings`` are the answers before the cancel, ``outcomes`` after it."""
     reports = []
     # A task counts as running until a worker that listed it reports another outcome.
-    running = {uuid: its.node for uuid, its in matches.items() if its.task.runs}
+    running = {uuid: each.node for uuid, each in matches.items() if each.task.runs}
     terminated, ended, out_of_reach = set[str](), set[str](), set[str]()
     for node, outcome in outcomes.items():
         for task in holdings[node].tasks:
@@ -40,13 +40,13 @@ def tally(
         if not outcome.with_children.isdisjoint(matches):
             warning = (
                 f"Processes that {node} started during a terminated task are still running. A "
-                "greenlet pool cannot tell which task started them, so it does not end them."
+                "greenlet pool cannot know which task started them, so it does not end them."
             )
             reports.append(shortfall(warning))
-    waiting = {uuid for uuid, its in matches.items() if not its.task.runs}
+    waiting = {uuid for uuid, each in matches.items() if not each.task.runs}
     waiting -= terminated | out_of_reach | running.keys()
     # Such a worker may still start its reserved tasks; ``caveats`` counts them as out of reach.
-    unsafe = {node for node, its in holdings.items() if its.runs_revoked}
+    unsafe = {node for node, each in holdings.items() if each.runs_revoked}
     waiting = {uuid for uuid in waiting if matches[uuid].node not in unsafe}
     for node, count in Counter(running.values()).items() if request.terminate else ():
         why = _why_not_ended(holdings.get(node), outcomes.get(node), matches)

@@ -50,7 +50,7 @@ IDS_A_COMMAND: Final = 1_000
 CHARS_A_CALL: Final = 150_000
 
 #: Timeout for all branches to store ids, in seconds.
-TELL_S: Final = 10.0
+SHARE_S: Final = 10.0
 
 #: How long a broker may take for one command, in seconds.
 COMMAND_S: Final = 2.0
@@ -158,7 +158,7 @@ class TaskCancelling(UseCases):
         done = combined(parts)
         is_found = done.count or done.running or done.out_of_reach
         if request.uuid is not None and done.unread and not is_found:
-            # Searching for one id would mark every message of those queues as redelivered.
+            # Searching for one id would flag every message of those queues as redelivered.
             warning = (
                 "RabbitMQ's queues were not searched for this id. Workers discard its task, or the "
                 "tasks of its group, when they receive them."
@@ -198,7 +198,7 @@ class TaskCancelling(UseCases):
                 self._applications.insist_on(app, LOADING_PART * timeout_s)
 
         def unloaded() -> list[App]:
-            return [app for app in apps if self._records.find_application(app.spec) is None]
+            return [app for app in apps if self._records.application(app.spec) is None]
 
         for_all(unloaded(), load, at_once_max=len(apps) or 1, timeout_s=LOADING_PART * timeout_s)
         return combined(
@@ -238,7 +238,7 @@ class TaskCancelling(UseCases):
                 uuids=some,
                 at=now,
                 caller=caller,
-                timeout_s=TELL_S,
+                timeout_s=SHARE_S,
             )
             missing |= set(others) - kept.keys()
         if not missing:
@@ -290,7 +290,7 @@ class TaskCancelling(UseCases):
         digest, after, learnt = self._cancelled.digest, (0.0, ""), list[str]()
         try:
             while page := self._peers.ask(
-                branch, self.cancelled_tasks_here, digest=digest, after=after, timeout_s=TELL_S
+                branch, self.cancelled_tasks_here, digest=digest, after=after, timeout_s=SHARE_S
             ):
                 learnt += self._cancelled.add({uuid: at for at, uuid in page})
                 digest, after = "", page[-1]

@@ -49,13 +49,13 @@ class DiagnosisWatch(PeriodicTask):
             return
         found = self._diagnoses.of_brokers_led(is_thorough=is_thorough)
         before, self._by_broker = self._by_broker, {}
-        for broker, its in found.items():
+        for broker, diagnosis in found.items():
             # An incomplete diagnosis resolves no alert of its broker.
-            kept = {} if its.is_whole else before.get(broker, {})
+            kept = {} if diagnosis.is_whole else before.get(broker, {})
             self._by_broker[broker] = kept | {
-                each.key: each for each in conditions_of(its.findings)
+                each.key: each for each in conditions_of(diagnosis.findings)
             }
-        latest = {key: each for its in self._by_broker.values() for key, each in its.items()}
+        latest = {key: each for part in self._by_broker.values() for key, each in part.items()}
         self._conditions = list(latest.values())
 
     def _is_idle(self) -> bool:

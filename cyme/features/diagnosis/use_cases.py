@@ -101,7 +101,7 @@ class Diagnoses(UseCases):
     def _of_subject(self, subject: str, app: str | None) -> Diagnosis:
         deadline = self._deadlines.after(TIMEOUT_S)
         if not subject and app is None:
-            return _shortened(self._with_cluster(lambda: self._ask(self._places(None), TIMEOUT_S)))
+            return _shortened(self._with_cluster(lambda: self._ask(self._asked(None), TIMEOUT_S)))
         subject = subject or self._find.app(app or "").name
         if named := self._named(subject):
             asked = [each for each in named if app in each.there.queues.get(subject, ())]
@@ -196,8 +196,8 @@ class Diagnoses(UseCases):
         if not runs:
             return replace(found, state=f"{name} has not run yet. {found.state}".strip())
         [run], now = runs, self._clock.wall()
-        if run.task is not None and (told := over(run.task, now)):
-            return replace(found, state=f"Its last run is done: {told}")
+        if run.task is not None and (text := over(run.task, now)):
+            return replace(found, state=f"Its last run is done: {text}")
         ago = duration(now - run.due)
         return replace(found, state=f"Its last run was due {ago} ago. {found.state}".strip())
 
@@ -218,12 +218,12 @@ class Diagnoses(UseCases):
         """
         wanted = None if queues is None else frozenset(queues)
         key = self._records.namespace_of(key)
-        known = [each for each in self._places(wanted, instances) if each.key == key]
+        known = [each for each in self._asked(wanted, instances) if each.key == key]
         # Other apps on the broker may take tasks from these queues, or have similar queues.
         others = [
             replace(each, queues=frozenset() if known and wanted is not None else wanted)
-            for each in self._places(None)
-            if each.key == key and not any(each.broker == its.broker for its in known)
+            for each in self._asked(None)
+            if each.key == key and not any(each.broker == other.broker for other in known)
         ]
         found = self._diagnose([*known, *others], task, timeout_s)
         if queues is None:
@@ -232,7 +232,7 @@ class Diagnoses(UseCases):
 
     def of_brokers_led(self, *, is_thorough: bool) -> Mapping[object, Diagnosis]:
         """Return the diagnosis of each broker whose events this branch reads, by an opaque key."""
-        led = (each for each in self._places(None) if self._leaders.is_here(each.broker))
+        led = (each for each in self._asked(None) if self._leaders.is_here(each.broker))
         return self._diagnose_each(
             [replace(each, is_thorough=is_thorough) for each in led], "", TIMEOUT_S
         )
@@ -244,15 +244,15 @@ class Diagnoses(UseCases):
         self, asked: Iterable[Asked], task: str, timeout_s: float
     ) -> dict[object, Diagnosis]:
         """Diagnose on this branch; apps that share queues are diagnosed together."""
-        places: dict[object, list[Asked]] = {}
+        alike: dict[object, list[Asked]] = {}
         for each in asked:
-            places.setdefault(queues_at((each.key, each.broker.options)), []).append(each)
-        questions = {place: joined(its) for place, its in places.items()}
-        found = {place: _LATE for place, each in questions.items() if each.queues != frozenset()}
+            alike.setdefault(queues_at((each.key, each.broker.options)), []).append(each)
+        questions = {access: joined(asks) for access, asks in alike.items()}
+        found = {access: _LATE for access, each in questions.items() if each.queues != frozenset()}
 
-        def ask(place: object) -> None:
-            facts = self._broker_facts.gather(questions[place], timeout_s=timeout_s)
-            found[place] = diagnose(replace(facts, task=task))
+        def ask(access: object) -> None:
+            facts = self._broker_facts.gather(questions[access], timeout_s=timeout_s)
+            found[access] = diagnose(replace(facts, task=task))
 
         for_all(list(found), ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
         return found
@@ -261,47 +261,47 @@ class Diagnoses(UseCases):
         by_key: dict[str, list[Asked]] = {}
         for each in asked:
             by_key.setdefault(each.key, []).append(each)
-        told: dict[str, Diagnosis] = {}
+        answers: dict[str, Diagnosis] = {}
 
         def ask(key: str) -> None:
-            places = by_key[key]
-            queues = [each.queues for each in places if each.queues is not None]
-            broker = places[0].broker
+            alike = by_key[key]
+            queues = [each.queues for each in alike if each.queues is not None]
+            broker = alike[0].broker
             try:
                 received = self._leaders.ask(
                     broker,
                     self.diagnosis_here,
                     key=key,
                     queues=tuple(sorted(frozenset().union(*queues))) if queues else None,
-                    instances=tuple({name for each in places for name in each.instances}),
+                    instances=tuple({name for each in alike for name in each.instances}),
                     task=task,
                     timeout_s=timeout_s,
                 )
-                told[key] = as_received(received)
+                answers[key] = as_received(received)
             except CymeError as exc:
                 gap = f"the state of {broker.masked_url}: {exc.detail}"
-                told[key] = Diagnosis(unknown=(gap,), is_whole=False)
+                answers[key] = Diagnosis(unknown=(gap,), is_whole=False)
 
         for_all(by_key, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
-        late = (by_key[key][0].broker.masked_url for key in by_key.keys() - told.keys())
+        late = (by_key[key][0].broker.masked_url for key in by_key.keys() - answers.keys())
         gaps = tuple(f"the state of {url} (no answer in time)" for url in late)
         rest = Diagnosis(unknown=gaps, is_whole=not gaps)
-        return together([*(told[key] for key in by_key if key in told), rest])
+        return together([*(answers[key] for key in by_key if key in answers), rest])
 
     # --- resolving the subject ------------------------------------------------------------------
 
     def _named(self, subject: str) -> list[Asked]:
         """Return the brokers and queues that the name of a queue, instance or app refers to."""
-        if found := self._places(frozenset({subject}), (subject,)):
+        if found := self._asked(frozenset({subject}), (subject,)):
             return found
         if (instance := self._records.instance(subject)) is not None:
-            return self._places(frozenset(self._queues_with(instance)), (subject,))
+            return self._asked(frozenset(self._queues_with(instance)), (subject,))
         if self._records.app(subject) is None:
             return []
         names: set[str] = {queue.name for queue in self._records.queues_of(subject)}
         for each in self._records.instances_of(subject):
             names |= self._queues_with(each)
-        return self._places(frozenset(names))
+        return self._asked(frozenset(names))
 
     def _queues_with(self, instance: Instance) -> set[str]:
         return {*self._find.queues_consumed(instance), direct_queue(instance.name)}
@@ -312,7 +312,7 @@ class Diagnoses(UseCases):
         return [each for each in seen if subject in {each.uuid, each.name}]
 
     def _is_task_name(self, subject: str) -> bool:
-        applications = (self._records.find_application(app.spec) for app in self._records.apps())
+        applications = (self._records.application(app.spec) for app in self._records.apps())
         return any(each is not None and subject in each.tasks for each in applications)
 
     def _queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:
@@ -338,22 +338,20 @@ class Diagnoses(UseCases):
 
     def _wherever(self, queues: frozenset[str] | None) -> list[Asked]:
         """Return the brokers that know some of the queues, and all brokers for unknown queues."""
-        found = self._places(queues)
+        found = self._asked(queues)
         unknown = (queues or frozenset()).difference(*(each.queues or () for each in found))
-        return [*found, *(replace(each, queues=unknown) for each in self._places(None) if unknown)]
+        return [*found, *(replace(each, queues=unknown) for each in self._asked(None) if unknown)]
 
-    def _places(
-        self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()
-    ) -> list[Asked]:
+    def _asked(self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()) -> list[Asked]:
         """Return the brokers that know some of the queues; all for None."""
-        apps, records, said = (
+        apps, records, lookup = (
             self._records.apps(),
             self._records.instances(),
-            self._records.find_application,
+            self._records.application,
         )
         brokers, _ = self._find.brokers_in_use(apps, records)
         declared = (queue for app in apps for queue in self._records.queues_of(app.name))
-        there = queues_by_broker(apps, declared, records, self._default_broker, said)
+        there = queues_by_broker(apps, declared, records, self._default_broker, lookup)
         found = []
         for access, known in there.items():
             names = known.queues.keys() | {direct_queue(name) for name in known.consumers}
@@ -382,12 +380,13 @@ class Diagnoses(UseCases):
         brokers: Mapping[Access, Broker],
     ) -> tuple[str, ...]:
         """Return the workers of the queue's apps that consume from it on another broker."""
-        apps, place_of = there[here].queues[queue], self._records.namespace_of
+        apps, namespace_of = there[here].queues[queue], self._records.namespace_of
         instances = (
             (brokers[access].masked_url, self._records.instance(name))
             for access, known in there.items()
             for name, consumed in known.consumers.items()
-            if queue in consumed and queues_at(access, place_of) != queues_at(here, place_of)
+            if queue in consumed
+            and queues_at(access, namespace_of) != queues_at(here, namespace_of)
         )
         return tuple(
             f"{instance.name} on {url}"

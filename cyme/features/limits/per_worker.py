@@ -18,7 +18,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.peers.remote import remote
 
-#: What workers tell and take of a task, as Celery names it.
+#: What workers report and accept of a task, as Celery names it.
 LIMITS: Final = ("rate_limit", "time_limit", "soft_time_limit")
 
 #: So many workers of an app are asked; the others have the same application.
@@ -29,7 +29,7 @@ ANSWER_S: Final = 2.0
 #: Celery's answer from a worker that does not have the task.
 _UNKNOWN_TASK: Final = "unknown task"
 
-_TOLD = re.compile(r"(?P<name>.*?)(?: \[(?P<limits>[^\]]*)\])?", re.DOTALL)
+_REGISTERED = re.compile(r"(?P<name>.*?)(?: \[(?P<limits>[^\]]*)\])?", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,12 +51,12 @@ class TaskLimits(UseCases):
     _brokers: Brokers
 
     def list(self, app: str, *, timeout_s: float) -> Sequence[TaskType]:
-        """Return the tasks of an app's application, with their limits as running workers tell."""
+        """Return the tasks of an app's application, with their limits as running workers report."""
         record = self._find.app(app)
         with suppress(CymeError):  # an application that cannot be loaded has no tasks
             self._applications.insist_on(record, timeout_s)
-        said = self._records.find_application(record.spec)
-        names = said.tasks if said is not None else ()
+        application = self._records.application(record.spec)
+        names = application.tasks if application is not None else ()
         found = {name: TaskType(name=name, limits={}) for name in names}
         return sorted((found | self._ask(app, timeout_s)).values(), key=lambda task: task.name)
 
@@ -66,21 +66,21 @@ class TaskLimits(UseCases):
 
     def _ask_leaders(self, app: str, timeout_s: float) -> Sequence[Sequence[TaskType]]:
         leaders = self._leaders.of(self._nodes(app))
-        told = self._peers.ask_all(leaders, self.task_types_here, timeout_s=timeout_s, app=app)
-        return tuple(told.values())
+        answers = self._peers.ask_all(leaders, self.task_types_here, timeout_s=timeout_s, app=app)
+        return tuple(answers.values())
 
     @remote(writes=False)
     def task_types_here(self, app: str, *, timeout_s: float) -> tuple[TaskType, ...]:
-        """Return what workers tell of their tasks on the brokers whose events this branch reads."""
-        told: dict[str, list[Mapping[str, str]]] = {}
+        """Return the tasks that workers report on the brokers whose events this branch reads."""
+        found: dict[str, list[Mapping[str, str]]] = {}
         asked = {"taskinfoitems": list(LIMITS)}
         answers = self._answers(app, "registered", asked, timeout_s, ASKED_MAX)
         lists = [answer for answer in answers if isinstance(answer, list)]
         for lines in lists:
             for line in lines:
                 name, limits = _read(str(line))
-                told.setdefault(name, []).append(limits)
-        return tuple(_task_type(name, limits, len(lists)) for name, limits in sorted(told.items()))
+                found.setdefault(name, []).append(limits)
+        return tuple(_task_type(name, limits, len(lists)) for name, limits in sorted(found.items()))
 
     def change(
         self,
@@ -94,7 +94,7 @@ class TaskLimits(UseCases):
         """Change limits of a task in all workers of an app; it lasts until they restart.
 
         ``changes`` are those of ``LIMITS`` that are to change, None for none. Returns the task as
-        its workers tell then.
+        its workers report then.
         """
         require(caller, Role.OPERATOR, "change limits of tasks")
         self._find.app(app)
@@ -120,13 +120,13 @@ class TaskLimits(UseCases):
                 caller=caller,
                 timeout_s=timeout_s,
             )
-        told = ", ".join(f"{limit} {value or 'none'}" for limit, value in changes.items())
-        self._writes.record("tasks.limited", caller, f"{name}: {told}, set", app=app, task=name)
+        text = ", ".join(f"{limit} {value or 'none'}" for limit, value in changes.items())
+        self._writes.record("tasks.limited", caller, f"{name}: {text}, set", app=app, task=name)
         parts = self._ask_leaders(app, timeout_s)
         found = {task.name: task for task in chain(*parts)}
         task = found.get(name, replace(known[name], workers=0))
         answered = sum(
-            max((its.workers + its.lacking for its in part), default=0) for part in parts
+            max((kind.workers + kind.lacking for kind in part), default=0) for part in parts
         )
         asked = sum(min(len(nodes), ASKED_MAX) for nodes in self._nodes(app).values())
         return replace(task, silent=max(0, asked - answered))
@@ -169,27 +169,27 @@ class TaskLimits(UseCases):
         for instance in self._records.instances_of(app):
             if self._find.effective(instance).is_enabled is not False:
                 broker = self._find.broker_of(instance)
-                _, its = nodes.setdefault(broker_key(broker), (broker, []))
-                its.append(instance.node)
+                _, names = nodes.setdefault(broker_key(broker), (broker, []))
+                names.append(instance.node)
         return dict(nodes.values())
 
 
 def _read(line: str) -> tuple[str, Mapping[str, str]]:
     """Read how ``celery inspect registered`` writes a task: ``name [rate_limit=10/m ...]``."""
-    found = _TOLD.fullmatch(line)
+    found = _REGISTERED.fullmatch(line)
     assert found is not None
     pairs = (each.partition("=") for each in (found["limits"] or "").split())
     return found["name"], {name: value for name, _, value in pairs if name in LIMITS}
 
 
-def _task_type(name: str, told: Sequence[Mapping[str, str]], answered: int) -> TaskType:
-    differing = [limit for limit in LIMITS if len({each.get(limit) for each in told}) > 1]
+def _task_type(name: str, reported: Sequence[Mapping[str, str]], answered: int) -> TaskType:
+    differing = [limit for limit in LIMITS if len({each.get(limit) for each in reported}) > 1]
     return TaskType(
         name=name,
-        limits=told[0],
+        limits=reported[0],
         differing=tuple(differing),
-        workers=len(told),
-        lacking=answered - len(told),
+        workers=len(reported),
+        lacking=answered - len(reported),
     )
 
 

@@ -190,7 +190,7 @@ class ReleaseDriver(UseCases):
     def _shut_down(self, app: App, release: Release, instance: Instance) -> bool:
         """Shut a stranded worker down, unless its branch died before it restarted that worker."""
         new = replace(app, spec=release.after.spec)
-        broker = broker_of(instance, new, self._default_broker, self._records.find_application)
+        broker = broker_of(instance, new, self._default_broker, self._records.application)
         control = self._brokers.control(broker)
         with suppress(CymeError):  # a worker that hangs does not answer
             uptime_s = control.stats(instance.node, timeout_s=ASK_S).get("uptime")

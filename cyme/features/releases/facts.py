@@ -263,7 +263,7 @@ class ReleaseChecks(UseCases):
             slip = suggestion(release.gate, application.tasks)
             raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
         broker = self._broker_of(app, after, application)
-        if broker != self._broker_of(app, before, self._records.find_application(before)):
+        if broker != self._broker_of(app, before, self._records.application(before)):
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
 
     def _broker_of(self, app: App, spec: WorkerSpec, application: Application | None) -> Broker:
@@ -318,7 +318,7 @@ class ReleaseChecks(UseCases):
 
     def _send_gate(self, app: App, release: Release, instance: Instance) -> str:
         """Send the gate to one instance. The new code sends it, as the old may lack the task."""
-        application = self._records.find_application(app.spec)
+        application = self._records.application(app.spec)
         broker = self._broker_of(app, app.spec, application)
         workdir = self._machine.place_of(app.spec).workdir
         named = app.spec.broker if application and application.broker else settled(broker)

@@ -24,7 +24,7 @@ from cyme.models.trust import changed_connections
 from cyme.peers.remote import remote
 
 #: Timeout for a branch to report the code locations of its workers, in seconds.
-PLACES_S = 3.0
+LOCATIONS_S = 3.0
 
 
 @dataclass(eq=False, repr=False)
@@ -56,7 +56,7 @@ class Releases(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Release:
-        """Start a release of changed settings or, without any, of new code in the same place."""
+        """Start a release of changed settings or, without any, of new code in the same location."""
         require(caller, Role.OPERATOR, "deploy")
         check_changes(changes)
         return self._at_driver(
@@ -86,7 +86,7 @@ class Releases(UseCases):
         check_changes(changes)  # the calling branch may know more parameters
         self._owners.merge([app])
         self._applications.learn_serializers(app.name, None, changes, caller.role)
-        places = self._places(app.name, changes)
+        locations = self._locations(app.name, changes)
         with self._writes.holding_app(app.name, deadline, alone=True):
             app = self._find.app(app.name)
             check_match("app", app, if_match)
@@ -97,12 +97,12 @@ class Releases(UseCases):
             spec = self._judge.app_spec(app.spec, changes)
             named = changed_connections(app.spec, spec)
             spec = self._judge.connected_by(caller, app, spec, named)
-            revisions = releases.deployed(running, spec, number, places)
+            revisions = releases.deployed(running, spec, number, locations)
             release = self._release_writer.new(
                 app, revisions, ReleaseKind.DEPLOY, caller.name, options
             )
-            is_same_place = not releases.restarts_workers(running.spec, spec)
-            release = replace(release, is_in_place=is_same_place and places.has_unmoved)
+            is_same_spec = not releases.restarts_workers(running.spec, spec)
+            release = replace(release, is_in_place=is_same_spec and locations.has_unmoved)
             self._check(app, release, caller)
             return release if dry_run else self._deploy(app, release, deadline)
 
@@ -114,7 +114,7 @@ class Releases(UseCases):
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
         return self._release_writer.take_step(app, release, next_step(release, nobody), deadline)
 
-    def _places(self, app: str, changes: Mapping[str, object]) -> CodeLocations:
+    def _locations(self, app: str, changes: Mapping[str, object]) -> CodeLocations:
         """Ask the branches which symbolic links have moved since their workers started."""
         record = self._find.app(app)
         found = self._peers.ask_all(
@@ -122,7 +122,7 @@ class Releases(UseCases):
             self._release_checks.code_places_here,
             app=app,
             spec=self._judge.app_spec(record.spec, changes),
-            timeout_s=PLACES_S,
+            timeout_s=LOCATIONS_S,
         )
         return CodeLocations(
             links=tuple(sorted({pair for each in found.values() for pair in each.links})),

@@ -65,7 +65,7 @@ class ReleaseWriter(UseCases):
         return any(
             each.spec.max_concurrency is None
             and not pool_of(
-                effective_spec(each, after, None, self._records.find_application)
+                effective_spec(each, after, None, self._records.application)
             ).can_autoscale
             for each in self._records.instances_of(after.name)
         )

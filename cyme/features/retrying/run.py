@@ -30,9 +30,9 @@ AWAY_S_MAX: Final = 600.0
 #: RabbitMQ closes a channel that has not acknowledged a message for half an hour.
 PASS_S_MAX: Final = 600.0
 
-#: Yield to other greenlets after ``TURN_S``, for ``PAUSE_S`` seconds. A turn is measured in time,
+#: Yield to other greenlets after ``SLICE_S``, for ``PAUSE_S`` seconds. A slice is measured in time,
 #: because the cost of a task depends on the machine.
-TURN_S: Final = 0.003
+SLICE_S: Final = 0.003
 PAUSE_S: Final = 0.001
 
 #: Send tasks up to this many seconds ahead of the rate before waiting, because each wait costs CPU.
@@ -187,7 +187,7 @@ class RetryRun:
                 return True
             if self._moved_at >= ends_at:
                 return False
-            if self._moved_at - began >= TURN_S:
+            if self._moved_at - began >= SLICE_S:
                 gevent.sleep(PAUSE_S)
                 began = self._clock.monotonic()
         return True

@@ -195,8 +195,10 @@ class TaskRetries(UseCases):
         With ``uuid``, only that task is retried, whatever its events show, unless it failed before
         ``wanted.since``. A ``rate`` of 0 only counts.
         """
-        place_of = self._records.namespace_of
-        known = [each for each in self._brokers_of(wanted) if shares_queues(each, broker, place_of)]
+        namespace_of = self._records.namespace_of
+        known = [
+            each for each in self._brokers_of(wanted) if shares_queues(each, broker, namespace_of)
+        ]
         return self._retry_on(known or [broker], wanted, uuid, rate, caller, timeout_s)
 
     @remote(writes=True)
@@ -285,8 +287,8 @@ class TaskRetries(UseCases):
         self._retries[retry.id] = retry
         wanted = self._of_broker(broker, wanted)
         everywhere = broker_plans(self._records, self._default_broker)
-        place_of = self._records.namespace_of
-        plans = [each for each in everywhere if shares_queues(each.broker, broker, place_of)]
+        namespace_of = self._records.namespace_of
+        plans = [each for each in everywhere if shares_queues(each.broker, broker, namespace_of)]
         run = self._running[retry.id] = RetryRun(
             self._gateway,
             broker,
@@ -406,12 +408,12 @@ class TaskRetries(UseCases):
             state=TaskState.FAILURE,
             at=task.failed_at,
         )
-        return matcher(replace(wanted, apps=None), self._telemetry.place_of)(sighting)
+        return matcher(replace(wanted, apps=None), self._telemetry.locate)(sighting)
 
     def _note_resent(self, uuid: str, is_sent: bool) -> None:
         at = self._clock.wall() if is_sent else None
         for ledger in self._telemetry.collecting.ledgers().values():
-            ledger.recents.mark_resent(uuid, at)
+            ledger.recents.set_resent(uuid, at)
 
     def _has_succeeded(self, uuid: str) -> bool:
         ledgers = self._telemetry.collecting.ledgers().values()

@@ -276,7 +276,7 @@ class Scaler(UseCases):
             state.probe = broker, self._load_probe_of(broker)
         memory = {} if question.is_advice else state.memory
         # Failures matter before a group grows, and until it is calm again.
-        growing = [its for its, each in memory.items() if each.demand.waiting or each.demand.active]
+        growing = [key for key, each in memory.items() if each.demand.waiting or each.demand.active]
         return state.facts.groups(app, question, state.probe[1], with_outcomes=growing)
 
     def _look(self, app: App, question: Question, state: _AppState, *, may_act: bool) -> None:

@@ -89,9 +89,9 @@ class ScalingFacts(UseCases):
     def members(self, app: App) -> dict[Queues, list[Instance]]:
         """Return the instances by their queues on the app's broker, the oldest first."""
         find, groups = self._find, dict[Queues, list[Instance]]()
-        broker, place_of = find.broker_of(app), self._records.namespace_of
+        broker, namespace_of = find.broker_of(app), self._records.namespace_of
         for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
-            is_there = shares_queues(find.broker_of(each), broker, place_of)
+            is_there = shares_queues(find.broker_of(each), broker, namespace_of)
             queues = tuple(sorted(find.queues_consumed(each))) if is_there else ()
             groups.setdefault(queues, []).append(each)
         return groups
@@ -106,7 +106,7 @@ class ScalingFacts(UseCases):
         records = self._records
         if app.spec.celery_app is None:
             return tuple(each.name for each in records.queues_of(app.name))
-        return tuple(sorted((records.find_application(app.spec) or Application()).consumed))
+        return tuple(sorted((records.application(app.spec) or Application()).consumed))
 
     def groups(
         self, app: App, question: Question, probe: LoadProbe, *, with_outcomes: Iterable[Queues]
@@ -117,12 +117,12 @@ class ScalingFacts(UseCases):
             BrokerUnavailable: The broker does not answer.
         """
         members = self.members(app)
-        instances = [each for its in members.values() for each in its]
+        instances = [each for group in members.values() for each in group]
         unmanaged = self._unmanaged_of(app) if question.is_advice else ()
         names = self._group_names(app, members, unmanaged, question)
         records = self._records
         added = (each for each in instances if mark_of(records, each).is_transient)
-        watched = {name for its in names for name in its} - set(app.paused_queues)
+        watched = {name for group in names for name in group} - set(app.paused_queues)
         depths = probe.depths(
             sorted(watched | {direct_queue(each.name) for each in added}), timeout_s=QUEUES_S
         )
@@ -174,14 +174,14 @@ class ScalingFacts(UseCases):
         names = [*members, *(tuple(sorted(each.shared_queues)) for each in unmanaged)]
         has_model = any(
             not mark_of(records, each).is_transient
-            for queues, its in members.items()
-            for each in its
+            for queues, group in members.items()
+            for each in group
             if queues
         )
         if not has_model and (usual := self.usual_queues(app)):
             names.append(usual)
         names += [
-            (each,) for each in sorted(question.queues) if not any(each in its for its in names)
+            (each,) for each in sorted(question.queues) if not any(each in group for group in names)
         ]
         return list(dict.fromkeys(names))
 
@@ -202,7 +202,7 @@ class ScalingFacts(UseCases):
             self._scheduled_at = now
         nodes = [each.node for each in asked] + [each.node for each in unmanaged]
         loads = dict(probe.loads(nodes, with_scheduled=with_scheduled, timeout_s=WORKERS_S))
-        # One missed answer of a pool that answers when it is busy says nothing about its load.
+        # One missed answer of a pool that answers when it is busy shows nothing about its load.
         kept = {
             each.node: self._loads[each.node]
             for each in asked
@@ -215,7 +215,7 @@ class ScalingFacts(UseCases):
         return kept | loads
 
     def _phase(self, instance: Instance) -> Phase | None:
-        """Return the phase of an instance; None if its branch cannot tell."""
+        """Return the phase of an instance; None if its branch does not know."""
         if not self._find.effective(instance).is_enabled:
             return Phase.STOPPED
         status = self._statuses.of(instance).status
@@ -264,21 +264,21 @@ class ScalingFacts(UseCases):
 
     def _slots(self, app: App, instance: Instance | None, question: Question) -> tuple[int, int]:
         """Return the concurrency of an instance, and the limit to which it may be raised."""
-        spec = effective_spec(instance, app, self._default_broker, self._records.find_application)
+        spec = effective_spec(instance, app, self._default_broker, self._records.application)
         own, given = spec.max_concurrency or 1, explicit_spec(instance, app)
         if question.is_advice:
             return own, own
-        is_set = _sets_concurrency(given, self._records.find_application(given) or Application())
+        is_set = _sets_concurrency(given, self._records.application(given) or Application())
         return own, concurrency_max(question.bounds, spec, is_set=is_set)
 
     def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
         now = self._clock.monotonic()
         if now - self._unmanaged[0] >= SURVEY_S:
             found = self._unmanaged_workers.list()
-            its = [each for each in found if app.name in each.apps and each.state != Presence.GONE]
+            live = [each for each in found if app.name in each.apps and each.state != Presence.GONE]
             # A busy worker can miss a survey, so it stays while it answers the scaler.
             known = {each.node: each for each in self._unmanaged[1] if each.node in self._loads}
-            self._unmanaged = now, list((known | {each.node: each for each in its}).values())
+            self._unmanaged = now, list((known | {each.node: each for each in live}).values())
         return self._unmanaged[1]
 
     # --- tasks ----------------------------------------------------------------------------------
@@ -286,14 +286,14 @@ class ScalingFacts(UseCases):
     def _due_queues(self, app: App, names: Iterable[Queues]) -> set[str]:
         """Return the queues that need a worker although they may be empty."""
         records, now = self._records, self._clock.wall()
-        application = records.find_application(app.spec) or Application()
+        application = records.application(app.spec) or Application()
         due = {each.name for each in application.queues if each.is_broadcast}
         for schedule in records.schedules_of(app.name):
             with suppress(InvalidRequest):  # a newer Cyme may have written it
                 run = recurrence(schedule).after(now) if schedule.is_enabled else None
                 if run is not None and run - now <= AHEAD_S:
                     queue = queue_of(schedule)
-                    due |= {queue} if queue else {name for its in names for name in its}
+                    due |= {queue} if queue else {name for group in names for name in group}
         return due
 
     def _outcomes(self, app: App, workers: Sequence[Worker]) -> tuple[Outcome, ...]:

@@ -60,7 +60,7 @@ class Scalings(UseCases):
         if_match: int | None = None,
         timeout_s: float,
     ) -> Written[Policy]:
-        """Set the policy of an app; ``cyme.models.scaling.changed`` says how."""
+        """Set the policy of an app; ``cyme.models.scaling.changed`` defines how."""
         require(caller, Role.OPERATOR, "scale apps")
         deadline = self._deadlines.after(timeout_s)
         with self._holding(app, deadline):

@@ -42,7 +42,7 @@ RETRY_S: Final = 60.0
 NOTE_S: Final = 60.0
 
 #: Maximum number of schedules that an event names.
-TOLD_MAX: Final = 100
+LISTED_MAX: Final = 100
 
 #: The caller for schedule changes that follow a change in the application.
 FOLLOWING: Final = Caller(Role.OPERATOR, "the application")
@@ -120,7 +120,7 @@ class BeatSchedules(UseCases):
             if isinstance(exc, WorkerStartFailed):
                 self._retry_at[app.name] = self._clock.monotonic() + RETRY_S
             if app.follows_beat and isinstance(exc, WorkerStartFailed | BrokerUnavailable):
-                self._tell_refused(app, {"": exc.detail})
+                self._log_refused(app, {"": exc.detail})
         else:
             if "" in self._refused.get(app.name, ()):
                 del self._refused[app.name]
@@ -129,14 +129,14 @@ class BeatSchedules(UseCases):
     def follow_beat_here(self, app: App, *, timeout_s: float) -> None:
         """Update the schedules of an app if its application changed since the last check."""
         self._insist_on(app, timeout_s)
-        said = self._records.find_application(app.spec)
+        loaded = self._records.application(app.spec)
         code, version = self._read.get(app.name, (None, ""))
-        if code is not said:
+        if code is not loaded:
             self._schedules.renew(app, timeout_s=timeout_s)
         if not app.follows_beat:
-            self._read[app.name] = said, ""
-        elif code is not said or version:  # without a version, only new code changes the entries
-            is_new = code is not said
+            self._read[app.name] = loaded, ""
+        elif code is not loaded or version:  # without a version, only new code changes the entries
+            is_new = code is not loaded
             self._take(app, is_new=is_new, dry_run=False, caller=FOLLOWING, timeout_s=timeout_s)
             self._note_runs(app, timeout_s)
 
@@ -160,21 +160,21 @@ class BeatSchedules(UseCases):
     ) -> Sequence[TakenOver]:
         """Read beat's entries, unless they and the code are unchanged, and store them."""
         source = self._applications.sender_of(app, timeout_s)
-        said = self._records.find_application(app.spec)
+        loaded = self._records.application(app.spec)
         _, known = self._read.get(app.name, (None, ""))
-        told = self._gateway.beat_schedule(
+        beat = self._gateway.beat_schedule(
             source, known, is_new=is_new, is_dry_run=dry_run, timeout_s=timeout_s
         )
-        taken = self._write(app, told, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
+        taken = self._write(app, beat, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
         if not dry_run:  # a dry run wrote nothing, so the entries must be read again
-            self._read[app.name] = said, told.version
+            self._read[app.name] = loaded, beat.version
         return taken
 
     def _write(
-        self, app: App, told: BeatSchedule, *, dry_run: bool, caller: Caller, timeout_s: float
+        self, app: App, beat: BeatSchedule, *, dry_run: bool, caller: Caller, timeout_s: float
     ) -> list[TakenOver]:
         """Make an app's schedules match its application. Schedules that users created stay."""
-        if told.entries is None:
+        if beat.entries is None:
             return []
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding_app(app.name, deadline, alone=True):
@@ -183,28 +183,28 @@ class BeatSchedules(UseCases):
             app_records = (
                 [] if known.follows_beat else [self._writes.next_version(known, follows_beat=True)]
             )
-            taken, records = self._compared(known, told)
+            taken, records = self._compared(known, beat)
             if dry_run:
                 return taken
             self._writes.commit([*app_records, *records], deadline)
-        self._tell(app, taken, caller)
+        self._log_taken(app, taken, caller)
         return taken
 
-    def _compared(self, app: App, told: BeatSchedule) -> tuple[list[TakenOver], list[Record]]:
+    def _compared(self, app: App, beat: BeatSchedule) -> tuple[list[TakenOver], list[Record]]:
         """Return the outcome for each entry, and the records to commit."""
         now = self._clock.wall()
         before = {each.name: each for each in self._records.schedules_of(app.name)}
         taken: list[TakenOver] = []
         records: list[Record] = []
-        names = names_of([entry.name for entry in told.entries or ()])
-        for entry in told.entries or ():
+        names = names_of([entry.name for entry in beat.entries or ()])
+        for entry in beat.entries or ():
             name = names[entry.name]
             known = before.get(name)
             try:
                 after = schedule_of(
                     entry,
                     known or self._schedules.blank(app, name),
-                    source=told.source,
+                    source=beat.source,
                     is_followed=app.follows_beat,
                     now=now,
                 )
@@ -245,7 +245,7 @@ class BeatSchedules(UseCases):
             self._gateway.note_beat_runs(source, ran, timeout_s=timeout_s)
         self._noted[app.name] = now
 
-    def _tell(self, app: App, taken: Sequence[TakenOver], caller: Caller) -> None:
+    def _log_taken(self, app: App, taken: Sequence[TakenOver], caller: Caller) -> None:
         for done in ("created", "changed", "deleted"):
             names = [each.name for each in taken if each.done == done]
             if names:
@@ -255,11 +255,11 @@ class BeatSchedules(UseCases):
                     caller,
                     f"{what} {done}",
                     app=app.name,
-                    schedules=names[:TOLD_MAX],
+                    schedules=names[:LISTED_MAX],
                 )
-        self._tell_refused(app, {each.entry: each.why for each in taken if each.done == "refused"})
+        self._log_refused(app, {each.entry: each.why for each in taken if each.done == "refused"})
 
-    def _tell_refused(self, app: App, refused: Mapping[str, str]) -> None:
+    def _log_refused(self, app: App, refused: Mapping[str, str]) -> None:
         """Record each refusal once. The key ``""`` means that changes cannot be detected."""
         before, self._refused[app.name] = self._refused.get(app.name, {}), refused
         new = [entry for entry, why in refused.items() if before.get(entry) != why]
@@ -270,4 +270,4 @@ class BeatSchedules(UseCases):
                 what = f"changes to its schedules are not detected: {refused['']}"
             elif len(new) == 1:
                 what = f"the entry {new[0]!r} of beat is not sent: {refused[new[0]]}"
-            self._journal.record("schedule.refused", what, app=app.name, schedules=new[:TOLD_MAX])
+            self._journal.record("schedule.refused", what, app=app.name, schedules=new[:LISTED_MAX])

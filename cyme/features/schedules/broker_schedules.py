@@ -7,9 +7,9 @@ remembers them, and the other candidates give it time to take the lease again.
 
 A candidate that does not get the lease leaves a request that names its apps. The holder reads it:
 
-* If the candidate is in the same branch, both reach the same place. The holder sends the runs of
-  that candidate's apps as well.
-* If the request names an app that the holder does not send, the place is *shared*, usually with
+* If the candidate is in the same branch, both reach the same namespace. The holder sends the runs
+  of that candidate's apps as well.
+* If the request names an app that the holder does not send, the namespace is *shared*, usually with
   another cluster of the same name. The holder then keeps the lease only while it sends.
 """
 
@@ -55,11 +55,11 @@ RETURN_S: Final = 8.0
 #: that, it may only be reading the moments.
 DISPLACED_S: Final = 1.0
 
-#: A place is shared once others have asked for an app for this many seconds. Until then, a
+#: A namespace is shared once others have asked for an app for this many seconds. Until then, a
 #: candidate of this branch may turn out to have that app.
 WANTED_S: Final = 1.0
 
-#: Seconds that a place stays shared after the last request.
+#: Seconds that a namespace stays shared after the last request.
 SHARED_S: Final = 60.0
 
 _HELD_ELSEWHERE: Final = (
@@ -248,7 +248,7 @@ class BrokerSchedules:
         if not self._is_shared():
             for sibling in self._siblings():
                 if not sibling.is_held:
-                    sibling.wake()  # it may reach the same place, and its runs are due
+                    sibling.wake()  # it may reach the same namespace, and its runs are due
         served: Mapping[AppName, ScheduledApp] | None = None
         step_s = AGAIN_S  # short at first, to serve the siblings' requests quickly
         while True:
@@ -273,7 +273,7 @@ class BrokerSchedules:
             step_s = min(2 * step_s, RENEW_S)
 
     def _read_requests(self) -> bool:
-        """Serve the siblings that ask, and share the place if needed; return whether any is new."""
+        """Serve the siblings that ask, sharing the namespace if needed; return if any is new."""
         requests = self._lease.requests()
         if not requests:
             return False

@@ -145,29 +145,29 @@ class Scheduler(PeriodicTask):
 
     def judge(self) -> None:
         """Ask for the leases of the brokers that carry runs, and release the others."""
-        default, said = self._default_broker, self._records.find_application
+        default, lookup = self._default_broker, self._records.application
         apps = [
             app
             for app in self._records.apps()
             if self._records.has_schedules(app.name)
             # The application may name the broker, and its settings may not have been read yet.
-            and (app.spec.broker or not app.spec.celery_app or said(app.spec) is not None)
+            and (app.spec.broker or not app.spec.celery_app or lookup(app.spec) is not None)
         ]
-        brokers, _ = brokers_in_use(apps, (), default, said)
+        brokers, _ = brokers_in_use(apps, (), default, lookup)
         carried = self._assign(
-            {app.name: (app, broker_of(None, app, default, said)) for app in apps}
+            {app.name: (app, broker_of(None, app, default, lookup)) for app in apps}
         )
         # Reconnect to a broker whose credentials have changed.
         left = [key for key, each in self._brokers.items() if each.broker != brokers.get(key)]
         _stop([self._brokers.pop(access) for access in left], 2 * STOP_S)
         without_lease = []
-        for access, its_apps in carried.items():
+        for access, own_apps in carried.items():
             try:
-                self._candidate(access, brokers[access]).carry(its_apps)
+                self._candidate(access, brokers[access]).carry(own_apps)
             except NotSupported as exc:  # the app got this broker after its schedules
                 without_lease += [
                     UnsentSchedule(app=name, schedule="", reason=exc.detail, since=app.updated_at)
-                    for name, app in its_apps.items()
+                    for name, app in own_apps.items()
                 ]
         self._without_lease = without_lease
         remembered = self._parts.sent_until
@@ -181,7 +181,7 @@ class Scheduler(PeriodicTask):
     ) -> Mapping[Access, Mapping[AppName, ScheduledApp]]:
         """Group apps by the way in which they reach their broker, and note which have moved."""
         before = self._apps
-        self._apps = {name: (broker_key(its), its.options) for name, (_, its) in apps.items()}
+        self._apps = {name: (broker_key(used), used.options) for name, (_, used) in apps.items()}
         self._moved_at = {name: at for name, at in self._moved_at.items() if name in apps}
         carried: dict[Access, dict[AppName, ScheduledApp]] = {}
         for name, (app, broker) in apps.items():

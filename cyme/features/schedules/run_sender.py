@@ -28,7 +28,7 @@ SENT_MAX: Final = 200
 PAUSE_S: Final = 0.001
 
 #: Yield to other greenlets after loading this many schedules or preparing this many runs.
-A_TURN: Final = 100
+BATCH: Final = 100
 
 #: Maximum number of transactions for runs that are due together. It applies if the broker does not
 #: report which run of a transaction a queue rejected.
@@ -111,7 +111,7 @@ class RunSender:
         schedules = (each for name in added for each in self._parts.schedules_of(name))
         for number, schedule in enumerate(schedules, 1):
             self.put(schedule)
-            if number % A_TURN == 0:
+            if number % BATCH == 0:
                 gevent.sleep(PAUSE_S)
         starts = {app.key: self._starts[name] for name, app in added.items()}
         is_stored = all(self._moments.of(key) >= start for key, start in starts.items())
@@ -160,7 +160,7 @@ class RunSender:
                 handed.append(HandedRun(run, app.broker, app.key))
             elif (task := self._message(run)) is not None:
                 ready.append(_Ready(run, task))
-            if number % A_TURN == 0 and not self._lease.renew():  # renewing also yields
+            if number % BATCH == 0 and not self._lease.renew():  # renewing also yields
                 return False
         *first, last = [ready] if self._lease.names_rejected_runs else _transactions(ready)
         for some in first:
@@ -190,9 +190,9 @@ class RunSender:
                 self._parts.unsent.forget(run.schedule)
                 sent[self._broker_of(run)].append(run)
         for broker, runs in sent.items():
-            for begin in range(0, len(runs), A_TURN):
-                self._parts.on_sent(broker, runs[begin : begin + A_TURN])
-                if len(runs) > A_TURN and not self._lease.renew():
+            for begin in range(0, len(runs), BATCH):
+                self._parts.on_sent(broker, runs[begin : begin + BATCH])
+                if len(runs) > BATCH and not self._lease.renew():
                     return False
         return True
 

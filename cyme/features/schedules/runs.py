@@ -26,11 +26,11 @@ from cyme.reports.running_tasks import RunningTasks
 from cyme.reports.tasks import TaskReports
 
 #: Number of next and of last runs that are reported.
-RUNS_TOLD: Final = 5
+RUNS_SHOWN: Final = 5
 
 #: Thousands of schedules take seconds, so yield to other greenlets after this many, for this many
 #: seconds.
-A_TURN: Final = 20
+BATCH: Final = 20
 PAUSE_S: Final = 0.0005
 
 #: Timeout for finding out which runs have ended, in seconds. All runs of the broker wait meanwhile.
@@ -73,7 +73,7 @@ class ScheduleRuns(UseCases):
         super().__post_init__()
         self._sent: dict[Key, str] = {}  # the last runs of schedules that must not overlap
 
-    def next(self, schedule: Schedule, count: int = RUNS_TOLD) -> list[NextRun]:
+    def next(self, schedule: Schedule, count: int = RUNS_SHOWN) -> list[NextRun]:
         """Return the next runs of a schedule; none while it is paused."""
         runs: list[NextRun] = []
         times = recurrence(schedule)
@@ -84,7 +84,7 @@ class ScheduleRuns(UseCases):
         return runs
 
     def last(
-        self, schedules: Sequence[Schedule], count: int = RUNS_TOLD
+        self, schedules: Sequence[Schedule], count: int = RUNS_SHOWN
     ) -> Mapping[tuple[str, str], Sequence[PastRun]]:
         """Return the last runs of schedules, the latest first, by app and name.
 
@@ -95,7 +95,7 @@ class ScheduleRuns(UseCases):
         for number, each in enumerate(schedules, start=1):
             runs = last_due(each, now, count)
             due[each.app, each.name] = [(at, run_id(each, at)) for at in runs]
-            if number % A_TURN == 0:
+            if number % BATCH == 0:
                 gevent.sleep(PAUSE_S)
         known = self._task_reports.sightings([uuid for runs in due.values() for _, uuid in runs])
         return {

@@ -140,19 +140,19 @@ class Schedules(UseCases):
         else:
             if schedule.queue is not None:  # or a typo would create a queue
                 self._find.destination(app.name, schedule.queue)
-            [told] = self._applications.at(
+            [prepared] = self._applications.at(
                 app, self.prepare_tasks_here, requests=(request,), timeout_s=timeout_s
             )
-            if told.message is None:
+            if prepared.message is None:
                 raise InvalidRequest.of(
-                    "task" if told.parameter == "name" else told.parameter, told.why
+                    "task" if prepared.parameter == "name" else prepared.parameter, prepared.why
                 )
-            if fields_of(told.message) is None:  # an earlier Cyme prepared it
+            if fields_of(prepared.message) is None:  # an earlier Cyme prepared it
                 raise Conflict(
                     f"The application produced no message for {schedule.task!r}. Upgrade the "
                     "branches that have its code, and try again."
                 )
-            message = told.message
+            message = prepared.message
         if len(message) > MESSAGE_CHARS_MAX:
             raise InvalidRequest.of("args", "makes the message too large to store")
         return message
@@ -171,12 +171,12 @@ class Schedules(UseCases):
         if not own:
             return
         deadline = self._deadlines.after(timeout_s)
-        told = self.prepare_tasks_here(app, tuple(map(_request, own)), timeout_s=timeout_s)
+        prepared = self.prepare_tasks_here(app, tuple(map(_request, own)), timeout_s=timeout_s)
         with self._writes.holding_app(app.name, deadline, alone=True):
             now = self._clock.wall()
             renewed = [
                 (each, with_message(each, new.message, now))
-                for each, new in zip(own, told, strict=True)
+                for each, new in zip(own, prepared, strict=True)
                 if new.message is not None and self._records.schedule(app.name, each.name) is each
             ]
             changed = [self._writes.next_version(new) for old, new in renewed if new is not old]

@@ -82,7 +82,7 @@ class TaskSending(UseCases):
         now = self._clock.wall()
         source = self._applications.source_of(record)
         request = TaskRequest(
-            # An id that a branch generates marks the result as one that Cyme keeps.
+            # An id that a branch generates identifies the result as one that Cyme keeps.
             id=self._gateway.new_id() if source is None else str(uuid4()),
             name=name,
             arguments=json.dumps([list(args), dict(kwargs or {})]),
@@ -160,5 +160,5 @@ class TaskSending(UseCases):
             )
 
     def _names(self, app: App) -> Sequence[str]:
-        application = self._records.find_application(app.spec)
+        application = self._records.application(app.spec)
         return () if application is None else application.tasks

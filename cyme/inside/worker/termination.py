@@ -53,9 +53,7 @@ class Terminations:
 
     def begin(self, consumer: Any, requests: Iterable[Any]) -> None:
         oldest = time.monotonic() - REMEMBERED_S
-        self._by_request = {
-            key: entry for key, entry in self._by_request.items() if entry.at > oldest
-        }
+        self._by_request = {key: one for key, one in self._by_request.items() if one.at > oldest}
         if not can_terminate(consumer.pool):
             return
         for request in requests:
@@ -145,11 +143,7 @@ class _Termination:
             each.worker_pid for each in tuple(state.active_requests) if each is not self.request
         }
         now = ((each, _process(each.pid)) for each in self._processes if each.pid not in busy)
-        return [
-            each
-            for each, current in now
-            if current is not None and current.started_s == each.started_s
-        ]
+        return [each for each, live in now if live is not None and live.started_s == each.started_s]
 
 
 def _process(pid: int) -> _Process | None:

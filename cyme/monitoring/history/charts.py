@@ -114,8 +114,8 @@ def _points(
     # A filter on task names does not apply to the depths of queues.
     return added_up(
         ChartPoint(**row)
-        for query, its in ((_TASKS, wanted), (_DEPTHS, replace(wanted, names=None)))
-        for row in _rows(db, query, its, minutes)
+        for query, selection in ((_TASKS, wanted), (_DEPTHS, replace(wanted, names=None)))
+        for row in _rows(db, query, selection, minutes)
     )
 
 

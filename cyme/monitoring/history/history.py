@@ -63,7 +63,7 @@ class TaskHistory:
     """Records the outcome of each task, and searches the records.
 
     Args:
-        told: Converts a task to a ``TaskSighting`` with its instance and its app.
+        sighting: Converts a task to a ``TaskSighting`` with its instance and its app.
 
     Attributes:
         is_well: Whether all tasks are in the file except those that are ``unwritten``.
@@ -74,12 +74,12 @@ class TaskHistory:
         writer: HistoryWriter | None,
         *,
         clock: Clock,
-        told: Callable[[SeenTask], TaskSighting],
+        sighting: Callable[[SeenTask], TaskSighting],
         queues: Callable[[], Sequence[QueueVitals]] = tuple,
     ) -> None:
         self._writer = writer
         self._clock = clock
-        self._told = told
+        self._sighting = sighting
         self._queues = queues
         self._queues_at = float("-inf")
         self._unwritten: dict[str, _Unwritten] = {}
@@ -172,12 +172,12 @@ class TaskHistory:
 
     def _row(self, waiting: _Unwritten) -> TaskSighting:
         task = waiting.task
-        told = self._told(task)
-        traceback = waiting.traceback if told.exception else ""  # not that of an earlier try
+        seen = self._sighting(task)
+        traceback = waiting.traceback if seen.exception else ""  # not that of an earlier try
         if not (traceback or task.args or task.kwargs):
-            return told
+            return seen
         return replace(
-            told,
+            seen,
             traceback=traceback or None,
             args=task.args or None,
             kwargs=task.kwargs or None,

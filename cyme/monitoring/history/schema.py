@@ -130,7 +130,7 @@ def is_damaged(error: sqlite3.Error) -> bool:
 
 
 def set_aside(path: Path, why: str) -> None:
-    """Rename a file that cannot be used, so that a new one takes its place."""
+    """Rename a file that cannot be used, so that a new one replaces it."""
     aside = path.with_name(path.name + ASIDE)
     logger.warning("the task history %s cannot be used (%s); it is now %s", path, why, aside.name)
     path.replace(aside)
@@ -160,10 +160,10 @@ def _prepare(db: sqlite3.Connection) -> None:
     db.execute(f"PRAGMA journal_size_limit = {WAL_BYTES_KEPT_MAX}")
     db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     if is_new:
-        marks = f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {VERSION};"
-        db.executescript(f"BEGIN; {_TABLES} {marks} COMMIT;")
+        pragmas = f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {VERSION};"
+        db.executescript(f"BEGIN; {_TABLES} {pragmas} COMMIT;")
     kind, version = (
-        db.execute(f"PRAGMA {mark}").fetchone()[0] for mark in ("application_id", "user_version")
+        db.execute(f"PRAGMA {name}").fetchone()[0] for name in ("application_id", "user_version")
     )
     while kind == APPLICATION_ID and version in _STEPS:
         db.executescript(f"BEGIN; {_STEPS[version]} PRAGMA user_version = {version + 1}; COMMIT;")
@@ -198,7 +198,7 @@ def packed_id(uuid: str) -> bytes | str:
     return bytes.fromhex(uuid.replace("-", "")) if _UUID.fullmatch(uuid) else uuid
 
 
-def told_id(kept: bytes | str) -> str:
+def id_text(kept: bytes | str) -> str:
     """Return the id that ``packed_id`` packed."""
     return kept if isinstance(kept, str) else str(UUID(bytes=kept))
 
@@ -228,7 +228,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
     frames, *arguments = details
     args, kwargs = arguments or (None, None)
     return TaskSighting(
-        uuid=told_id(uuid),
+        uuid=id_text(uuid),
         name=name,
         app=app or None,
         instance=instance or None,
@@ -244,9 +244,9 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         exception=exception,
         retries=retries or 0,
         url=url,
-        root=None if root is None else told_id(root),
-        parent=None if parent is None else told_id(parent),
-        group=None if group is None else told_id(group),
+        root=None if root is None else id_text(root),
+        parent=None if parent is None else id_text(parent),
+        group=None if group is None else id_text(group),
         release=release or None,
         place=location_in(frames or "") or None,
         traceback=frames if arguments else None,

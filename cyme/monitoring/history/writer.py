@@ -175,7 +175,7 @@ class HistoryWriter:
             if text
         }
         db.executemany(_INSERT_TEXT, texts)
-        rows = [_row(task, ids[its]) for task, its in zip(whole, labels, strict=True)]
+        rows = [_row(task, ids[key]) for task, key in zip(whole, labels, strict=True)]
         positions = {row[0] for row in rows}
         positions -= {each for (each,) in db.execute(_COUNTED, (json.dumps([*positions]),))}
         db.executemany(_INSERT, rows)
@@ -239,15 +239,15 @@ def _catch_up(db: sqlite3.Connection) -> None:
 
 def _sizes(db: sqlite3.Connection) -> tuple[int, int]:
     """Return how many bytes a file has, and how many of them are in use."""
-    marks = ("page_size", "page_count", "freelist_count")
-    size, pages, free = (db.execute(f"PRAGMA {each}").fetchone()[0] for each in marks)
+    pragmas = ("page_size", "page_count", "freelist_count")
+    size, pages, free = (db.execute(f"PRAGMA {each}").fetchone()[0] for each in pragmas)
     return size * pages, size * (pages - free)
 
 
 def _labels(task: TaskSighting) -> tuple[str, ...]:
     """Return the values that a task shares with other tasks."""
-    told = (task.name, task.queue, task.worker, task.instance, task.app, task.state, task.release)
-    return tuple(each or "" for each in told)
+    labels = (task.name, task.queue, task.worker, task.instance, task.app, task.state, task.release)
+    return tuple(each or "" for each in labels)
 
 
 def _row(task: TaskSighting, labels: int) -> tuple[object, ...]:

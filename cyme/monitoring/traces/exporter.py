@@ -34,10 +34,10 @@ def collector_outbox(url: str) -> Outbox:
 class TraceExporter(PeriodicTask):
     """Gathers finished tasks and passes them to an outbox."""
 
-    def __init__(self, outbox: Outbox, told: Callable[[SeenTask], TaskSighting]) -> None:
+    def __init__(self, outbox: Outbox, sighting: Callable[[SeenTask], TaskSighting]) -> None:
         super().__init__(self.export, period_s=PERIOD_S, what="exporting traces")
         self._outbox = outbox
-        self._told = told
+        self._sighting = sighting
         self._waiting: deque[TaskSighting] = deque(maxlen=WAITING_MAX)
         self._requests = 0
 
@@ -54,7 +54,7 @@ class TraceExporter(PeriodicTask):
     def note(self, task: SeenTask, event: TaskEvent) -> None:
         """Export a task soon if this event ends it; never waits."""
         if task.is_over and event.kind is task.kind:
-            self._waiting.append(replace(self._told(task), traceback=event.traceback or None))
+            self._waiting.append(replace(self._sighting(task), traceback=event.traceback or None))
 
     def export(self) -> None:
         while self._waiting:

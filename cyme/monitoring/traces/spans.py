@@ -1,7 +1,7 @@
 """Tasks as spans, in the JSON of OTLP.
 
 All tasks that descend from one task form a trace; Celery reports the root's id with each. A task
-has two spans, because an operator needs to tell the two times apart: the time that it waited, and
+has two spans, because an operator needs to distinguish the two times: the time that it waited, and
 the time that it ran. The tasks that it sends are children of the second span.
 
 The format is that of the OpenTelemetry Protocol, section "JSON Protobuf Encoding". The names are
@@ -45,9 +45,9 @@ def request_of(tasks: Iterable[TaskSighting], version: str) -> Json:
         "resourceSpans": [
             {
                 "resource": {"attributes": _attributes({"service.name": service})},
-                "scopeSpans": [{"scope": {"name": "cyme", "version": version}, "spans": its}],
+                "scopeSpans": [{"scope": {"name": "cyme", "version": version}, "spans": listed}],
             }
-            for service, its in spans.items()
+            for service, listed in spans.items()
         ]
     }
 
@@ -97,17 +97,17 @@ def spans_of(task: TaskSighting) -> list[Json]:
 
 
 def _failure(task: TaskSighting, at: float) -> Json:
-    told = task.exception or task.state
+    message = task.exception or task.state
     return {
-        "status": {"code": _ERROR, "message": told},
+        "status": {"code": _ERROR, "message": message},
         "events": [
             {
                 "timeUnixNano": _nanoseconds(at),
                 "name": "exception",
                 "attributes": _attributes(
                     {
-                        "exception.type": exception_class(told),
-                        "exception.message": told,
+                        "exception.type": exception_class(message),
+                        "exception.message": message,
                         "exception.stacktrace": task.traceback,
                     }
                 ),

@@ -15,9 +15,9 @@ from cyme.cluster.protocol.actions import (
     Link,
     Listen,
     MergeRecords,
+    NodeAction,
     Perform,
     Prepare,
-    ProtocolAction,
     Publish,
     Remember,
     ReportEvent,
@@ -89,7 +89,7 @@ class Life:
         self._inbox: deque[tuple[Link | None, Message]] = deque()
         self._delayed: list[tuple[Callable[..., None], tuple[object, ...]]] = []
         self._writing: list[_Writing] = []
-        self._perform: dict[type, Callable[[ProtocolAction], None]] = self._performers()
+        self._perform: dict[type, Callable[[NodeAction], None]] = self._performers()
 
     @property
     def name(self) -> str:
@@ -178,7 +178,7 @@ class Life:
             self.world.watch.received(self, message)
             self.perform(self.node.on_message(self.now, link, message))
 
-    def perform(self, actions: Sequence[ProtocolAction]) -> None:
+    def perform(self, actions: Sequence[NodeAction]) -> None:
         for action in actions:
             if not self.alive:
                 return

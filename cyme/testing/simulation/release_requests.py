@@ -1,7 +1,7 @@
 """The callers and the code of simulated releases, for both simulators.
 
-Every request sets four settings to one version, such as ``crashes-7``. Its first word defines how
-the code behaves. A worker whose settings have different versions would run half of a release.
+Every request sets four settings to one tag, such as ``crashes-7``. Its first word defines how
+the code behaves. A worker whose settings have different tags would run half of a release.
 """
 
 from __future__ import annotations
@@ -43,18 +43,16 @@ _TASKS_FAIL = Comparison(has_baseline=True, fault="failed its tasks")
 
 @lru_cache(maxsize=1024)
 def spec_of(behaviour: str, number: int) -> WorkerSpec:
-    version = f"{behaviour}-{number}"
-    return WorkerSpec(
-        workdir=version, env=(("MARK", version),), pool=version, max_concurrency=number + 1
-    )
+    tag = f"{behaviour}-{number}"
+    return WorkerSpec(workdir=tag, env=(("MARK", tag),), pool=tag, max_concurrency=number + 1)
 
 
-def version_of(spec: WorkerSpec) -> str:
+def tag_of(spec: WorkerSpec) -> str:
     return spec.workdir or "good"
 
 
 def behaviour_of(spec: WorkerSpec) -> str:
-    return version_of(spec).partition("-")[0]
+    return tag_of(spec).partition("-")[0]
 
 
 # --- callers, as ``cyme.features.releases.use_cases`` serves them ---------------------------------

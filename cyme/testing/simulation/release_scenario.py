@@ -46,7 +46,7 @@ from cyme.testing.simulation.release_requests import (
     requested,
     spec_of,
     started_again,
-    version_of,
+    tag_of,
 )
 from cyme.testing.simulation.watch import Violation
 
@@ -135,7 +135,7 @@ class ReleaseScenario:
         self._under_way: list[tuple[_Branch, _Branch, Record]] = []
         self._written: list[Record] = []
         self._requests = 0
-        self._deployed: set[str] = set()  # the versions that came by a deploy
+        self._deployed: set[str] = set()  # the tags that came by a deploy
         self._wanted: WorkerSpec | None = None  # the last request's, if nothing competes with it
         self._wanted_deploy = 0  # its number, if that request is a deploy
         self._is_calm = False
@@ -231,9 +231,9 @@ class ReleaseScenario:
             each.latest is branch.latest and each.known_app is branch.known_app
             for each in self._ranked
         )
-        self._log(branch, f"is asked: {kind} {'' if kind == 'rollback' else version_of(spec)}")
+        self._log(branch, f"is asked: {kind} {'' if kind == 'rollback' else tag_of(spec)}")
         if kind == "deploy":
-            self._deployed.add(version_of(spec))
+            self._deployed.add(tag_of(spec))
         known = branch.releases_of(APP)
         self._write(branch, requested(kind, spec, branch.known_app, known, self._writer(branch)))
         if knows_all and branch.latest is not None:
@@ -255,24 +255,22 @@ class ReleaseScenario:
             running, started_at = workers.get(name, (None, 0.0))
             if running is None or (running.workdir, running.env) != (spec.workdir, spec.env):
                 started_at = self._now
-                self._log(branch, f"starts {name} with {version_of(spec)}")
+                self._log(branch, f"starts {name} with {tag_of(spec)}")
             workers[name] = spec, started_at
             self._check_worker(branch, name, spec)
 
     def _check_worker(self, branch: _Branch, name: str, spec: WorkerSpec) -> None:
-        release, version = branch.latest, version_of(spec)
-        if spec.env != (("MARK", version),):
+        release, tag = branch.latest, tag_of(spec)
+        if spec.env != (("MARK", tag),):
             raise Violation("no worker has half a release", f"{name} runs with {spec}")
         if release is None:
             return
-        if version not in (version_of(release.before.spec), version_of(release.after.spec)):
-            raise Violation("one release runs at a time", f"{name} runs {version} under {release}")
-        if version in self._deployed and behaviour_of(spec) != "good":
-            is_on_trial = (
-                release.kind is ReleaseKind.DEPLOY and release.after.spec.workdir == version
-            )
+        if tag not in (tag_of(release.before.spec), tag_of(release.after.spec)):
+            raise Violation("one release runs at a time", f"{name} runs {tag} under {release}")
+        if tag in self._deployed and behaviour_of(spec) != "good":
+            is_on_trial = release.kind is ReleaseKind.DEPLOY and release.after.spec.workdir == tag
             if not (is_on_trial and name == release.first and release.state in OPEN):
-                what = f"{name} runs {version} under {release}"
+                what = f"{name} runs {tag} under {release}"
                 raise Violation("broken code stays with the first worker", what)
 
     def _report(self, branch: _Branch, release: Release) -> BranchReport:
@@ -373,7 +371,7 @@ class ReleaseScenario:
 
     def _check_end(self, app: App, release: Release) -> None:
         expected = release.before.spec if releases.is_blocked(release) else app.spec
-        if expected != spec_of(behaviour_of(expected), int(version_of(expected).partition("-")[2])):
+        if expected != spec_of(behaviour_of(expected), int(tag_of(expected).partition("-")[2])):
             raise Violation("no worker keeps half a release", f"the app has {expected}")
         for branch in self._ranked:
             if (branch.known_app, branch.latest) != (app, release):
@@ -383,9 +381,7 @@ class ReleaseScenario:
                     raise Violation("no worker keeps half a release", f"{name} keeps {spec}")
         wanted = self._wanted
         if wanted is not None and behaviour_of(wanted) == "good" and expected != wanted:
-            what = (
-                f"{version_of(wanted)} was asked for last, and the app has {version_of(expected)}"
-            )
+            what = f"{tag_of(wanted)} was asked for last, and the app has {tag_of(expected)}"
             raise Violation("the last request wins", what)
 
     #: What may happen in a step; the more often an action is listed, the likelier it is.
@@ -434,10 +430,10 @@ def _joined(mine: Instance, theirs: Instance) -> Instance:
 def _described(record: Record) -> str:
     match record:
         case Release(before=before, after=after):
-            versions = f"{version_of(before.spec)} to {version_of(after.spec)}"
+            tags = f"{tag_of(before.spec)} to {tag_of(after.spec)}"
             where = f"first {record.first!r}, reached {record.reached!r}"
-            return f"{record.kind} {record.number} ({versions}): {record.state}, {where}"
+            return f"{record.kind} {record.number} ({tags}): {record.state}, {where}"
         case App(spec=spec):
-            return f"the app: {version_of(spec)}, max_concurrency {spec.max_concurrency}"
+            return f"the app: {tag_of(spec)}, max_concurrency {spec.max_concurrency}"
     assert isinstance(record, Instance)
     return f"{record.name} on {record.owner}"

@@ -22,7 +22,7 @@ from cyme.testing.simulation.release_requests import (
     requested,
     spec_of,
     started_again,
-    version_of,
+    tag_of,
 )
 from cyme.testing.simulation.service import APP
 from cyme.testing.simulation.watch import Violation
@@ -170,12 +170,12 @@ def one_release_runs_at_a_time(life: Life) -> None:
     release = life.releases.latest
     if release is None:
         return
-    allowed = {version_of(release.before.spec), version_of(release.after.spec)}
+    allowed = {tag_of(release.before.spec), tag_of(release.after.spec)}
     for instance in life.machine.disk.instances():
         worker = life.supervisor.worker(instance.name)
         if worker is None or worker.phase is Phase.STOPPING or instance.owner != worker.branch:
             continue
-        if version_of(worker.spec) not in allowed:
+        if tag_of(worker.spec) not in allowed:
             what = f"{life.name} follows release {release.number} of {allowed}, and runs {worker}"
             raise Violation("one release runs at a time", what)
 
@@ -203,4 +203,4 @@ def releases_end_on_all_workers(world: World) -> Iterator[str]:
         expected = release.before.spec if releases.is_blocked(release) else app.spec
         for worker in world.broker.on(life.name):
             if worker.spec != expected:
-                yield f"{worker} does not run with {version_of(expected)}"
+                yield f"{worker} does not run with {tag_of(expected)}"

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from cyme.cluster.protocol.actions import (
     Abandon,
     Examine,
+    NodeAction,
     Prepare,
-    ProtocolAction,
     Publish,
     Send,
     SendBack,
@@ -150,7 +150,7 @@ class Watch:
         self.figures.acknowledged += 1
         self.acknowledged.append((record, life.name))
 
-    def performs(self, life: Life, action: ProtocolAction) -> None:
+    def performs(self, life: Life, action: NodeAction) -> None:
         match action:
             case Publish() | Send() | SendBack():
                 self._check_message(life, action.message)

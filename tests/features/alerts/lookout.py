@@ -19,12 +19,12 @@ class Target:
     name = "http://target"
 
     def __init__(self):
-        self.told = []
+        self.received = []
 
     def send(self, body, *, delivery):
-        told = json.loads(body)
-        assert delivery == f"{told['id']}-{told['state']}"
-        self.told.append(told)
+        data = json.loads(body)
+        assert delivery == f"{data['id']}-{data['state']}"
+        self.received.append(data)
 
 
 class Lookout:
@@ -85,13 +85,13 @@ class Lookout:
     def read_rows(self):
         return self.rows
 
-    def holds(self, *rows):
+    def has_queues(self, *rows):
         self.rows = rows
 
     def lose_broker(self, **view):
         """Have the broker be away, or what else is known of it."""
-        told = {"up": False, "since": self.house.clock.monotonic(), "reason": "refused", **view}
-        self.views = [(BROKER, BrokerView(**told))]
+        data = {"up": False, "since": self.house.clock.monotonic(), "reason": "refused", **view}
+        self.views = [(BROKER, BrokerView(**data))]
 
     def put(self, name, **changes):
         self.house.admin.instances.put("shop", name, changes, branch="b1")

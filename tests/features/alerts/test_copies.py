@@ -30,7 +30,7 @@ def three():
         lookout.house.stop()
 
 
-def told_by(*lookouts):
+def received_by(*lookouts):
     """Return what branches told of the worker: the state and the id of its alert."""
     events = [event for it in lookouts for event in it.house.journal.recent(99)]
     return [
@@ -61,15 +61,15 @@ def test_an_alert_of_a_branch_that_is_away_is_ended_by_one_of_the_others(three, 
     away, *others = three.values()
     away.status(InstanceState.DISABLED)
     away.wait(5)
-    ((_, alert_id),) = told_by(away)
+    ((_, alert_id),) = received_by(away)
     for heard_s, ended in ((AWAY_S - 1, []), (AWAY_S, [("resolved", alert_id)])):
         for other in others:
             other.house.members.change("b1", state=BranchState.FAILED, heard_s=heard_s)
             other.wait(50)
-        assert told_by(*others) == ended
+        assert received_by(*others) == ended
     come_back(away)  # and its worker is no better
     away.wait(50)
-    _, ended, (state, next_id) = told_by(away)
+    _, ended, (state, next_id) = received_by(away)
     assert (ended, state) == (("resolved", alert_id), "firing")
     assert next_id != alert_id
 
@@ -84,7 +84,7 @@ def test_a_branch_that_came_later_leaves_the_alerts_to_those_that_know_them(thre
             other.house.members.change(f"b{number}")
         other.house.members.change("b1", state=BranchState.LEFT, heard_s=AWAY_S)
         other.wait(5)
-    assert len(told_by(*others)) == 1
+    assert len(received_by(*others)) == 1
 
 
 @pytest.mark.parametrize("state", [BranchState.FAILED, BranchState.ALIVE])

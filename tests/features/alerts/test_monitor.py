@@ -48,8 +48,8 @@ TROUBLE = {
         ("instance-unresponsive", "w1", "it is silent"),
     ),
     "nobody consumes from a queue": (
-        lambda it: it.holds(row(1, 0), row(1, None, "other"), row(3, 2, "third")),
-        lambda it: it.holds(row(1, 1)),
+        lambda it: it.has_queues(row(1, 0), row(1, None, "other"), row(3, 2, "third")),
+        lambda it: it.has_queues(row(1, 1)),
         ("queue-unconsumed", "tasks", "1 message waits, and no worker consumes from the queue"),
     ),
     "a schedule is late": (
@@ -87,19 +87,19 @@ TROUBLE = {
 
 @pytest.mark.parametrize("name", TROUBLE)
 def test_trouble_is_told_with_its_reason_until_it_is_over(lookout, name):
-    begin, end, told = TROUBLE[name]
+    begin, end, expected = TROUBLE[name]
     assert lookout.wait() == []
     begin(lookout)
     lookout.wait()
     (alert,) = lookout.watch.firing()
-    assert (alert.kind, alert.subject, alert.reason) == told
+    assert (alert.kind, alert.subject, alert.reason) == expected
     of_app = alert.kind.startswith(("instance", "queue", "schedule", "memory"))
     assert alert.app == ("shop" if of_app else None)
     event = lookout.house.last_event()
     assert (event.kind, event.app) == ("alert.firing", alert.app)
     assert event.instance == (alert.subject if alert.kind.startswith("instance") else None)
-    told = {"alert": alert.kind, "subject": alert.subject, "id": alert.id}
-    assert event.data == {**told, "since": event.data["since"]}
+    expected = {"alert": alert.kind, "subject": alert.subject, "id": alert.id}
+    assert event.data == {**expected, "since": event.data["since"]}
     assert "hush" not in repr(lookout.house.journal.recent(9))
     end(lookout)
     assert lookout.wait(300) == []
@@ -122,7 +122,7 @@ def test_who_does_not_tell_of_something_any_more_ends_what_it_told(lookout):
     lookout.put_schedule()
     lookout.status(InstanceState.DISABLED)
     lookout.lose_broker()
-    lookout.holds(row(101), row(101, name="that only the application declares"))
+    lookout.has_queues(row(101), row(101, name="that only the application declares"))
     lookout.schedules = [Condition(LATE, "", 5.0)]
     assert len(lookout.wait()) == 5
     lookout.rows, lookout.schedules = [], []
@@ -135,34 +135,34 @@ def test_who_does_not_tell_of_something_any_more_ends_what_it_told(lookout):
 def test_what_is_not_known_for_a_while_is_no_less_a_trouble(lookout):
     lookout.put_schedule()
     lookout.lose_broker()
-    lookout.holds(row(101))
+    lookout.has_queues(row(101))
     lookout.schedules = [Condition(LATE, "", 5.0)]
-    told = lookout.wait()
-    assert told == [AlertKind.BROKER_LOST, AlertKind.QUEUE_DEEP, AlertKind.SCHEDULE_LATE]
+    notices = lookout.wait()
+    assert notices == [AlertKind.BROKER_LOST, AlertKind.QUEUE_DEEP, AlertKind.SCHEDULE_LATE]
     lookout.lose_broker(up=None)
     lookout.schedules, lookout.is_schedule_known = [], False
     for rows in ((row(None),), ()):
-        lookout.holds(*rows)
-        assert lookout.wait(300) == told
+        lookout.has_queues(*rows)
+        assert lookout.wait(300) == notices
 
 
 def test_exactly_one_living_branch_tells_of_one_that_failed_and_all_by_the_same_id():
     lookout = Lookout(4)
     members = lookout.house.members
     members.change("b4", state=BranchState.FAILED, heard_s=12.3, boot=4, incarnation=2)
-    told = []
+    notices = []
     living = {"b1", "b2", "b3"}
     while living:
         for here in living:
             lookout.house.records.branch_id = lookout.house.peers.here = BranchId(here)
             lookout.watch = lookout.of(Thresholds())
             lookout.wait(5)
-            told += [(here, alert) for alert in lookout.watch.firing()]
-        teller, _ = told[-1]
-        living.remove(teller)
-        members.change(teller, state=BranchState.LEFT)
+            notices += [(here, alert) for alert in lookout.watch.firing()]
+        reporter, _ = notices[-1]
+        living.remove(reporter)
+        members.change(reporter, state=BranchState.LEFT)
     lookout.house.stop()
-    alerts = [alert for _, alert in told]
+    alerts = [alert for _, alert in notices]
     assert [(each.kind, each.subject) for each in alerts] == [("branch-failed", "b4")] * 3
     assert len({alert.id for alert in alerts}) == 1
     assert alerts[0].reason == "branch b4 has been silent for 12 s"
@@ -214,9 +214,9 @@ def test_a_deep_queue_is_told_of_until_it_is_well_below(lookout):
 
 @pytest.mark.parametrize("gone", ["queue", "app"])
 def test_a_queue_that_is_gone_or_whose_app_is_gone_is_no_trouble(lookout, gone):
-    lookout.holds(row(101))
+    lookout.has_queues(row(101))
     assert lookout.wait()
-    lookout.holds()
+    lookout.has_queues()
     if gone == "queue":
         lookout.house.admin.queues.delete("shop", "tasks")
     else:
@@ -240,7 +240,7 @@ def test_a_finding_that_lasts_raises_an_alert_until_a_diagnosis_lacks_it(lookout
     assert lookout.wait() == [AlertKind.QUEUE_STUCK]
     lookout.diagnosed = []
     lookout.wait(5.0)
-    assert [each.holds for each in lookout.watch.firing()] == [False]
+    assert [each.has_queues for each in lookout.watch.firing()] == [False]
     assert lookout.wait() == []
 
 
@@ -293,12 +293,12 @@ def test_targets_are_told_what_happened_where(lookout, monkeypatch, caplog):
     lookout.watch = lookout.of(Thresholds())
     lookout.watch.start()
     lookout.status(InstanceState.DISABLED, "it failed")
-    eventually(lambda: lookout.target.told)
+    eventually(lambda: lookout.target.received)
     lookout.status(InstanceState.RUNNING)
-    eventually(lambda: len(lookout.target.told) == 2)
+    eventually(lambda: len(lookout.target.received) == 2)
     lookout.watch.stop(1.0)
     lookout.watch.stop(1.0)
-    began, ended = lookout.target.told
+    began, ended = lookout.target.received
     assert began.pop("at") != ended.pop("at")
     assert began.pop("text").startswith("[FIRING] instance-disabled: w1 (app shop)")
     assert ended.pop("text").startswith("[RESOLVED] ")
@@ -322,35 +322,35 @@ def test_targets_are_told_what_happened_where(lookout, monkeypatch, caplog):
     [("redis://h/0", []), ("amqp://h//", [AlertKind.QUEUE_UNCONSUMED])],  # RabbitMQ counts them
 )
 def test_a_queue_whose_messages_go_is_consumed_by_somebody(lookout, url, alerts):
-    lookout.holds(replace(row(5, consumers=0), broker=url, out_rate=0.5))
+    lookout.has_queues(replace(row(5, consumers=0), broker=url, out_rate=0.5))
     assert lookout.wait(300) == alerts
 
 
 def test_the_reason_is_that_of_the_last_look(lookout):
     for depth in (1, 57):
-        lookout.holds(row(depth, consumers=0))
+        lookout.has_queues(row(depth, consumers=0))
         lookout.wait(80)
     (alert,) = lookout.watch.firing()
     assert alert.reason == "57 messages wait, and no worker consumes from the queue"
 
 
 @pytest.mark.parametrize("holds", [True, False])
-def test_what_was_told_before_a_restart_goes_on_under_its_id_until_it_is_over(lookout, holds):
+def test_what_was_told_before_a_restart_goes_on_under_its_id_until_it_is_over(lookout, has_queues):
     lookout.status(InstanceState.DISABLED)
     assert lookout.wait() == [AlertKind.INSTANCE_DISABLED]
-    (told,) = lookout.watch.firing()
+    (notices,) = lookout.watch.firing()
     lookout.watch = lookout.of(Thresholds(100))
     lookout.watch.resume()
-    if not holds:
+    if not has_queues:
         lookout.status(InstanceState.RUNNING)
     lookout.wait(10)
     (resumed,) = lookout.watch.firing()
-    assert (resumed.id, resumed.since) == (told.id, pytest.approx(told.since))
+    assert (resumed.id, resumed.since) == (notices.id, pytest.approx(notices.since))
     lookout.status(InstanceState.RUNNING)
     assert lookout.wait(60) == []
     events = [each for each in lookout.house.journal.recent(99) if "alert" in each.data]
     assert events[-1].kind == "alert.resolved"
-    assert {each.data["id"] for each in events} == {told.id}
+    assert {each.data["id"] for each in events} == {notices.id}
 
 
 def reverted(lookout, writer="b1", **fields):

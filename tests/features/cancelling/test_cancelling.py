@@ -157,10 +157,10 @@ def test_workers_without_cymes_commands_are_named(town):
     surveys.held[W1] = Holdings(tasks=mails("b", "c"), is_current=False, runs_revoked=True)
     done = cancel(town, terminate=True)
     assert (done.count, done.terminated, done.running, done.out_of_reach) == (0, 0, 1, 2)
-    said = " ".join(done.warnings)
-    assert "cannot confirm" in said
-    assert "hand@box discards cancelled tasks until" in said
-    assert "else@box" not in said
+    warnings = " ".join(done.warnings)
+    assert "cannot confirm" in warnings
+    assert "hand@box discards cancelled tasks until" in warnings
+    assert "else@box" not in warnings
 
 
 def test_a_broker_that_is_away_makes_the_cancel_incomplete(town):

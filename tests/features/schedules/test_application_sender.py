@@ -32,7 +32,7 @@ def test_each_run_is_handed_over_once_whichever_branch_has_the_lease(ground, hol
     ground.clock.advance(1.0)
     eventually(lambda: len(ground.handed) == 3)
     assert ground.handed == [("hooked", 1.0), ("hooked", 2.0), ("hooked", 3.0)]
-    assert (ground.due("hooked"), sorted(ground.told)) == ([], [1.0, 1.0, 2.0, 2.0, 3.0, 3.0])
+    assert (ground.due("hooked"), sorted(ground.reported)) == ([], [1.0, 1.0, 2.0, 2.0, 3.0, 3.0])
 
 
 @pytest.mark.parametrize("is_committed", [True, False])
@@ -70,7 +70,7 @@ def test_a_declined_run_is_skipped_and_a_failed_one_is_refused(ground, holder):
     ground.clock.advance(1.0)
     [unsent] = eventually(ground.unsent.schedules)
     assert (unsent.schedule, unsent.reason) == ("hooked", "the application could not be loaded")
-    assert ground.told == [1.0, 2.0], "those of the other schedule"
+    assert ground.reported == [1.0, 2.0], "those of the other schedule"
 
 
 def test_a_slow_application_delays_no_stored_run_and_then_sends_its_latest(ground, holder):

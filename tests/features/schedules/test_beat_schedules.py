@@ -14,7 +14,7 @@ from tests.controller.house import House
 MESSAGE = '{"headers": {}, "properties": {}}'
 
 
-def told(*entries, source="application", version=""):
+def beat_with(*entries, source="application", version=""):
     return BeatSchedule(source=source, version=version, entries=entries)
 
 
@@ -42,7 +42,7 @@ def schedule(house, name="nightly"):
 
 
 def test_runs_go_on_from_where_beat_has_stopped(house):
-    house.tasks.beat = told(
+    house.tasks.beat = beat_with(
         entry(since=house.now - 90), entry("new", cron="0 3 * * *", every_s=None)
     )
     [nightly, new] = take_over(house)
@@ -53,7 +53,7 @@ def test_runs_go_on_from_where_beat_has_stopped(house):
 
 def test_what_cyme_cannot_send_is_named_and_what_users_made_stays(house):
     house.operator.schedules.put("shop", "mine", {"task": "shop.report", "every_s": 5.0})
-    house.tasks.beat = told(BeatEntry(name="odd", why="it runs once"), entry("mine"))
+    house.tasks.beat = beat_with(BeatEntry(name="odd", why="it runs once"), entry("mine"))
     assert [(each.done, each.why) for each in take_over(house)] == [
         ("refused", "it runs once"),
         ("refused", "the app already has a schedule 'mine'"),
@@ -63,11 +63,11 @@ def test_what_cyme_cannot_send_is_named_and_what_users_made_stays(house):
 
 def test_schedules_follow_their_application_and_no_others(house):
     house.operator.schedules.put("shop", "mine", {"task": "shop.report", "every_s": 5.0})
-    house.tasks.beat = told(entry("kept"), entry("changed"), entry("gone"))
+    house.tasks.beat = beat_with(entry("kept"), entry("changed"), entry("gone"))
     take_over(house)
     kept = schedule(house, "kept")
     house.operator.schedules.put("shop", "kept", {"is_enabled": False})
-    house.tasks.beat = told(entry("kept"), entry("changed", every_s=30.0), entry("new"))
+    house.tasks.beat = beat_with(entry("kept"), entry("changed", every_s=30.0), entry("new"))
     house.clock.advance(5.0)
     house.service.beat_schedules.follow()
     assert schedule(house, "changed").every_s == 60.0  # it stands in the code, which is the same
@@ -84,9 +84,9 @@ def test_schedules_follow_their_application_and_no_others(house):
 
 
 def test_tables_are_read_again_where_their_version_has_changed(house):
-    house.tasks.beat = told(entry(), source="django", version="1")
+    house.tasks.beat = beat_with(entry(), source="django", version="1")
     take_over(house)
-    house.tasks.beat = told(entry(is_enabled=False), source="django", version="1")
+    house.tasks.beat = beat_with(entry(is_enabled=False), source="django", version="1")
     house.service.beat_schedules.follow()
     assert schedule(house).is_enabled
     house.tasks.beat = replace(house.tasks.beat, version="2")
@@ -95,14 +95,14 @@ def test_tables_are_read_again_where_their_version_has_changed(house):
 
 
 def follow(house, *entries, version):
-    house.tasks.beat = told(*entries, source="django", version=version)
+    house.tasks.beat = beat_with(*entries, source="django", version=version)
     house.service.beat_schedules.follow()
 
 
 def test_a_change_is_not_lost_that_a_dry_run_has_seen_or_that_could_not_be_written(house):
-    house.tasks.beat = told(entry(), source="django", version="1")
+    house.tasks.beat = beat_with(entry(), source="django", version="1")
     take_over(house)
-    house.tasks.beat = told(entry(every_s=30.0), source="django", version="2")
+    house.tasks.beat = beat_with(entry(every_s=30.0), source="django", version="2")
     assert [each.done for each in take_over(house, dry_run=True)] == ["changed"]
     assert schedule(house).every_s == 60.0
     house.service.beat_schedules.follow()
@@ -110,7 +110,7 @@ def test_a_change_is_not_lost_that_a_dry_run_has_seen_or_that_could_not_be_writt
 
 
 def test_what_beat_would_not_send_any_more_is_not_sent_either(house):
-    house.tasks.beat = told(entry(), entry("other"), source="django", version="1")
+    house.tasks.beat = beat_with(entry(), entry("other"), source="django", version="1")
     take_over(house)
     follow(house, BeatEntry(name="nightly", why="it runs once"), entry("other"), version="2")
     assert schedule(house) is None
@@ -126,7 +126,7 @@ def test_what_beat_would_not_send_any_more_is_not_sent_either(house):
 
 def test_a_row_that_gets_another_name_is_not_sent_for_the_time_since_beat_ended(house):
     entries = [entry(cron="0 3 * * *", every_s=None, since=house.now - 5)]
-    house.tasks.beat = told(*entries, source="django", version="1")
+    house.tasks.beat = beat_with(*entries, source="django", version="1")
     take_over(house)
     house.clock.advance(7 * 86_400)
     follow(house, replace(entries[0], name="renamed"), version="2")
@@ -134,7 +134,7 @@ def test_a_row_that_gets_another_name_is_not_sent_for_the_time_since_beat_ended(
 
 
 def test_an_application_is_followed_until_somebody_deletes_the_last_of_its_schedules(house):
-    house.tasks.beat = told(entry(), source="django", version="1")
+    house.tasks.beat = beat_with(entry(), source="django", version="1")
     take_over(house)
     follow(house, version="2")
     assert house.records.schedules_of("shop") == []
@@ -148,7 +148,7 @@ def test_an_application_is_followed_until_somebody_deletes_the_last_of_its_sched
 def test_tables_are_told_when_schedules_ran_last(house):
     row = '{"headers": {"periodic_task_name": "Each minute"}, "properties": {}}'
     rows = [replace(entry("Each minute"), message=row), entry("later", since=house.now + 999)]
-    house.tasks.beat = told(*rows, source="django", version="1")
+    house.tasks.beat = beat_with(*rows, source="django", version="1")
     take_over(house)
     house.clock.advance(190.0)
     house.service.beat_schedules.follow()
@@ -168,7 +168,7 @@ def test_an_application_that_cannot_be_loaded_is_seldom_tried_again(house, monke
         raise WorkerStartFailed("No module named 'nonsense'")
 
     tried = []
-    house.tasks.beat = told(entry(), source="django", version="1")
+    house.tasks.beat = beat_with(entry(), source="django", version="1")
     take_over(house)
     monkeypatch.setattr(house.code, "load", load)
     for _ in range(2 * int(RETRY_S / FOLLOW_S)):
@@ -191,7 +191,7 @@ def test_an_application_that_cannot_be_loaded_is_seldom_tried_again(house, monke
 
 
 def test_tables_that_cannot_be_read_are_told_of_once_each_time(house):
-    house.tasks.beat = told(entry(), source="django", version="1")
+    house.tasks.beat = beat_with(entry(), source="django", version="1")
     take_over(house)
     for _ in range(2):
         house.tasks.failure = BrokerUnavailable("the database is away")
@@ -203,7 +203,7 @@ def test_tables_that_cannot_be_read_are_told_of_once_each_time(house):
 
 
 def test_nothing_is_remembered_of_apps_that_are_gone(house):
-    house.tasks.beat = told(entry(), BeatEntry(name="odd", why="it runs once"))
+    house.tasks.beat = beat_with(entry(), BeatEntry(name="odd", why="it runs once"))
     take_over(house)
     house.service.beat_schedules.follow()
     kept = [each for each in vars(house.service.beat_schedules).values() if isinstance(each, dict)]

@@ -49,7 +49,7 @@ class Ground:
         self.is_up_to_date = True
         self.asked_if_up_to_date = 0
         self.journal = Journal(self.clock)
-        self.told = []
+        self.reported = []
         self.started = []
         self.handed = []
         self.answer = lambda run: Sending(id=run.id)
@@ -63,7 +63,7 @@ class Ground:
         self.unsent = UnsentRuns(self.journal, self.clock)
 
         def on_sent(_broker, runs):
-            self.told.extend(run.due - WALL_S for run in runs)
+            self.reported.extend(run.due - WALL_S for run in runs)
 
         parts = SenderParts(
             schedules_of=lambda _: self.schedules,
@@ -81,7 +81,7 @@ class Ground:
             parts,
             siblings=tuple,
             pause_s=lambda: 0.001,
-            is_up_to_date=self.tell_if_up_to_date,
+            is_up_to_date=self.report_if_up_to_date,
             journal=self.journal,
         )
         made.carry({"shop": ScheduledApp(key="shop@0", broker=broker)})
@@ -89,7 +89,7 @@ class Ground:
         made.start()
         return made
 
-    def tell_if_up_to_date(self):
+    def report_if_up_to_date(self):
         self.asked_if_up_to_date += 1
         return self.is_up_to_date
 
@@ -115,7 +115,7 @@ def test_another_branch_goes_on_where_the_first_one_stopped(ground):
     eventually(lambda: first.is_held)
     ground.clock.advance(2.5)
     eventually(lambda: ground.due() == [1.0, 2.0])
-    assert ground.told == [1.0, 2.0]
+    assert ground.reported == [1.0, 2.0]
     first.stop(1.0)
     eventually(lambda: second.is_held)
     ground.clock.advance(1.0)
@@ -200,7 +200,7 @@ def test_runs_that_are_not_sent_are_told_with_the_reason(ground):
     [skipped] = ground.events("schedule.skipped")
     why = "the previous run has not ended"
     assert skipped.data == {"schedule": "s", "due": WALL_S + 1.0, "why": why}
-    assert ground.broker.runs == ground.told == []
+    assert ground.broker.runs == ground.reported == []
 
 
 def test_a_schedule_counts_as_not_sent_from_its_first_refused_run_until_one_is_sent(ground):

@@ -124,9 +124,9 @@ def test_runs_that_fail_are_told_of_however_seldom_they_come(watched):
         watched.hear("received", due=due)
         assert watched.wait(65) == []
         watched.hear("failed", due=due)
-        told = watched.wait(5)
+        reported = watched.wait(5)
         watched.tasks = RecentTasks()
-    assert told == watched.wait(5) == [("schedule-failing", "its last 3 runs failed")]
+    assert reported == watched.wait(5) == [("schedule-failing", "its last 3 runs failed")]
 
 
 def test_after_a_restart_it_takes_some_runs_to_know_that_a_schedule_does_well():
@@ -177,9 +177,9 @@ def test_runs_that_wait_for_a_worker_that_does_not_tell_are_told_of():
     watched.wait(100)
     watched.hear("sent", of=short)
     assert watched.wait(LATE_S) == []
-    (told,) = watched.wait(100)
+    (reported,) = watched.wait(100)
     assert (
-        told[1]
+        reported[1]
         == "its runs are skipped, because no worker reports whether the previous run has ended"
     )
     watched.hear("succeeded", of=short)

@@ -69,11 +69,11 @@ def test_runs_are_known_by_their_tasks_and_those_before_a_change_stay_so(house):
 def test_others_run_while_the_runs_of_many_schedules_are_worked_out(house):
     made = put(house, EACH_MINUTE)
     house.clock.advance(130.0)
-    turns = []
-    other = gevent.spawn(lambda: [turns.append(gevent.sleep(0.0001)) for _ in range(9_999)])
+    rounds = []
+    other = gevent.spawn(lambda: [rounds.append(gevent.sleep(0.0001)) for _ in range(9_999)])
     runs = house.service.schedule_runs.last([replace(made, name=f"s{n}") for n in range(500)])
     other.kill()
-    assert (len(runs), len(turns) > 5) == (500, True)
+    assert (len(runs), len(rounds) > 5) == (500, True)
 
 
 def test_a_task_that_is_to_run_once_does_and_no_more(house):
@@ -142,12 +142,12 @@ def test_a_run_is_told_with_the_queue_that_its_application_chooses(house, monkey
     house.admin.apps.put("store", {"celery_app": "store"})
     house.tasks.routing_key = "reports"
     made = house.operator.schedules.put("store", "s", {"task": "report", "every_s": 5.0}).record
-    told = []
+    reported = []
     monkeypatch.setattr(
-        TaskMonitor, "note_all_sent", lambda _self, _broker, sent: told.extend(sent)
+        TaskMonitor, "note_all_sent", lambda _self, _broker, sent: reported.extend(sent)
     )
     house.service.schedule_runs.note_sent(BROKER, [Run(made, made.since + 5)])
-    assert [each.queue for each in told] == ["reports"]
+    assert [each.queue for each in reported] == ["reports"]
 
 
 def test_what_follows_an_application_is_changed_there(house):

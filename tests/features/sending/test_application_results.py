@@ -20,7 +20,7 @@ def town():
         yield town
 
 
-def tell(town, action, after_s=0.0, **more):
+def send_event(town, action, after_s=0.0, **more):
     """Have a worker tell of the task ``t``, and let time pass."""
     event = TaskEvent(action, "t", "w1@b2", WALL_S + after_s, **more)
     for house in town:
@@ -72,18 +72,18 @@ def test_what_cyme_was_told_of_broker_backend_and_settings_goes_along(town):
     ],
 )
 def test_events_tell_what_no_backend_does(town, action, state):
-    tell(town, action)
+    send_event(town, action)
     assert outcome(town["b1"]).state is state
 
 
 def test_a_result_that_is_not_kept_is_no_reason_to_wait(town):
-    tell(town, TaskEventKind.SUCCEEDED)
+    send_event(town, TaskEventKind.SUCCEEDED)
     here = town["b1"]
     found = here.service.tasks.wait("shop", "t", wait_s=30.0)
     assert (found.state, found.result) == (TaskState.SUCCESS, None)
     assert found.note == "its result was not stored, or has expired"
     here.tasks.outcomes["t"] = TaskOutcome(state=TaskState.PENDING, note="it keeps none")
-    tell(town, TaskEventKind.FAILED, 99.0, exception="ValueError('no')")
+    send_event(town, TaskEventKind.FAILED, 99.0, exception="ValueError('no')")
     assert outcome(here) == TaskOutcome(
         state=TaskState.FAILURE,
         result={"exc_type": "ValueError", "exc_message": "ValueError('no')"},
@@ -92,5 +92,5 @@ def test_a_result_that_is_not_kept_is_no_reason_to_wait(town):
 
 
 def test_a_result_that_is_on_its_way_is_waited_for(town):
-    tell(town, TaskEventKind.SUCCEEDED, 8.0)
+    send_event(town, TaskEventKind.SUCCEEDED, 8.0)
     assert outcome(town["b1"]) == PENDING

@@ -22,7 +22,7 @@ QUEUES = (
 )
 
 
-class Told:
+class Recorder:
     """A history that hears events as a collector does."""
 
     def __init__(self, path):
@@ -30,7 +30,10 @@ class Told:
         self.recents = RecentTasks()
         self.writer = writer(path)
         self.history = TaskHistory(
-            self.writer, clock=self.clock, told=lambda task: task.sighting(), queues=lambda: QUEUES
+            self.writer,
+            clock=self.clock,
+            sighting=lambda task: task.sighting(),
+            queues=lambda: QUEUES,
         )
 
     def hear(self, kind, uuid="u1", after_s=0.0, **more):
@@ -46,100 +49,104 @@ class Told:
 
 
 @pytest.fixture
-def told(tmp_path, monkeypatch):
+def recorder(tmp_path, monkeypatch):
     monkeypatch.setattr(keeping, "WRITE_S", 60.0)  # a test writes itself
-    told = Told(tmp_path)
-    told.history.start()
-    yield told
-    told.history.stop(5.0)
+    recorder = Recorder(tmp_path)
+    recorder.history.start()
+    yield recorder
+    recorder.history.stop(5.0)
 
 
-def test_a_task_is_written_when_it_is_over_and_known_before(told):
-    told.hear("received", name="add")
-    told.history.write()
-    assert (told.listed(), told.unwritten()) == ({}, {"u1"})
-    told.hear("failed", after_s=1, exception="E()", traceback="  in f")
-    assert told.history.find(["u1"], timeout_s=5.0)[0].traceback == "  in f"
-    told.history.write()
-    assert (told.listed(), told.unwritten()) == ({"u1": "FAILURE"}, set())
-    told.hear("sent", queue="q")  # its sender tells late
-    told.history.write()
-    (written,) = told.history.find(["u1"], timeout_s=5.0)
+def test_a_task_is_written_when_it_is_over_and_known_before(recorder):
+    recorder.hear("received", name="add")
+    recorder.history.write()
+    assert (recorder.listed(), recorder.unwritten()) == ({}, {"u1"})
+    recorder.hear("failed", after_s=1, exception="E()", traceback="  in f")
+    assert recorder.history.find(["u1"], timeout_s=5.0)[0].traceback == "  in f"
+    recorder.history.write()
+    assert (recorder.listed(), recorder.unwritten()) == ({"u1": "FAILURE"}, set())
+    recorder.hear("sent", queue="q")  # its sender tells late
+    recorder.history.write()
+    (written,) = recorder.history.find(["u1"], timeout_s=5.0)
     assert (written.traceback, written.queue) == ("  in f", "q")
 
 
-def test_a_task_that_succeeds_has_no_traceback_of_an_earlier_try(told):
-    told.hear("retried", name="add", exception="E()", traceback="  in f")
-    told.hear("succeeded", after_s=1)
-    told.history.write()
-    assert told.history.find(["u1"], timeout_s=5.0)[0].traceback is None
+def test_a_task_that_succeeds_has_no_traceback_of_an_earlier_try(recorder):
+    recorder.hear("retried", name="add", exception="E()", traceback="  in f")
+    recorder.hear("succeeded", after_s=1)
+    recorder.history.write()
+    assert recorder.history.find(["u1"], timeout_s=5.0)[0].traceback is None
 
 
 @pytest.mark.parametrize("kind", TaskEventKind)
-def test_a_long_task_is_written_before_its_end(told, kind):
-    told.hear(kind, name="add")
-    known = told.history.find(["u1"], timeout_s=5.0)
+def test_a_long_task_is_written_before_its_end(recorder, kind):
+    recorder.hear(kind, name="add")
+    known = recorder.history.find(["u1"], timeout_s=5.0)
     for _ in range(keeping.ROUNDS_OPEN + 2):
-        told.history.write()
-    assert told.unwritten() == set()
-    assert told.history.find(["u1"], timeout_s=5.0) == known
+        recorder.history.write()
+    assert recorder.unwritten() == set()
+    assert recorder.history.find(["u1"], timeout_s=5.0) == known
 
 
-def test_what_waits_is_written_at_the_end(told, tmp_path):
-    told.hear("started", name="add")
-    told.history.stop(5.0)
+def test_what_waits_is_written_at_the_end(recorder, tmp_path):
+    recorder.hear("started", name="add")
+    recorder.history.stop(5.0)
     assert [each.name for each in tmp_path.iterdir()] == ["tasks.sqlite"]
     assert search.find(tmp_path / "tasks.sqlite", ["u1"], 5.0)[0].state == "STARTED"
 
 
-def test_what_cannot_be_written_waits_within_a_bound_and_delays_nobody(told, monkeypatch, caplog):
+def test_what_cannot_be_written_waits_within_a_bound_and_delays_nobody(
+    recorder, monkeypatch, caplog
+):
     monkeypatch.setattr(keeping, "UNWRITTEN_MAX", 3)
 
     def fail(*_):
         raise sqlite3.OperationalError("database or disk is full")
 
     with monkeypatch.context() as patched:
-        patched.setattr(told.writer, "write", fail)
+        patched.setattr(recorder.writer, "write", fail)
         for number in range(9):
-            told.hear("succeeded", f"u{number}", number)
-            told.history.write()
-    assert not told.history.is_well
-    assert len(told.unwritten()) <= 3
+            recorder.hear("succeeded", f"u{number}", number)
+            recorder.history.write()
+    assert not recorder.history.is_well
+    assert len(recorder.unwritten()) <= 3
     assert caplog.text.count("disk is full") == 1
-    told.history.write()
-    assert told.history.is_well
-    assert "u8" in told.listed()
+    recorder.history.write()
+    assert recorder.history.is_well
+    assert "u8" in recorder.listed()
 
 
-def test_a_slow_disk_holds_up_nobody_who_tells(told, monkeypatch):
+def test_a_slow_disk_holds_up_nobody_who_tells(recorder, monkeypatch):
     disk, other_end = os.pipe()
     with monkeypatch.context() as patched:
-        patched.setattr(told.writer, "write", lambda *_: os.read(disk, 1))
-        told.hear("succeeded")
-        writing = gevent.spawn(told.history.write)
+        patched.setattr(recorder.writer, "write", lambda *_: os.read(disk, 1))
+        recorder.hear("succeeded")
+        writing = gevent.spawn(recorder.history.write)
         gevent.sleep(0.001)
-        told.hear("succeeded", "u2")
-        assert told.unwritten() == {"u1", "u2"}
+        recorder.hear("succeeded", "u2")
+        assert recorder.unwritten() == {"u1", "u2"}
         os.write(other_end, b"!")
         writing.join()
 
 
-def test_a_chart_shows_tasks_and_queues_by_minute(told):
-    told.hear("received", name="add", queue="orders")
-    told.hear("started", after_s=1.5)
-    told.hear("succeeded", after_s=2, runtime_s=0.5)
-    told.hear("failed", "u2", after_s=2)
-    told.clock.advance(60.0)
-    told.history.write()
-    ended, latest = told.history.chart(ChartFilter(), timeout_s=5.0)[-2:]
+def test_a_chart_shows_tasks_and_queues_by_minute(recorder):
+    recorder.hear("received", name="add", queue="orders")
+    recorder.hear("started", after_s=1.5)
+    recorder.hear("succeeded", after_s=2, runtime_s=0.5)
+    recorder.hear("failed", "u2", after_s=2)
+    recorder.clock.advance(60.0)
+    recorder.history.write()
+    ended, latest = recorder.history.chart(ChartFilter(), timeout_s=5.0)[-2:]
     assert (ended.ended, ended.failed, ended.runs, ended.run_s, ended.wait_s_max) == (
         *(2, 1, 1, 0.5),
         1.5,
     )
     assert (latest.at, latest.depth, latest.oldest_s) == (ended.at + 60, 7, 3.0)
-    (alone,) = told.history.chart(ChartFilter(names=("add",), queues=("x",)), timeout_s=5.0)[-1:]
+    (alone,) = recorder.history.chart(ChartFilter(names=("add",), queues=("x",)), timeout_s=5.0)[
+        -1:
+    ]
     assert (alone.ended, alone.depth) == (0, 0)
-    names = told.history.names(ChartFilter(), timeout_s=5.0)
+    names = recorder.history.names(ChartFilter(), timeout_s=5.0)
     assert [(each.name, each.ended, each.failed, each.run_s) for each in names] == [
         ("", 1, 1, 0.0),
         ("add", 1, 0, 0.5),
@@ -147,7 +154,7 @@ def test_a_chart_shows_tasks_and_queues_by_minute(told):
 
 
 def test_without_a_file_nothing_is_kept():
-    history = TaskHistory(None, clock=FakeClock(), told=lambda task: task.sighting())
+    history = TaskHistory(None, clock=FakeClock(), sighting=lambda task: task.sighting())
     history.start()
     assert history.search(TaskFilter(), 10, timeout_s=1.0) == []
     assert history.find(["u1"], timeout_s=1.0) == []

@@ -6,10 +6,12 @@ import pytest
 
 from cyme.monitoring.history import search
 from cyme.monitoring.positions import position_of
-from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerPlace, matcher
+from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
 from tests.monitoring.history.tasks import NOW, task, writer
 
-PLACES = {f"w{n}@b1": WorkerPlace(instance=f"w{n}", app="shop", branch="b1") for n in range(4)}
+LOCATIONS = {
+    f"w{n}@b1": WorkerLocation(instance=f"w{n}", app="shop", branch="b1") for n in range(4)
+}
 
 
 def found(path, limit=50, **wanted):
@@ -47,8 +49,8 @@ def test_any_filter_finds_what_the_same_filter_finds_in_memory(tmp_path, monkeyp
             number,
             name=chance.choice(["shop.add", "shop.Mail", "shop.rare%"]),
             queue=chance.choice(["orders", "mail", None]),
-            worker=(node := chance.choice(list(PLACES))),
-            instance=PLACES[node].instance,
+            worker=(node := chance.choice(list(LOCATIONS))),
+            instance=LOCATIONS[node].instance,
             state=chance.choice(["SUCCESS", "SUCCESS", "FAILURE"]),
             release=chance.choice([None, "1.4", "abc7"]),
             exception=chance.choice([None, "KeyError('abc')", "OSError(1)", "mail_box"]),
@@ -79,7 +81,7 @@ def test_any_filter_finds_what_the_same_filter_finds_in_memory(tmp_path, monkeyp
         names = chance.sample(list(values), chance.randint(0, 4))
         wanted = {name: chance.choice(values[name]) for name in names}
         limit = chance.choice([1, 5, 1000])
-        matches = matcher(TaskFilter(**wanted), lambda node: PLACES.get(node, NOWHERE))
+        matches = matcher(TaskFilter(**wanted), lambda node: LOCATIONS.get(node, NOWHERE))
         expected = sorted(filter(matches, tasks), key=lambda each: -each.at)
         assert [each.uuid for each in found(tmp_path, limit, **wanted)] == [
             each.uuid for each in expected[:limit]

@@ -30,7 +30,7 @@ class Looking:
             wall=WALL + self.now,
         )
 
-    def until_told(self, *keys, within_s=5_000):
+    def until_reported(self, *keys, within_s=5_000):
         """Look until something is told; return its state, the alert and how long that took."""
         for seconds in range(within_s):
             notices = self.see(*keys)
@@ -61,7 +61,7 @@ def test_trouble_is_told_once_and_once_when_it_is_over(looking):
     assert looking.book.firing() == (alert,)
     assert [looking.book.is_open(key) for key in (DISABLED, FAILED)] == [True, False]
     looking.none_for(20, DISABLED)
-    assert looking.until_told() == ("resolved", alert, DELAYS[DISABLED.kind][1])
+    assert looking.until_reported() == ("resolved", alert, DELAYS[DISABLED.kind][1])
     assert looking.book.firing() == ()
     looking.none_for(100)
 
@@ -71,7 +71,7 @@ def test_what_holds_for_a_moment_is_not_told(looking):
     for _ in range(5):
         looking.none_for(int(fires_after_s), DEEP)
         looking.none_for(1)
-    _, alert, seconds = looking.until_told(DEEP)
+    _, alert, seconds = looking.until_reported(DEEP)
     assert seconds == fires_after_s
     assert alert.since == WALL + looking.now - fires_after_s
 
@@ -90,16 +90,16 @@ def test_trouble_that_comes_back_has_an_id_of_its_own_and_is_slower_to_be_over(l
     _, over_after_s = DELAYS[DISABLED.kind]
     ids, waits = set(), []
     for _ in range(7):
-        _, began, _ = looking.until_told(DISABLED)
-        _, ended, seconds = looking.until_told()
+        _, began, _ = looking.until_reported(DISABLED)
+        _, ended, seconds = looking.until_reported()
         assert ended == began
         ids.add(began.id)
         waits.append(seconds / over_after_s)
     assert len(ids) == 7
     assert waits == [1, 2, 4, 8, FLAP_FACTOR_MAX, FLAP_FACTOR_MAX, FLAP_FACTOR_MAX]
     looking.none_for(int(FLAP_S))
-    looking.until_told(DISABLED)
-    assert looking.until_told()[2] == over_after_s
+    looking.until_reported(DISABLED)
+    assert looking.until_reported()[2] == over_after_s
 
 
 def test_what_others_tell_of_is_over_here_but_for_what_has_the_same_id_there(looking):
@@ -112,16 +112,16 @@ def test_what_others_tell_of_is_over_here_but_for_what_has_the_same_id_there(loo
 
 
 def test_what_was_told_before_a_restart_is_told_by_the_same_id_or_is_over_after_a_while(looking):
-    told = [alert for _, alert in looking.see(DISABLED, FAILED, occurrence="3.0")]
+    reported = [alert for _, alert in looking.see(DISABLED, FAILED, occurrence="3.0")]
     looking.book = AlertBook("default", "b1")
-    looking.book.resume(told, looking.now)
+    looking.book.resume(reported, looking.now)
     assert [(each.id, each.holds) for each in looking.book.firing()] == [
-        (told[1].id, False),
-        (told[0].id, False),
+        (reported[1].id, False),
+        (reported[0].id, False),
     ]
-    assert looking.see(DISABLED) == [("firing", told[0])]
-    state, ended, seconds = looking.until_told(DISABLED)
-    assert (state, ended) == ("resolved", told[1])
+    assert looking.see(DISABLED) == [("firing", reported[0])]
+    state, ended, seconds = looking.until_reported(DISABLED)
+    assert (state, ended) == ("resolved", reported[1])
     assert seconds > 30, "it takes a while to be seen again"
     assert [state for state, _ in looking.see(DISABLED, FAILED)] == ["firing"]
     looking.none_for(5, DISABLED, FAILED)

@@ -32,7 +32,7 @@ def scheduled(in_s, uuid="t3", name="mail", **facts):
     return HeldTask(uuid=uuid, name=name, holding=Holding.SCHEDULED, eta=NOW + in_s, **facts)
 
 
-def worker(name="w1", *tasks, queues=("orders",), answers=True, said=None, **facts):
+def worker(name="w1", *tasks, queues=("orders",), answers=True, has=None, **facts):
     """A worker that runs and answers, with the tasks that it holds."""
     answer = WorkerAnswer(
         queues=queues,
@@ -50,7 +50,7 @@ def worker(name="w1", *tasks, queues=("orders",), answers=True, said=None, **fac
         state_s=HOUR_S,
         **{
             "slots": 1,
-            "answer": replace(answer, **(said or {})) if answers else None,
+            "answer": replace(answer, **(has or {})) if answers else None,
             "seen": () if answers else tasks,
         }
         | facts,
@@ -120,7 +120,7 @@ STUCK = {
         "cyme create queue letters -a shop && cyme create consumer w2 letters",
     ),
     "somebody paused the queue": (
-        facts(worker(said={"queues": ("dq.w1",)}), queue={"is_paused": True, "consumers": 0}),
+        facts(worker(has={"queues": ("dq.w1",)}), queue={"is_paused": True, "consumers": 0}),
         Cause.QUEUE_PAUSED, "orders is paused.", "cyme resume orders -a shop",
     ),
     "somebody consumes from a name with a slip": (
@@ -128,7 +128,7 @@ STUCK = {
         Cause.NO_CONSUMER, "w1 consumes from order.", "cyme create consumer w1 orders",
     ),
     "a worker runs without the consumer that it is to have": (
-        facts(worker(said={"queues": ("mails",)}), queue={"consumers": 0}),
+        facts(worker(has={"queues": ("mails",)}), queue={"consumers": 0}),
         Cause.NO_CONSUMER, "w1 is running, but does not consume from orders", "cyme restart w1",
     ),
     "the only slot is busy": (
@@ -189,7 +189,7 @@ STUCK = {
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
     "a worker takes nothing, though its tasks have rate limits": (
-        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}), driver="redis"),
+        facts(worker("w1", has={"rate_limits": {"mail": "1/m"}}), driver="redis"),
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
     "no worker knows the task": (
@@ -211,7 +211,7 @@ STUCK = {
     ),
     "a countdown outlasts it": (
         facts(
-            worker("w1", scheduled(60.0), said={"visibility_timeout_s": 5.0}),
+            worker("w1", scheduled(60.0), has={"visibility_timeout_s": 5.0}),
             depth=0, driver="redis",
         ),
         Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 5 s", "cyme describe app shop",
@@ -227,12 +227,12 @@ STUCK = {
         "cyme scale shop 4 --like w1",
     ),
     "a rate limit fills a worker": (
-        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, seen=(reserved(),), took_s=60.0)),
+        facts(worker("w1", has={"rate_limits": {"mail": "1/m"}}, seen=(reserved(),), took_s=60.0)),
         Cause.PREFETCH_FULL, "The rate limit of mail (1/m) slows down w1.",
         "cyme scale shop 4 --like w1",
     ),
     "a rate limit may fill a worker whose events do not come": (
-        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, is_heard=False)),
+        facts(worker("w1", has={"rate_limits": {"mail": "1/m"}}, is_heard=False)),
         Cause.PREFETCH_FULL, "The rate limit of mail", "cyme scale shop 4 --like w1",
     ),
     "a task crashes each worker that runs it": (
@@ -341,7 +341,7 @@ WELL = {
     "a message has just come to an idle worker": facts(worker("w1", took_s=0.1)),
     "it was empty a moment ago": facts(worker("w1"), queue={"depth_before": 0}),
     "its worker is just told to consume from it": facts(
-        worker(said={"queues": ("mails",)}, changed_s=2.0), queue={"consumers": 0}
+        worker(has={"queues": ("mails",)}, changed_s=2.0), queue={"consumers": 0}
     ),
     "workers that Cyme does not manage consume from it": facts(queue={"consumers": 2}),
     "others do, while ours is stopped": facts(
@@ -406,7 +406,7 @@ def test_a_queue_that_drains_is_told_with_how_long_that_takes(depth, state):
 
 
 def test_it_is_told_what_was_ruled_out_how_things_are_and_what_is_not_known():
-    told = diagnose(
+    diagnosed = diagnose(
         replace(
             facts(worker("w1"), worker("w2"), depth=0),
             queues=(
@@ -417,11 +417,11 @@ def test_it_is_told_what_was_ruled_out_how_things_are_and_what_is_not_known():
             gaps=("the state of w3",),
         )
     )
-    assert "w1 and w2 run" in told.ruled_out
-    assert "the broker answers and accepts messages" in told.ruled_out
-    assert told.state == "3 messages in orders, 12 tasks done in the last minute."
-    assert "the state of w3" in told.unknown
-    assert told.unknown[-2:] == (
+    assert "w1 and w2 run" in diagnosed.ruled_out
+    assert "the broker answers and accepts messages" in diagnosed.ruled_out
+    assert diagnosed.state == "3 messages in orders, 12 tasks done in the last minute."
+    assert "the state of w3" in diagnosed.unknown
+    assert diagnosed.unknown[-2:] == (
         "how many messages wait in mails: it does not exist on the broker yet",
         "how many messages wait in q0, q1, q2, q3, q4 and 4 more: there are too many",
     )

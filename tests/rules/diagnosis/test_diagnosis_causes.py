@@ -38,28 +38,28 @@ def idle(*workers, **more):
     return facts(*(workers or (worker(),)), depth=0, **more)
 
 
-def stranger(**told):
+def stranger(**given):
     known = {"state": Presence.RUNNING, "queues": ("orders",), "shared_queues": ("orders",)}
-    return (UnmanagedWorker(node="old@m", broker="", seen_at=NOW, pid=7, **known | told),)
+    return (UnmanagedWorker(node="old@m", broker="", seen_at=NOW, pid=7, **known | given),)
 
 
-def stray(**told):
-    return (StrayQueue(name="orders", place="database 2", depth=3, **told),)
+def stray(**given):
+    return (StrayQueue(name="orders", place="database 2", depth=3, **given),)
 
 
 def of_bank(**more):
-    return replace(worker("w2", said={"registered": ("bill",)}, **more), app="bank")
+    return replace(worker("w2", has={"registered": ("bill",)}, **more), app="bank")
 
 
 SIX = [reserved(str(number)) for number in range(6)]
 
 STUCK = {
     "eight long tasks on two slots, all taken by the worker": (
-        idle(worker("w1", active(16.0), active(16.0, uuid="b"), *SIX, said={"slots": 2})),
+        idle(worker("w1", active(16.0), active(16.0, uuid="b"), *SIX, has={"slots": 2})),
         Cause.SLOTS_BUSY, "Both slots are busy with mail for 16 s, and 6 more wait.",
     ),
     "a task hangs beside a free slot": (
-        idle(worker("w1", active(90.0), said=FIVE), usual_s={"mail": 1.0}),
+        idle(worker("w1", active(90.0), has=FIVE), usual_s={"mail": 1.0}),
         Cause.TASK_HANGS, "mail runs much longer than usual on w1.",
     ),
     "the stack shows that a task waits for a result": (
@@ -71,15 +71,15 @@ STUCK = {
         Cause.SUBTASK_DEADLOCK, "subtasks that have no free slot",
     ),
     "the prefetch count is below the slots": (
-        facts(worker("w1", active(0.5), said=FIVE | {"prefetch": 1}), queue={"depth_before": 5}),
+        facts(worker("w1", active(0.5), has=FIVE | {"prefetch": 1}), queue={"depth_before": 5}),
         Cause.SLOTS_UNUSED, "w1 uses 1 of its 5 slots, although tasks of orders wait.",
     ),
     "a worker with free slots has taken nothing for a while": (
-        facts(worker("w1", active(9.0), said=FIVE, took_s=9.0), queue={"depth_before": 5}),
+        facts(worker("w1", active(9.0), has=FIVE, took_s=9.0), queue={"depth_before": 5}),
         Cause.SLOTS_UNUSED, "1 of its 5 slots",
     ),
     "a pool does not grow for the tasks that it has taken": (
-        idle(worker("w1", active(60.0), reserved(), said=FIVE, took_s=60.0)),
+        idle(worker("w1", active(60.0), reserved(), has=FIVE, took_s=60.0)),
         Cause.SLOTS_UNUSED, "1 of its 5 slots",
     ),
     "short tasks come faster than they go": (
@@ -97,7 +97,7 @@ STUCK = {
         Cause.INSTANCE_NOT_RUNNING, "w1 does not answer, and takes no tasks from orders.",
     ),
     "a rate limit keeps tasks at their worker for hours": (
-        idle(worker(said={"rate_limits": {"mail": "1/h"}}, seen=(reserved(),))),
+        idle(worker(has={"rate_limits": {"mail": "1/h"}}, seen=(reserved(),))),
         Cause.PREFETCH_FULL, "The rate limit of mail (1/h) slows down w1.",
     ),
     "a task rejects itself for ever": (
@@ -175,7 +175,7 @@ WELL = {
     ),
     "one task waits behind the first of its name": idle(worker("w1", active(20.0), reserved())),
     "a task is slow, as others of its name were": idle(
-        worker("w1", active(90.0), said=FIVE), usual_s={"mail": 1.0}, longest_s={"mail": 80.0}
+        worker("w1", active(90.0), has=FIVE), usual_s={"mail": 1.0}, longest_s={"mail": 80.0}
     ),
     "a worker holds a task until an ordinary one ends": idle(
         worker("w1", active(12.0), reserved()), worker("w2"), usual_s={"mail": 15.0}
@@ -184,15 +184,15 @@ WELL = {
         worker("w1", active(2.0), reserved()), parents={"t1"}
     ),
     "a slot is free between two tasks": facts(
-        worker("w1", active(0.1), said=FIVE), queue={"depth_before": 5}
+        worker("w1", active(0.1), has=FIVE), queue={"depth_before": 5}
     ),
-    "a pool is growing": idle(worker("w1", active(60.0), reserved(), said=FIVE, took_s=1.0)),
+    "a pool is growing": idle(worker("w1", active(60.0), reserved(), has=FIVE, took_s=1.0)),
     "a worker is slow to answer for a moment": facts(worker(answers=False, took_s=1.0)),
     "a solo worker gets through its queue": facts(
         worker(answers=False, is_silent=True), queue={"per_minute": 60.0}
     ),
     "a rate limit lets the tasks through within a minute": idle(
-        worker(said={"rate_limits": {"mail": "10/m", "x": "?"}}, seen=(*SIX, reserved(name="x")))
+        worker(has={"rate_limits": {"mail": "10/m", "x": "?"}}, seen=(*SIX, reserved(name="x")))
     ),
     "the only worker is starting": facts(replace(down(InstanceState.STARTING), state_s=3.0)),
     "tasks wait for their ETA": idle(worker("w1", active(60.0), scheduled(9.0))),
@@ -262,7 +262,7 @@ def test_a_task_that_was_never_sent_names_the_one_that_failed_before_it(is_usual
 def countdowns(count, *others, in_s=900.0, more=(), **known):
     """A worker with a prefetch count of 4, which Celery has raised for each countdown."""
     tasks = [scheduled(in_s, str(number)) for number in range(count)]
-    blocked = worker("w1", *others, *tasks, said={"prefetch": 4 + count, "slots": 2})
+    blocked = worker("w1", *others, *tasks, has={"prefetch": 4 + count, "slots": 2})
     queue = {"depth_before": 1, "per_minute": 5.0} | known.pop("queue", {})
     return diagnose(facts(blocked, *more, depth=1, queue=queue, **known)).findings
 
@@ -284,7 +284,7 @@ def test_countdowns_are_no_finding_while_the_worker_has_room_or_will_soon():
 
 
 def lacking(name, **missing):
-    return worker(name, said={"missing_additions": missing})
+    return worker(name, has={"missing_additions": missing})
 
 
 def test_workers_that_lack_the_same_additions_are_one_finding():

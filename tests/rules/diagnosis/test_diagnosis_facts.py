@@ -131,8 +131,8 @@ def test_what_a_worker_runs_is_compared_with_what_is_usual():
         ),
     )
     assert [each.uuid for each in answer.active] == ["a"]
-    told = worker_tasks("w1", "shop", answer, (), {"mail": 2.0}, NOW)
-    assert told.tasks[0] == TaskNow(
+    reported = worker_tasks("w1", "shop", answer, (), {"mail": 2.0}, NOW)
+    assert reported.tasks[0] == TaskNow(
         uuid="a",
         name="mail",
         state=Holding.ACTIVE,
@@ -141,7 +141,12 @@ def test_what_a_worker_runs_is_compared_with_what_is_usual():
         runs_s=10.0,
         usual_s=2.0,
     )
-    assert (told.answers, told.slots, told.reserved, len(told.tasks)) == (True, 2, 1, 2)
+    assert (reported.answers, reported.slots, reported.reserved, len(reported.tasks)) == (
+        True,
+        2,
+        1,
+        2,
+    )
 
 
 def test_a_thread_shows_whether_it_runs_a_task():
@@ -155,9 +160,9 @@ def test_a_thread_shows_whether_it_runs_a_task():
 
 def test_of_a_worker_that_is_silent_its_events_tell():
     seen = (HeldTask(uuid="a", name="mail", began_at=990.0),)
-    told = worker_tasks("w1", "shop", None, seen, {}, NOW)
-    assert (told.answers, told.slots, told.reserved) == (False, None, 0)
-    assert told.tasks[0].runs_s == 10.0
+    reported = worker_tasks("w1", "shop", None, seen, {}, NOW)
+    assert (reported.answers, reported.slots, reported.reserved) == (False, None, 0)
+    assert reported.tasks[0].runs_s == 10.0
 
 
 @pytest.mark.parametrize(

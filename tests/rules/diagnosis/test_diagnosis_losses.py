@@ -66,7 +66,7 @@ STUCK = {
         ),
     ),
     "the user may not read the queue": (
-        facts(worker(said={"queues": ()}, refused={"orders": DENIED}), queue={"consumers": 0}),
+        facts(worker(has={"queues": ()}, refused={"orders": DENIED}), queue={"consumers": 0}),
         Cause.NO_CONSUMER, f"RabbitMQ does not let w1 use the queue orders: {DENIED}.",
     ),
     "the sender has other priority steps": (

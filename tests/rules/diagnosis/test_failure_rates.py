@@ -24,7 +24,7 @@ class Broker:
     def __init__(self):
         self.ledger, self.now, self._ids = TaskLedger(), 1_000.0, count()
 
-    def tell(self, kind, uuid=None, name="mail", after_s=0.1, **more):
+    def add_event(self, kind, uuid=None, name="mail", after_s=0.1, **more):
         self.now += after_s
         uuid = uuid or f"t{next(self._ids)}"
         event = TaskEvent(TaskEventKind(kind), uuid, "w1@b1", self.now, name=name, **more)
@@ -34,7 +34,7 @@ class Broker:
         """End a task for each character: a dot succeeds, and an F fails."""
         for each in pattern:
             kind, exception = ("failed", "KeyError()") if each == "F" else ("succeeded", "")
-            self.tell(kind, exception=exception, after_s=after_s)
+            self.add_event(kind, exception=exception, after_s=after_s)
         return self
 
     @property
@@ -89,15 +89,15 @@ def test_failures_of_long_ago_are_no_finding_and_make_failures_usual():
 def test_retries_without_a_success_are_a_finding_unless_the_task_only_waits(exception, is_found):
     broker = Broker().run(".")
     for retries in range(8):
-        broker.tell("retried", "t", exception=exception, retries=retries, after_s=5.0)
+        broker.add_event("retried", "t", exception=exception, retries=retries, after_s=5.0)
     assert ("retried repeatedly and never" in broker.reason()) is is_found
 
 
 def test_tasks_that_were_not_run_are_kept_until_they_run():
     broker = Broker()
-    broker.tell("failed", "a", name="", exception="NotRegistered('shop.bill')")
-    broker.tell("revoked", "b", exception=EXPIRED)
-    broker.tell("failed", "c", exception="KeyError()", followers=(Follower("d", "ship"),))
+    broker.add_event("failed", "a", name="", exception="NotRegistered('shop.bill')")
+    broker.add_event("revoked", "b", exception=EXPIRED)
+    broker.add_event("failed", "c", exception="KeyError()", followers=(Follower("d", "ship"),))
     broker.run("F..")
     found = unrun(broker.ledger.outcomes, broker.now)
     assert [(each.uuid, each.name, each.succeeded_since) for each in found] == [
@@ -105,8 +105,8 @@ def test_tasks_that_were_not_run_are_kept_until_they_run():
         ("b", "mail", 2),
         ("a", "shop.bill", 0),
     ]
-    broker.tell("received", "c")
-    broker.tell("succeeded", "c")
+    broker.add_event("received", "c")
+    broker.add_event("succeeded", "c")
     assert list(broker.ledger.outcomes.not_run) == ["a", "b"]
 
 
@@ -115,16 +115,16 @@ def test_names_and_tasks_are_bounded(monkeypatch):
     monkeypatch.setattr(outcomes, "NOT_RUN_MAX", 2)
     broker = Broker()
     for name in "abc":
-        broker.tell("failed", name, name=name, followers=(Follower("d", "ship"),))
+        broker.add_event("failed", name, name=name, followers=(Follower("d", "ship"),))
     kept = broker.ledger.outcomes
     assert list(kept.by_name) == list(kept.not_run) == ["b", "c"]
 
 
 def test_events_show_the_longest_runs_and_the_tasks_whose_subtasks_wait():
     broker = Broker()
-    broker.tell("succeeded", runtime_s=9.0, parent="done")
-    broker.tell("succeeded", runtime_s=2.0)
-    broker.tell("received", parent="waits")
+    broker.add_event("succeeded", runtime_s=9.0, parent="done")
+    broker.add_event("succeeded", runtime_s=2.0)
+    broker.add_event("received", parent="waits")
     assert longest_runtimes(broker.ledger.recents) == {"mail": 9.0}
     assert parents(broker.ledger.recents) == {"waits"}
 
@@ -158,13 +158,13 @@ def test_reserved_tasks_are_counted_by_queue():
 def test_a_broker_is_busy_while_a_task_runs_and_for_a_minute_after():
     broker = Broker()
     assert not broker.ledger.is_busy(broker.now)
-    broker.tell("started", "a")
+    broker.add_event("started", "a")
     assert broker.ledger.is_busy(broker.now + 100.0)
-    broker.tell("succeeded", "a")
+    broker.add_event("succeeded", "a")
     assert [broker.ledger.is_busy(broker.now + later) for later in (20.0, 100.0)] == [True, False]
 
 
 def test_a_broker_is_busy_while_tasks_are_only_retried():
     broker = Broker()
-    broker.tell("retried", "t", exception="OSError()", retries=5)
+    broker.add_event("retried", "t", exception="OSError()", retries=5)
     assert [broker.ledger.is_busy(broker.now + later) for later in (20.0, 100.0)] == [True, False]

@@ -10,8 +10,8 @@ SOCKET = '  File "/usr/lib/python3.11/socket.py", line 8, in connect\n    raise 
 
 def test_the_place_is_the_innermost_call_outside_of_libraries():
     own = '  File "/srv/releases/{}/shop/tasks.py", line 42, in charge\n    bank.pay()\n'
-    places = {location_in(TRACER + own.format(release) + SOCKET) for release in (1, 2)}
-    assert places == {"tasks.py:42 in charge"}
+    locations = {location_in(TRACER + own.format(release) + SOCKET) for release in (1, 2)}
+    assert locations == {"tasks.py:42 in charge"}
     assert location_in(TRACER + SOCKET) == "socket.py:8 in connect"
     assert location_in("") == ""
 

@@ -106,10 +106,10 @@ def test_of_several_urls_of_a_broker_all_branches_take_the_one_that_most_use():
             assert owners == ({broker_key(used): frozenset({"b1"})} if users else {})
 
 
-def said(told):
+def lookup(spec):
     """Return an application whose name is its ``broker_transport_options``."""
-    options = BrokerOptions(transport=told.celery_app or "{}")
-    return Application(broker_options=options) if told.celery_app else None
+    options = BrokerOptions(transport=spec.celery_app or "{}")
+    return Application(broker_options=options) if spec.celery_app else None
 
 
 def test_applications_with_other_options_use_one_broker_apart():
@@ -119,7 +119,7 @@ def test_applications_with_other_options_use_one_broker_apart():
         records.app("two", celery_app="{'global_keyprefix': 'x'}"),
         records.app("three", celery_app="{'global_keyprefix': 'x'}"),
     ]
-    brokers, _ = brokers_in_use(apps, [], records.BROKER, said)
+    brokers, _ = brokers_in_use(apps, [], records.BROKER, lookup)
     plain, one, two = brokers.values()
     assert {key for key, _ in brokers} == {broker_key(records.BROKER)}
     assert heard_at(plain) == heard_at(one) != heard_at(two)

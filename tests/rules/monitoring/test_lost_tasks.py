@@ -9,7 +9,7 @@ PERIOD_S = 10.0
 SILENCE_S = PERIOD_S * PERIODS_MISSED_MAX + 1
 
 
-def told(kind, uuid="u", at=NOW, **more):
+def task_event(kind, uuid="u", at=NOW, **more):
     return TaskEvent(TaskEventKind(kind), uuid, more.pop("node", "w1@b1"), at, **more)
 
 
@@ -47,17 +47,17 @@ def only(ledger):
     ],
 )
 def test_a_worker_has_left_a_task_if_another_process_runs_or_none(since, pids, has_left):
-    assert is_left(only(ledger_of((0, told("started", pid=7)))), since, pids) is has_left
+    assert is_left(only(ledger_of((0, task_event("started", pid=7)))), since, pids) is has_left
 
 
 def test_of_a_worker_that_does_not_tell_its_number_only_the_times_count():
-    assert not is_left(only(ledger_of((0, told("started")))), NOW + MARGIN_S, (9,))
+    assert not is_left(only(ledger_of((0, task_event("started")))), NOW + MARGIN_S, (9,))
 
 
 @pytest.mark.parametrize("kind", ["started", "received"])
 @pytest.mark.parametrize("acks_late", [False, True])
 def test_only_what_was_acknowledged_is_lost(kind, acks_late):
-    ledger = ledger_of((0, told(kind)))
+    ledger = ledger_of((0, task_event(kind)))
     ledger.take(end_of(only(ledger), NOW + 9, acks_late=acks_late), NOW + 9)
     found = ledger.recents.find("u").sighting()
     is_lost = kind == "started" and not acks_late
@@ -73,20 +73,22 @@ def test_only_what_was_acknowledged_is_lost(kind, acks_late):
 @pytest.mark.parametrize(
     ("later", "state"),
     [
-        (told("received", at=NOW + 5, node="w2@b1"), "RECEIVED"),
-        (told("succeeded", at=NOW + 1), "SUCCESS"),
+        (task_event("received", at=NOW + 5, node="w2@b1"), "RECEIVED"),
+        (task_event("succeeded", at=NOW + 1), "SUCCESS"),
     ],
     ids=["another worker has it", "it was done all the same"],
 )
 def test_what_a_worker_tells_counts_more_than_what_was_concluded(concluded, later, state):
-    ledger = ledger_of((0, told("started")), (9, told(concluded, at=NOW + 9)), (10, later))
+    ledger = ledger_of(
+        (0, task_event("started")), (9, task_event(concluded, at=NOW + 9)), (10, later)
+    )
     found = ledger.recents.find("u")
     assert (found.state, found.worker) == (state, later.node)
 
 
 def test_what_was_concluded_is_counted_once():
-    again = told("requeued", at=NOW + 9)
-    ledger = ledger_of((0, told("started", queue="q", name="add")), (9, again), (9, again))
+    again = task_event("requeued", at=NOW + 9)
+    ledger = ledger_of((0, task_event("started", queue="q", name="add")), (9, again), (9, again))
     assert [(row.kind, row.count) for row in ledger.counts()] == [("started", 1), ("requeued", 1)]
 
 
@@ -110,24 +112,24 @@ def test_what_was_concluded_is_counted_once():
 def test_a_worker_that_no_branch_knows_has_left_where_its_events_leave_no_doubt(
     before, after, now_s, has_left
 ):
-    ledger = ledger_of(*((0.0, event) for event in before), (0.0, told("started")), *after)
+    ledger = ledger_of(*((0.0, event) for event in before), (0.0, task_event("started")), *after)
     assert ledger.has_left(only(ledger), NOW + now_s) is has_left
 
 
 def test_a_worker_that_took_its_leave_starts_nothing():
-    ledger = ledger_of((0, told("received")), (1, beat(online=False)))
+    ledger = ledger_of((0, task_event("received")), (1, beat(online=False)))
     assert not ledger.has_left(only(ledger), NOW + 2)
     assert ledger.has_left(only(ledger), NOW + SILENCE_S + 1)
 
 
 def test_a_worker_that_was_forgotten_says_nothing():
-    ledger = ledger_of((0, told("started")))
+    ledger = ledger_of((0, task_event("started")))
     ledger.forget(NOW + 1e6)
     assert not ledger.has_left(only(ledger), NOW + 1e6)
 
 
 def test_processes_of_a_name_are_remembered_within_a_bound():
     ledger = ledger_of(*((float(pid), beat(pid)) for pid in range(PIDS_MAX + 2)))
-    ledger.take(told("started"), NOW)
+    ledger.take(task_event("started"), NOW)
     ledger.take(beat(0), NOW + 99)
     assert ledger.has_left(only(ledger), NOW + 99)

@@ -93,7 +93,7 @@ def test_the_truth_lies_between_the_bounds():
     """A queue is played through, and its oldest message compared with what the looks tell."""
     for seed in range(200):
         chance = random.Random(seed)
-        it, waiting, taken, told = QueueHistory(), [], 0, 0
+        it, waiting, taken, reported = QueueHistory(), [], 0, 0
         knows, idle = chance.random() < 0.5, chance.random() < 0.2
         for second in range(chance.randrange(10, 400)):
             waiting += [float(second)] * chance.randrange(0, 5)
@@ -108,10 +108,10 @@ def test_the_truth_lies_between_the_bounds():
                 age_s = at - waiting[0] if waiting else 0.0
                 assert least <= age_s, seed
                 assert most is None or age_s <= most, seed
-                told += most is not None
+                reported += most is not None
                 if knows and most is not None:
                     assert most - least <= 5.0 or second < 5, seed
-        assert told or idle or len(waiting) > 0, seed
+        assert reported or idle or len(waiting) > 0, seed
 
 
 # --- bounds -----------------------------------------------------------------------------------

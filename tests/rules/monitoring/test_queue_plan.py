@@ -40,8 +40,8 @@ def found(apps, queues, instances):
 def test_a_broadcast_is_known_as_one():
     fanout = {"exchange": "x", "exchange_type": "fanout", "routing_key": ""}
     own = Declaration(name="all", options='{"queue_auto_delete": true}', **fanout)
-    said = Application(queues=(own, Declaration(name="shared", **fanout)))
-    (plan,) = queues_by_broker([app()], [], [], BROKER, lambda _: said).values()
+    application = Application(queues=(own, Declaration(name="shared", **fanout)))
+    (plan,) = queues_by_broker([app()], [], [], BROKER, lambda _: application).values()
     assert (set(plan.queues), plan.broadcasts) == ({"all", "shared"}, {"all"})
 
 
@@ -126,23 +126,23 @@ def test_what_workers_of_one_queue_take_they_take_from_that():
 def test_of_a_worker_of_several_queues_only_what_events_tell_is_known():
     both = {"w1@b1": frozenset({"a", "b", "c"})}
 
-    told = consumption_of(["a", "b"], both, [count("w1@b1", "a", 5)], {}, HEARD)
-    assert (told["a"].taken, told["b"].taken) == (5, 0)
+    used = consumption_of(["a", "b"], both, [count("w1@b1", "a", 5)], {}, HEARD)
+    assert (used["a"].taken, used["b"].taken) == (5, 0)
     counts = [count("w1@b1", "a", 5), count("w1@b1", "", 1)]
-    told = consumption_of(["a", "b"], both, counts, {}, HEARD)
-    assert (told["a"].taken, told["a"].untold) == (5, 1)
-    assert (told["b"].taken, told["b"].untold) == (0, 1)
+    used = consumption_of(["a", "b"], both, counts, {}, HEARD)
+    assert (used["a"].taken, used["a"].unassigned) == (5, 1)
+    assert (used["b"].taken, used["b"].unassigned) == (0, 1)
 
 
 def test_what_a_worker_took_of_its_only_queue_is_known_before_its_sender_tells():
     consumers = {"w1@b1": frozenset({"a"}), "w2@b1": frozenset({"b", "c"})}
     counts = [count("w1@b1", "a", 5), count("w2@b1", "b", 5)]
 
-    told = consumption_of(["a", "b"], consumers, counts, {"w1@b1": 2, "w2@b1": 3}, consumers)
-    assert (told["a"].taken, told["b"].taken) == (7, 5)
+    used = consumption_of(["a", "b"], consumers, counts, {"w1@b1": 2, "w2@b1": 3}, consumers)
+    assert (used["a"].taken, used["b"].taken) == (7, 5)
     counts = [count("w1@b1", "", 4), count("w2@b1", "b", 5)]
-    told = consumption_of(["a", "b"], consumers, counts, {}, consumers)
-    assert (told["a"].taken, told["a"].untold) == (4, 0)
+    used = consumption_of(["a", "b"], consumers, counts, {}, consumers)
+    assert (used["a"].taken, used["a"].unassigned) == (4, 0)
 
 
 def test_of_a_worker_that_is_not_heard_nothing_is_known():

@@ -8,16 +8,16 @@ from cyme.monitoring import recent_tasks
 from cyme.monitoring.recent_tasks import RecentTasks
 
 
-def told(kind, at, uuid="u", node="w1@b1", **more):
+def task_event(kind, at, uuid="u", node="w1@b1", **more):
     return TaskEvent(TaskEventKind(kind), uuid, node, at, **more)
 
 
-SENT = told("sent", 1.5, node="cyme@b1", name="n", queue="q", url="http://h/", app="a")
-RECEIVED = told("received", 1.0, name="n", retries=0)
-STARTED = told("started", 2.0)
-SUCCEEDED = told("succeeded", 3.0, runtime_s=0.5)
-FAILED = told("failed", 3.0, exception="ValueError('x')")
-RETRIED = told("retried", 3.0, exception="OSError()")
+SENT = task_event("sent", 1.5, node="cyme@b1", name="n", queue="q", url="http://h/", app="a")
+RECEIVED = task_event("received", 1.0, name="n", retries=0)
+STARTED = task_event("started", 2.0)
+SUCCEEDED = task_event("succeeded", 3.0, runtime_s=0.5)
+FAILED = task_event("failed", 3.0, exception="ValueError('x')")
+RETRIED = task_event("retried", 3.0, exception="OSError()")
 
 
 def seen(*events):
@@ -31,9 +31,9 @@ def seen(*events):
 @pytest.mark.parametrize("order", list(itertools.permutations(range(4))))
 def test_events_in_any_order_tell_the_same(order, sent_at):
     events = [msgspec.structs.replace(SENT, at=sent_at), RECEIVED, STARTED, SUCCEEDED]
-    sighting = seen(*(events[place] for place in order)).sighting()
-    told = (sighting.state, sighting.name, sighting.queue, sighting.app, sighting.url)
-    assert told == ("SUCCESS", "n", "q", "a", "http://h/")
+    sighting = seen(*(events[index] for index in order)).sighting()
+    values = (sighting.state, sighting.name, sighting.queue, sighting.app, sighting.url)
+    assert values == ("SUCCESS", "n", "q", "a", "http://h/")
     assert (sighting.worker, sighting.sent_at) == ("w1@b1", sent_at)
     assert (sighting.ended_at, sighting.at) == (3.0, 3.0)
 
@@ -46,19 +46,19 @@ def test_a_task_that_was_sent_only_waits():
 def test_a_failure_tells_why_and_a_later_success_wipes_it():
     assert seen(STARTED, FAILED).sighting().exception == "ValueError('x')"
     assert seen(STARTED, FAILED).sighting().state == "FAILURE"
-    assert seen(STARTED, FAILED, told("succeeded", 9.0)).sighting().exception is None
+    assert seen(STARTED, FAILED, task_event("succeeded", 9.0)).sighting().exception is None
 
 
 def test_another_try_begins_anew():
     task = seen(RECEIVED, STARTED, RETRIED)
     assert (task.state, task.exception) == ("RETRY", "OSError()")
-    task.take(told("received", 5.0, node="w2@b2", retries=1))
+    task.take(task_event("received", 5.0, node="w2@b2", retries=1))
     sighting = task.sighting()
     assert (sighting.state, sighting.retries, sighting.started_at) == ("RECEIVED", 1, None)
 
 
 def test_of_two_actions_of_one_moment_the_graver_tells():
-    started = told("started", 3.0)
+    started = task_event("started", 3.0)
     assert seen(SUCCEEDED, started).state == "SUCCESS"
     assert seen(started, SUCCEEDED).state == "SUCCESS"
 
@@ -80,11 +80,11 @@ def test_an_end_that_differs_is_no_repetition():
 def test_tasks_are_listed_the_latest_first_whether_they_are_over_or_not():
     recents = RecentTasks()
     for number, kind in enumerate(["started", "succeeded"] * 3):
-        recents.take(told(kind, 1.0, f"u{number}"))
+        recents.take(task_event(kind, 1.0, f"u{number}"))
     listed = [task.uuid for task in recents.newest(lambda _: True, 4)]
     assert listed == ["u5", "u4", "u3", "u2"]
     assert [t.uuid for t in recents.newest(lambda t: t.state == "STARTED", 9)] == ["u4", "u2", "u0"]
-    recents.take(told("started", 2.0, "u0"))
+    recents.take(task_event("started", 2.0, "u0"))
     assert recents.newest(lambda _: True, 1)[0].uuid == "u0"
 
 
@@ -92,14 +92,14 @@ def test_many_short_tasks_do_not_drive_out_a_long_one_and_the_room_is_bounded(mo
     monkeypatch.setattr(recent_tasks, "OPEN_MAX", 3)
     monkeypatch.setattr(recent_tasks, "ENDED_MAX", 2)
     recents = RecentTasks()
-    recents.take(told("started", 1.0, "long"))
+    recents.take(task_event("started", 1.0, "long"))
     for number in range(100):
-        recents.take(told("started", 1.0, f"u{number}"))
-        recents.take(told("succeeded", 2.0, f"u{number}"))
+        recents.take(task_event("started", 1.0, f"u{number}"))
+        recents.take(task_event("succeeded", 2.0, f"u{number}"))
     assert recents.find("long") is not None
     assert len(recents) == 3
     for number in range(100):
-        recents.take(told("started", 3.0, f"o{number}"))
+        recents.take(task_event("started", 3.0, f"o{number}"))
     assert len(recents) == 5
     assert recents.find("long") is recents.find("o96") is None
     assert recents.find("o97") is not None
@@ -115,7 +115,7 @@ def test_a_task_that_was_forgotten_is_not_found():
 def test_all_that_are_remembered_can_be_gone_through():
     recents = RecentTasks()
     recents.take(STARTED)
-    recents.take(told("failed", 9.0, "v"))
+    recents.take(task_event("failed", 9.0, "v"))
     assert [(task.uuid, task.is_over) for task in recents] == [("u", False), ("v", True)]
 
 
@@ -128,25 +128,27 @@ def test_a_task_waits_until_it_is_started():
 def test_a_failed_task_that_was_sent_again_waits_until_a_worker_tells_of_it():
     recents = RecentTasks()
     recents.take(FAILED)
-    recents.mark_resent("u", 9.0)
-    recents.mark_resent("unknown", 9.0)
+    recents.set_resent("u", 9.0)
+    recents.set_resent("unknown", 9.0)
     waiting = recents.find("u").sighting()
     assert (waiting.state, waiting.at) == ("PENDING", 9.0)
     assert waiting.exception is waiting.ended_at is None
-    recents.mark_resent("u", None)
+    recents.set_resent("u", None)
     assert recents.find("u").sighting().state == "FAILURE", "no queue took it"
-    recents.mark_resent("u", 9.0)
-    recents.take(told("started", 10.0))
+    recents.set_resent("u", 9.0)
+    recents.take(task_event("started", 10.0))
     again = recents.find("u").sighting()
     assert (again.state, again.resent_at) == ("STARTED", 9.0)
 
 
 def test_the_group_of_a_task_is_known_from_its_start():
-    assert seen(RECEIVED, told("started", 2.0, group="g"), SUCCEEDED).sighting().group == "g"
+    assert seen(RECEIVED, task_event("started", 2.0, group="g"), SUCCEEDED).sighting().group == "g"
 
 
 def test_a_hard_time_limit_counts_once_for_each_try():
     recents = RecentTasks()
-    failures = [told("failed", at, exception="TimeLimitExceeded(2)") for at in (3.0, 3.1, 9.0)]
-    events = (STARTED, *failures[:2], told("started", 7.0), failures[2])
+    failures = [
+        task_event("failed", at, exception="TimeLimitExceeded(2)") for at in (3.0, 3.1, 9.0)
+    ]
+    events = (STARTED, *failures[:2], task_event("started", 7.0), failures[2])
     assert [recents.take(each) is not None for each in events] == [True, True, False, True, True]

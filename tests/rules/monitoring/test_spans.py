@@ -39,10 +39,10 @@ def test_a_task_waits_and_then_runs():
     assert waiting["parentSpanId"] == ""
     assert running["traceId"] == waiting["traceId"] == ROOT.replace("-", "")
     assert (running["name"], waiting["name"]) == ("shop.pay", "send orders")
-    told = attributes(running)
-    assert told["messaging.message.id"] == ROOT
-    assert told["messaging.destination.name"] == "orders"
-    assert "celery.retries" not in told
+    reported = attributes(running)
+    assert reported["messaging.message.id"] == ROOT
+    assert reported["messaging.destination.name"] == "orders"
+    assert "celery.retries" not in reported
     assert "status" not in running
 
 
@@ -87,9 +87,9 @@ def test_clocks_that_differ_make_no_span_that_ends_before_it_begins():
 
 def test_tasks_are_grouped_by_their_apps():
     unknown = replace(TASK, app=None)
-    told = request_of([TASK, unknown, TASK, replace(TASK, ended_at=None)], "1.0")
+    reported = request_of([TASK, unknown, TASK, replace(TASK, ended_at=None)], "1.0")
     services = [
         (attributes(each["resource"])["service.name"], len(each["scopeSpans"][0]["spans"]))
-        for each in told["resourceSpans"]
+        for each in reported["resourceSpans"]
     ]
     assert services == [("shop", 4), ("celery", 2)]

@@ -7,13 +7,13 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import (
     NOWHERE,
     TaskFilter,
-    WorkerPlace,
+    WorkerLocation,
     has_argument,
     matcher,
     state_of,
 )
 
-PLACES = {"w1@b1": WorkerPlace(instance="w1", app="shop", branch="b1")}
+LOCATIONS = {"w1@b1": WorkerLocation(instance="w1", app="shop", branch="b1")}
 
 
 def task():
@@ -26,7 +26,7 @@ def task():
 
 def wants(**wanted):
     filter_ = TaskFilter(**wanted)  # type: ignore[arg-type]  # as each case has it
-    return matcher(filter_, lambda node: PLACES.get(node, NOWHERE))(task())
+    return matcher(filter_, lambda node: LOCATIONS.get(node, NOWHERE))(task())
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from cyme.monitoring.task_stats import OTHER, UNKNOWN, WAIT_S, TaskLedger
 NOW = 1_000_000.0
 
 
-def told(kind, uuid="u", at=NOW, **more):
+def task_event(kind, uuid="u", at=NOW, **more):
     return TaskEvent(TaskEventKind(kind), uuid, more.pop("node", "w1@b1"), at, **more)
 
 
@@ -35,10 +35,10 @@ def counts(ledger):
 
 def test_what_became_of_tasks_is_counted_by_name_worker_and_queue():
     ledger = entered(
-        told("sent", node="cyme@b1", name="add", queue="q"),
-        told("received", at=NOW + 1, name="add"),
-        told("succeeded", at=NOW + 2, runtime_s=0.03),
-        told("failed", "v", exception="proj.Odd('x')"),
+        task_event("sent", node="cyme@b1", name="add", queue="q"),
+        task_event("received", at=NOW + 1, name="add"),
+        task_event("succeeded", at=NOW + 2, runtime_s=0.03),
+        task_event("failed", "v", exception="proj.Odd('x')"),
     )
     assert counts(settled(ledger)) == {
         ("add", "cyme@b1", "q", "sent", ""): 1,
@@ -51,12 +51,12 @@ def test_what_became_of_tasks_is_counted_by_name_worker_and_queue():
 
 def test_a_worker_that_tells_of_a_task_before_its_sender_does_is_counted_with_its_queue():
     ledger = entered(
-        told("received", at=NOW + 1, name="add"),
-        told("succeeded", at=NOW + 2, runtime_s=0.03),
+        task_event("received", at=NOW + 1, name="add"),
+        task_event("succeeded", at=NOW + 2, runtime_s=0.03),
     )
     assert counts(ledger) == {}
     assert ledger.unplaced() == {"w1@b1": 1}
-    ledger.take(told("sent", node="cyme@b1", name="add", queue="q"), NOW + 0.9)
+    ledger.take(task_event("sent", node="cyme@b1", name="add", queue="q"), NOW + 0.9)
     assert counts(settled(ledger, NOW + 9)) == {
         ("add", "cyme@b1", "q", "sent", ""): 1,
         ("add", "w1@b1", "q", "received", ""): 1,
@@ -67,10 +67,10 @@ def test_a_worker_that_tells_of_a_task_before_its_sender_does_is_counted_with_it
 
 def test_a_task_waits_from_being_sent_to_being_started():
     ledger = entered(
-        told("sent", node="cyme@b1", name="add", queue="q"),
-        told("started", at=NOW + 0.2, name="add"),
-        told("sent", "early", node="cyme@b1", name="add", queue="q"),
-        told("started", "early", at=NOW - 0.2, name="add"),
+        task_event("sent", node="cyme@b1", name="add", queue="q"),
+        task_event("started", at=NOW + 0.2, name="add"),
+        task_event("sent", "early", node="cyme@b1", name="add", queue="q"),
+        task_event("started", "early", at=NOW - 0.2, name="add"),
     )
     waited = ledger.waits["add", "q"]
     assert (waited.up_to()[-1], waited.total) == (2, pytest.approx(0.2))
@@ -78,11 +78,11 @@ def test_a_task_waits_from_being_sent_to_being_started():
 
 @pytest.mark.parametrize("later_s", [WAIT_S, -5.0], ids=["later", "by a clock set back"])
 def test_the_queue_of_a_task_is_not_waited_for_for_ever(later_s):
-    ledger = entered(told("received", "a", name="add"))
-    ledger.take(told("received", "b", name="add", queue="q"), NOW + 0.5)
+    ledger = entered(task_event("received", "a", name="add"))
+    ledger.take(task_event("received", "b", name="add", queue="q"), NOW + 0.5)
     assert [row.queue for row in ledger.counts()] == ["q"]
-    ledger.take(told("started", "b", name="add"), NOW + later_s)
-    ledger.take(told("sent", "a", node="s", name="add", queue="q"), NOW + later_s)
+    ledger.take(task_event("started", "b", name="add"), NOW + later_s)
+    ledger.take(task_event("sent", "a", node="s", name="add", queue="q"), NOW + later_s)
     assert counts(ledger) == {
         ("add", "w1@b1", "q", "received", ""): 1,
         ("add", "w1@b1", "", "received", ""): 1,
@@ -93,23 +93,25 @@ def test_the_queue_of_a_task_is_not_waited_for_for_ever(later_s):
 
 def test_processes_that_send_are_counted_by_their_host():
     nodes = ("gen17@web", "gen18@web", "gen@web", "genie@web", "gen19", "w1@b1")
-    ledger = entered(*(told("sent", node, node=node, name="add", queue="q") for node in nodes))
+    ledger = entered(
+        *(task_event("sent", node, node=node, name="add", queue="q") for node in nodes)
+    )
     assert {row.worker: row.count for row in ledger.counts()} == (
         {"web": 2, "gen@web": 1, "genie@web": 1, "gen19": 1, "w1@b1": 1}
     )
-    (row,) = settled(entered(told("started", node="gen17@web"))).counts()
+    (row,) = settled(entered(task_event("started", node="gen17@web"))).counts()
     assert row.worker == "gen17@web", "it is a worker of that name"
 
 
 def test_an_event_that_comes_twice_counts_once():
-    event = told("succeeded")
+    event = task_event("succeeded")
     assert list(counts(settled(entered(event, event))).values()) == [1]
 
 
 def test_runtimes_are_counted_by_how_long_they_were_at_most():
     runtimes = [0.004, 0.005, 0.0051, 9.9, 1e6]
     ledger = entered(
-        *(told("succeeded", str(each), name="add", runtime_s=each) for each in runtimes)
+        *(task_event("succeeded", str(each), name="add", runtime_s=each) for each in runtimes)
     )
     ran = settled(ledger).runtimes["add", ""]
     assert ran.total == pytest.approx(sum(runtimes))
@@ -138,7 +140,7 @@ def test_a_worker_that_has_tasks_and_tells_of_none_is_not_heard():
     ledger = TaskLedger()
     for event, is_heard in (
         *((idle, True), (busy, False), (idle, False)),
-        *((told("started"), True), (busy, True), (again, False)),
+        *((task_event("started"), True), (busy, True), (again, False)),
     ):
         ledger.take(event, NOW)
         assert [each.is_heard for each in ledger.workers(NOW)] == [is_heard], event
@@ -152,13 +154,15 @@ def test_a_worker_that_takes_its_leave_is_down_and_works_on_nothing():
 
 
 def test_tasks_that_begin_and_end_are_counted_until_the_worker_tells_itself():
-    ledger = entered(told("started", "a"), told("started", "a", NOW + 1), told("started", "b"))
+    ledger = entered(
+        task_event("started", "a"), task_event("started", "a", NOW + 1), task_event("started", "b")
+    )
     assert worker(ledger) == (True, 2)
     for event, active in (
-        (told("failed", "a", NOW + 2), 1),
+        (task_event("failed", "a", NOW + 2), 1),
         (WorkerEvent("w1@b1", NOW, True), 1),
         (WorkerEvent("w1@b1", NOW, True, active=-5), 0),
-        (told("revoked", "b", NOW + 1), 0),
+        (task_event("revoked", "b", NOW + 1), 0),
     ):
         ledger.take(event, NOW)
         assert worker(ledger) == (True, active), event
@@ -166,16 +170,16 @@ def test_tasks_that_begin_and_end_are_counted_until_the_worker_tells_itself():
 
 def test_the_end_of_a_task_whose_worker_is_forgotten_harms_nothing(monkeypatch):
     monkeypatch.setattr(task_stats, "WORKERS_MAX", 1)
-    ledger = entered(told("started", "a"), told("failed", "a", NOW + 1, node="w2@b1"))
+    ledger = entered(task_event("started", "a"), task_event("failed", "a", NOW + 1, node="w2@b1"))
     assert [(each.node, each.active) for each in ledger.workers(NOW)] == [("w2@b1", 0)]
 
 
 def test_a_worker_that_was_silent_for_an_hour_is_forgotten_with_its_counts():
     ledger = entered(
-        told("succeeded", "a", name="old", runtime_s=1.0),
-        told("failed", "b", name="old", exception="ValueError()"),
+        task_event("succeeded", "a", name="old", runtime_s=1.0),
+        task_event("failed", "b", name="old", exception="ValueError()"),
     )
-    ledger.take(told("succeeded", "c", node="w2@b1", name="new", queue="q"), NOW + 3000)
+    ledger.take(task_event("succeeded", "c", node="w2@b1", name="new", queue="q"), NOW + 3000)
     ledger.forget(NOW + 3000)
     assert len(ledger.counts()) == 3
     ledger.forget(NOW + 4000)
@@ -190,7 +194,7 @@ def test_a_worker_that_was_silent_for_an_hour_is_forgotten_with_its_counts():
 def test_what_users_choose_is_counted_by_itself_up_to_a_bound(kind, monkeypatch):
     monkeypatch.setattr(task_stats, f"{kind.upper()}S_MAX", 3)
     field = {"worker": "node"}.get(kind, kind)
-    ledger = entered(*(told("failed", f"u{n}", **{field: f"x{n}"}) for n in range(9)))
+    ledger = entered(*(task_event("failed", f"u{n}", **{field: f"x{n}"}) for n in range(9)))
     rows = {getattr(each, kind): each.count for each in settled(ledger).counts()}
     assert rows == {"x0": 1, "x1": 1, "x2": 1, OTHER: 6}
 
@@ -202,7 +206,7 @@ def test_there_are_no_more_counters_than_the_bound(monkeypatch):
     for number in range(100):
         kind = TaskEventKind.FAILED if number % 2 else TaskEventKind.SUCCEEDED
         name = f"n{number}"
-        ledger.take(told(kind, name, name=name, exception="E()", runtime_s=1.0), NOW)
+        ledger.take(task_event(kind, name, name=name, exception="E()", runtime_s=1.0), NOW)
     assert len(settled(ledger).counts()) == 6
     assert len(ledger.runtimes) == 3
     assert sum(each.count for each in ledger.counts()) == 100
@@ -211,7 +215,7 @@ def test_there_are_no_more_counters_than_the_bound(monkeypatch):
 
 def test_no_more_tasks_wait_for_their_queues_than_the_bound(monkeypatch):
     monkeypatch.setattr(task_stats, "UNPLACED_MAX", 3)
-    ledger = entered(*(told("received", f"u{number}", name="add") for number in range(10)))
+    ledger = entered(*(task_event("received", f"u{number}", name="add") for number in range(10)))
     assert counts(ledger) == {("add", "w1@b1", "", "received", ""): 6}
 
 
@@ -245,8 +249,8 @@ events = st.one_of(
     st.lists(st.tuples(events, st.floats(-5000, 5000), st.integers(1, 2)), max_size=60),
     st.randoms(use_true_random=False),
 )
-def test_whatever_comes_in_whatever_order_nothing_is_negative_and_all_is_bounded(told_at, chance):
-    came = [(event, NOW + when) for event, when, times in told_at for _ in range(times)]
+def test_whatever_comes_in_whatever_order_nothing_is_negative_and_all_is_bounded(arrivals, chance):
+    came = [(event, NOW + when) for event, when, times in arrivals for _ in range(times)]
     chance.shuffle(came)
     with pytest.MonkeyPatch.context() as patched:
         for bound in ("NAMES_MAX", "QUEUES_MAX", "EXCEPTIONS_MAX", "WORKERS_MAX"):
@@ -277,10 +281,10 @@ def test_whatever_comes_in_whatever_order_nothing_is_negative_and_all_is_bounded
 def test_a_task_has_the_release_of_its_worker_at_that_time():
     ledger = entered(
         WorkerEvent("w1@b1", NOW, True, release="1.4"),
-        told("succeeded", "old"),
+        task_event("succeeded", "old"),
         WorkerEvent("w1@b1", NOW, True, release="1.5"),
         WorkerEvent("w1@b1", NOW, True),
-        told("succeeded", "new"),
+        task_event("succeeded", "new"),
     )
     releases = [ledger.recents.find(uuid).sighting().release for uuid in ("old", "new")]
     assert releases == ["1.4", "1.5"]

@@ -18,9 +18,9 @@ def started(app, revisions, kind, number=43, **fields):
     return replace(new, **fields)
 
 
-def deploy(spec=NEW, places=None, *, app=APP, latest=None, number=43, **fields):
+def deploy(spec=NEW, locations=None, *, app=APP, latest=None, number=43, **fields):
     revisions = releases.deployed(
-        releases.current(app, latest), spec, number, places or CodeLocations()
+        releases.current(app, latest), spec, number, locations or CodeLocations()
     )
     return started(app, revisions, ReleaseKind.DEPLOY, number, **fields)
 

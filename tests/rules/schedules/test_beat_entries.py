@@ -25,8 +25,8 @@ def entry(**fields):
     return BeatEntry(name="s", task="shop.report", message=MESSAGE, **fields)
 
 
-def taken(told, before=BLANK, *, source="django", is_followed=False, now=NOON):
-    return schedule_of(told, before, source=source, is_followed=is_followed, now=now)
+def taken(beat_entry, before=BLANK, *, source="django", is_followed=False, now=NOON):
+    return schedule_of(beat_entry, before, source=source, is_followed=is_followed, now=now)
 
 
 def iso(moment):
@@ -69,8 +69,8 @@ def next_run(schedule, now=NOON):
 
 def test_an_interval_starts_when_its_row_says_so_and_so_if_that_is_changed_later():
     def starts(at, before=BLANK):
-        told = entry(every_s=86_400.0, since=at - 86_400.0, starts_at=at)
-        return taken(told, before, is_followed=True)
+        beat_entry = entry(every_s=86_400.0, since=at - 86_400.0, starts_at=at)
+        return taken(beat_entry, before, is_followed=True)
 
     evening = starts(NOON + 3600)
     assert next_run(evening) == NOON + 3600, "and not a day after the row was made"
@@ -84,9 +84,9 @@ def test_an_interval_starts_when_its_row_says_so_and_so_if_that_is_changed_later
 
 
 def test_no_run_comes_at_the_moment_when_an_entry_expires():
-    told = entry(cron="0 13 * * *", since=NOON - 600, expires_at=NOON + 3600)
-    assert not taken(told).is_enabled
-    assert taken(replace(told, expires_at=NOON + 3601)).is_enabled
+    beat_entry = entry(cron="0 13 * * *", since=NOON - 600, expires_at=NOON + 3600)
+    assert not taken(beat_entry).is_enabled
+    assert taken(replace(beat_entry, expires_at=NOON + 3601)).is_enabled
 
 
 @pytest.mark.parametrize(("source", "is_enabled"), [("application", False), ("django", True)])
@@ -138,9 +138,9 @@ def planned(body="", **plan):
 
 
 def test_a_missed_run_past_the_starting_deadline_is_not_announced():
-    told = replace(entry(cron="0 * * * *", since=NOON - 7200), message=planned(deadline_s=60))
-    assert missed_run(taken(told), NOON + 59) == NOON
-    assert missed_run(taken(told), NOON + 61) is None
+    beat_entry = replace(entry(cron="0 * * * *", since=NOON - 7200), message=planned(deadline_s=60))
+    assert missed_run(taken(beat_entry), NOON + 59) == NOON
+    assert missed_run(taken(beat_entry), NOON + 61) is None
 
 
 @pytest.mark.parametrize("stored", [MESSAGE, "null", '{"sent": ""}'])

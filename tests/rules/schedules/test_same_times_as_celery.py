@@ -151,12 +151,12 @@ def test_a_thousand_expressions(zone):
 
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Vienna", "Asia/Kathmandu", "America/New_York"])
 def test_a_relative_interval_runs_when_celery_says(zone):
-    chance, place = random.Random(zone), ZoneInfo(zone)
+    chance, tz = random.Random(zone), ZoneInfo(zone)
     for seconds in (30, 60, 90, 300, HOUR, 1.5 * HOUR, 6 * HOUR, DAY, 1.5 * DAY, 7 * DAY) * 20:
         last = float(chance.choice(YEAR))
         ours = recurrence_of(every=seconds, timezone=zone, anchor=last, is_relative=True)
         for _ in range(8):
-            now = datetime.fromtimestamp(last, place)
+            now = datetime.fromtimestamp(last, tz)
             theirs = schedule(seconds, relative=True, nowfun=lambda now=now: now)
             expected = last + theirs.remaining_estimate(now).total_seconds()
             last = ours.after(last)

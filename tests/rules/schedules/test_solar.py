@@ -34,7 +34,7 @@ def runs(recurrence):
 
 
 @pytest.mark.parametrize(
-    ("event", "place"),
+    ("event", "position"),
     [
         *((event, VIENNA) for event in EVENTS),
         ("sunrise", SYDNEY),
@@ -45,10 +45,10 @@ def runs(recurrence):
         ("dusk_civil", HAMMERFEST),
     ],
 )
-def test_the_times_are_those_of_celery(event, place):
-    expected = list(runs_of_celery(event, *place))
+def test_the_times_are_those_of_celery(event, position):
+    expected = list(runs_of_celery(event, *position))
     assert len(expected) > 200
-    assert list(runs(sun(event, *place))) == pytest.approx(expected, abs=1, rel=0)
+    assert list(runs(sun(event, *position))) == pytest.approx(expected, abs=1, rel=0)
 
 
 def test_the_next_run_is_the_same_from_wherever_it_is_looked_for():

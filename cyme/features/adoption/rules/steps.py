@@ -51,7 +51,7 @@ class ForeignWorker:
 
     Attributes:
         reported_pid: The pid that the worker reports; in a container it is not ``process.pid``.
-        difference: Why a worker of the branch cannot run in its place as it is; empty if it can.
+        difference: Why a worker of the branch cannot run instead of it as it is; empty if it can.
     """
 
     process: Process

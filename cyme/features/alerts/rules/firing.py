@@ -115,7 +115,7 @@ class _KnownAlert:
     """
 
     alert: Alert
-    holds_since: float
+    met_since: float
     over_since: float | None = None
     is_open: bool = False
     times: int = 0
@@ -123,7 +123,7 @@ class _KnownAlert:
 
 
 class AlertBook:
-    """Turns conditions into firing and resolved notices."""
+    """Converts conditions into firing and resolved notices."""
 
     def __init__(self, cluster: str, branch: str) -> None:
         self._cluster = cluster
@@ -180,16 +180,16 @@ class AlertBook:
             unseen: Returns why a key is not among the conditions.
             now: Monotonic seconds; ``wall`` is the same moment in seconds since 1970 UTC.
         """
-        holding = {condition.key: condition for condition in conditions}
-        fired = [self._holds(condition, now, wall) for condition in holding.values()]
-        away = [key for key in self._known if key not in holding]
-        resolved = [self._does_not_hold(key, unseen(key), now) for key in away]
+        met = {condition.key: condition for condition in conditions}
+        fired = [self._is_met(condition, now, wall) for condition in met.values()]
+        away = [key for key in self._known if key not in met]
+        resolved = [self._is_not_met(key, unseen(key), now) for key in away]
         return [
             *((AlertState.FIRING, alert) for alert in fired if alert),
             *((AlertState.RESOLVED, alert) for alert in resolved if alert),
         ]
 
-    def _holds(self, condition: Condition, now: float, wall: float) -> Alert | None:
+    def _is_met(self, condition: Condition, now: float, wall: float) -> Alert | None:
         """Record a true condition, and return its alert if it fires now."""
         key = condition.key
         known = self._known.get(key)
@@ -198,20 +198,20 @@ class AlertBook:
                 return None
             known = self._known[key] = _KnownAlert(self._alert(condition, wall), now)
         elif known.over_since is not None and not known.is_open:
-            known.alert, known.holds_since = self._alert(condition, wall), now
+            known.alert, known.met_since = self._alert(condition, wall), now
         known.alert = replace(known.alert, reason=condition.reason)  # keep the reason current
         known.over_since = None
         if known.is_resumed:  # the firing notice may not have been delivered
             known.is_resumed = False
             return known.alert
         fires_after_s, _ = DELAYS[key.kind]
-        if known.is_open or now - known.holds_since < fires_after_s:
+        if known.is_open or now - known.met_since < fires_after_s:
             return None
         known.is_open = True
         known.times += 1
         return known.alert
 
-    def _does_not_hold(self, key: AlertKey, why: Unseen, now: float) -> Alert | None:
+    def _is_not_met(self, key: AlertKey, why: Unseen, now: float) -> Alert | None:
         """Record that a condition is not observed, and return its alert if it is resolved now."""
         known = self._known[key]
         if why is Unseen.UNKNOWN:

@@ -195,7 +195,7 @@ class BrokerFactFinder(UseCases):
         workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
         apps = {app for names in asked.there.queues.values() for app in names}
         records = filter(None, map(self._records.app, apps))
-        applications = filter(None, (self._records.find_application(each.spec) for each in records))
+        applications = filter(None, (self._records.application(each.spec) for each in records))
         names = {name for each in applications for name in each.tasks}
         unmanaged = [
             each
@@ -305,7 +305,7 @@ class BrokerFactFinder(UseCases):
 
     def _application_of(self, instance: Instance) -> Application | None:
         app = self._records.app(instance.app)
-        return self._records.find_application(wanted_spec(self._records, instance, app))
+        return self._records.application(wanted_spec(self._records, instance, app))
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)
@@ -329,14 +329,14 @@ class BrokerFactFinder(UseCases):
         for each in instances:
             nodes.setdefault(self._find.broker_of(each), []).append(each.node)
         asking = {
-            broker: gevent.spawn(self._inspections.inspect, broker, its, timeout_s=INSPECT_S)
-            for broker, its in (nodes or {asked.broker: []}).items()
+            broker: gevent.spawn(self._inspections.inspect, broker, names, timeout_s=INSPECT_S)
+            for broker, names in (nodes or {asked.broker: []}).items()
         }
         parts: dict[Broker, Inspection] = {broker: each.get() for broker, each in asking.items()}
         for broker, part in parts.items():
             if part.failure:
                 return part, broker
-        workers = {node: its for part in parts.values() for node, its in part.workers.items()}
+        workers = {node: answer for part in parts.values() for node, answer in part.workers.items()}
         return replace(next(iter(parts.values())), workers=workers), None
 
     def _worker(

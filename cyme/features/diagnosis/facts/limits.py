@@ -33,10 +33,10 @@ class LimitFactFinder(UseCases):
         facts: list[LimitFacts] = []
         for name in apps:
             limits = {each.task: each for each in self._limits.all(name, removed=True)}
-            refusal, its_usages = refusals.get(name, ""), usages.get(name, ())
+            refusal, of_app = refusals.get(name, ""), usages.get(name, ())
             if refusal:
-                its_usages = [LimitUsage(task=each.task) for each in self._limits.all(name)]
-            for usage in its_usages:
+                of_app = [LimitUsage(task=each.task) for each in self._limits.all(name)]
+            for usage in of_app:
                 if usage.task in limits:
                     consumed = self._consumed(name)
                     found = LimitFacts(name, limits[usage.task], usage, consumed, refusal)

@@ -51,26 +51,26 @@ class OutcomeFactFinder(UseCases):
         concerns = _filter(asked)
         not_run = [each for each in unrun(outcomes, now) if concerns(each.instance, each.queue)]
         failing = [
-            (name, its, last)
-            for name, its in outcomes.by_name.items()
-            if (last := its.last) is not None
-            and may_be_failing(its, now)
+            (name, stats, last)
+            for name, stats in outcomes.by_name.items()
+            if (last := stats.last) is not None
+            and may_be_failing(stats, now)
             and concerns(last.worker.partition("@")[0], last.queue)
         ]
         is_needed = failing or any(each.followers for each in not_run)
         earlier = self._before(asked.key, outcomes) if is_needed else {}
         names = []
-        for name, its, last in failing:
-            place = self._telemetry.place_of(last.worker)
+        for name, stats, last in failing:
+            where = self._telemetry.locate(last.worker)
             names.append(
                 FailingName(
                     name=name,
-                    outcomes=its,
+                    outcomes=stats,
                     earlier=earlier.get(name, Tally()),
                     uuid=last.uuid,
-                    exception=self._masked(its.exception, place.instance or ""),
-                    instance=place.instance or last.worker,
-                    app=place.app or "",
+                    exception=self._masked(stats.exception, where.instance or ""),
+                    instance=where.instance or last.worker,
+                    app=where.app or "",
                     queue=last.queue,
                 )
             )
@@ -112,7 +112,7 @@ class OutcomeFactFinder(UseCases):
     def _before(self, key: str, outcomes: Outcomes) -> Mapping[str, Tally]:
         """Return how the tasks of each name ended in the hours before ``outcomes`` begin."""
         now = self._clock.monotonic()
-        self._earlier = {each: its for each, its in self._earlier.items() if now - its[0] < KEPT_S}
+        self._earlier = {each: old for each, old in self._earlier.items() if now - old[0] < KEPT_S}
         if key in self._earlier:
             return self._earlier[key][1]
         parts = self._peers.ask_all(

@@ -51,7 +51,7 @@ def joined(parts: Sequence[Asked]) -> Asked:
     for each in parts:
         for queue, names in each.there.queues.items():
             apps.setdefault(queue, set()).update(names)
-    consumers = {name: its for each in parts for name, its in each.there.consumers.items()}
+    consumers = {name: nodes for each in parts for name, nodes in each.there.consumers.items()}
     asked = [each.queues for each in parts if each.queues is not None]
     return replace(
         parts[0],

@@ -173,8 +173,8 @@ class QueueFactFinder(UseCases):
         """Return the virtual hosts of a server that the cluster or an application names."""
         named = [self._default_broker]
         for app in self._records.apps() if broker.is_amqp else ():
-            its = self._records.find_application(app.spec)
-            named += filter(None, (self._find.broker_of(app), its.broker if its else None))
+            loaded = self._records.application(app.spec)
+            named += filter(None, (self._find.broker_of(app), loaded.broker if loaded else None))
         server = broker.hostname, broker.port
         hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}
         return tuple(sorted(hosts)[:QUEUES_MAX])

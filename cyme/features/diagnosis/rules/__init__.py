@@ -1,1 +1,1 @@
-"""The diagnosis: rules that turn facts into causes, their evidence and their remedies."""
+"""The diagnosis: rules that map facts to causes, their evidence and their remedies."""

@@ -169,7 +169,7 @@ def sent_elsewhere(case: Case) -> Verdict:
 
 
 def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
-    """Return whether a queue in another place has this queue's tasks and no workers."""
+    """Return whether a queue in another namespace has this queue's tasks and no workers."""
     if stray.name != case.queue.name or not stray.place or stray.has_workers:
         return False
     if stray.task:

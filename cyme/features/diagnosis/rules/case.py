@@ -125,15 +125,15 @@ class Case:
 
     def evidence(self, *seen: str) -> tuple[Evidence, ...]:
         """Return the observations as evidence, followed by the figures of the waiting tasks."""
-        told = [Evidence(text) for text in seen]
+        evidence = [Evidence(text) for text in seen]
         if self.queue.depth:
             oldest_s = self.queue.oldest_s
             since = f", the oldest for {duration(oldest_s)}" if oldest_s else ""
             waiting = f"{counted(self.queue.depth, 'message')} in {self.queue.name}{since}"
-            told.append(Evidence(waiting, self.queue.age_s))
+            evidence.append(Evidence(waiting, self.queue.age_s))
         if self.reserved:
-            told.append(Evidence(f"{counted(self.reserved, 'task')} reserved by workers"))
-        return tuple(told)
+            evidence.append(Evidence(f"{counted(self.reserved, 'task')} reserved by workers"))
+        return tuple(evidence)
 
 
 #: A finding, a sentence that rules a cause out, or None. The caller adds the queue and its app to

@@ -83,12 +83,12 @@ def instance_down(worker: WorkerFacts) -> Finding:
             "Start the branch again on its machine. Other branches will soon take over the workers "
             "that ended with it, unless they are pinned."
         )
-    told = f"{worker.instance} has been in the state {worker.state} for {duration(worker.state_s)}"
+    text = f"{worker.instance} has been in the state {worker.state} for {duration(worker.state_s)}"
     return Finding(
         cause=Cause.INSTANCE_NOT_RUNNING,
         app=worker.app,
         reason=f"{worker.instance} {how}.",
-        evidence=(Evidence(f"{told}: {worker.reason}" if worker.reason else told, worker.heard_s),),
+        evidence=(Evidence(f"{text}: {worker.reason}" if worker.reason else text, worker.heard_s),),
         remedy=remedy,
         advice=advice,
         instances=(worker.instance,),
@@ -133,9 +133,9 @@ def no_consumer(case: Case) -> Verdict:
     queue = case.queue
     if consumers := _consumers(case):
         return consumers
-    is_told_elsewhere = queue.consumed_at or (case.workers and not case.running)
+    is_explained = queue.consumed_at or (case.workers and not case.running)
     is_settled = all(each.changed_s >= SETTLED_S for each in case.running)
-    if not queue.depth or is_told_elsewhere or not is_settled:
+    if not queue.depth or is_explained or not is_settled:
         return None
     return _left_out(case) if case.running else _nobody(case)
 

@@ -2,7 +2,7 @@
 
 Laws:
 
-* a certain cause was observed. An inferred cause is marked as uncertain and comes later;
+* a certain cause was observed. An inferred cause is shown as uncertain and comes later;
 * a queue is not stuck if it drains, or if its workers can empty it within a minute;
 * if the broker does not answer, no other cause is checked, because that explains everything;
 * a diagnosis of a part finds nothing that the diagnosis of everything would not find.
@@ -109,13 +109,13 @@ def diagnose(facts: Facts) -> Diagnosis:
         gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
         return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
     queues = together(_of_queue(Case.of(facts, queue)) for queue in facts.queues)
-    told = {name for found in queues.findings for name in found.instances}
+    named = {name for found in queues.findings for name in found.instances}
     names = {queue.name for queue in facts.queues}
     down = [
         instance_down(each)
         for each in facts.workers
         if each.state in FAILING
-        and not (each.runs or each.instance in told)
+        and not (each.runs or each.instance in named)
         and (each.instance in facts.instances or not each.queues.isdisjoint(names))
     ]
     found = (*down, *_of_workers(facts, queues.findings), *_of_names(facts))

@@ -49,26 +49,26 @@ def may_be_failing(outcomes: NameOutcomes, now: float) -> bool:
     return now - outcomes.failed_at < WINDOWS_S[0] and failed >= ONLY_FAILURES_MIN
 
 
-def fails_now_and_then(its: NameOutcomes, earlier: Tally, now: float) -> bool:
+def fails_now_and_then(stats: NameOutcomes, earlier: Tally, now: float) -> bool:
     """Return whether a name had both failures and successes before the last minutes."""
-    before = earlier + tally_of(its) - tally_of(its, since=now - WINDOWS_S[0])
+    before = earlier + tally_of(stats) - tally_of(stats, since=now - WINDOWS_S[0])
     return before.failed >= ONLY_FAILURES_MIN and before.succeeded > 0
 
 
 def tasks_failing(failing: FailingName, now: float) -> Finding | None:
-    its = failing.outcomes
-    whole = tally_of(its)
-    for recent, period in _recent(its, now):
+    stats = failing.outcomes
+    whole = tally_of(stats)
+    for recent, period in _recent(stats, now):
         usual = failing.earlier + whole - recent
-        if _is_unusual(recent, usual) and its.successes * recent.rate < FAILURES_MIN:
+        if _is_unusual(recent, usual) and stats.successes * recent.rate < FAILURES_MIN:
             return _finding(failing, recent, period, usual, now)
     by_chance = failing.earlier.succeeded and failing.earlier.rate**whole.failed >= CHANCE_MIN
     if whole.failed >= ONLY_FAILURES_MIN and not (whole.succeeded or by_chance):
         return _finding(failing, whole, "lately", failing.earlier, now)
-    if its.retries >= FAILURES_MIN and now - its.succeeded_at >= RETRYING_S:
+    if stats.retries >= FAILURES_MIN and now - stats.succeeded_at >= RETRYING_S:
         reason = f"{failing.name} is retried repeatedly and never succeeds."
         return replace(
-            _about(failing, reason, f"{its.retries} retries since the last success", now),
+            _about(failing, reason, f"{stats.retries} retries since the last success", now),
             remedy=None,  # no task has failed yet, so the list of failed tasks is empty
             command=f"cyme describe task {quote(failing.uuid)}",
             advice=(
@@ -79,16 +79,16 @@ def tasks_failing(failing: FailingName, now: float) -> Finding | None:
     return None
 
 
-def _recent(its: NameOutcomes, now: float) -> Iterator[tuple[Tally, str]]:
+def _recent(stats: NameOutcomes, now: float) -> Iterator[tuple[Tally, str]]:
     """Yield several tallies of the latest tasks: the consecutive failures, then each window."""
-    whole = tally_of(its)
-    yield Tally(failed=min(its.failures, whole.failed)), "lately"
+    whole = tally_of(stats)
+    yield Tally(failed=min(stats.failures, whole.failed)), "lately"
     for window_s in WINDOWS_S:
-        yield tally_of(its, since=now - window_s - STEP_S), f"in the last {duration(window_s)}"
+        yield tally_of(stats, since=now - window_s - STEP_S), f"in the last {duration(window_s)}"
 
 
-def tally_of(its: NameOutcomes, *, since: float = float("-inf")) -> Tally:
-    steps = [step for step in its.steps if step.at > since]
+def tally_of(stats: NameOutcomes, *, since: float = float("-inf")) -> Tally:
+    steps = [step for step in stats.steps if step.at > since]
     return Tally(sum(step.succeeded for step in steps), sum(step.failed for step in steps))
 
 
@@ -119,7 +119,7 @@ def _finding(failing: FailingName, recent: Tally, period: str, usual: Tally, now
 
 
 def _about(failing: FailingName, reason: str, seen: str, now: float) -> Finding:
-    its = failing.outcomes
+    stats = failing.outcomes
     last = f"the last one on {failing.instance} raised {failing.exception}"
     return Finding(
         cause=Cause.TASKS_FAILING,
@@ -127,7 +127,7 @@ def _about(failing: FailingName, reason: str, seen: str, now: float) -> Finding:
         queue=failing.queue,
         name=failing.name,
         reason=reason,
-        evidence=(Evidence(last, max(0.0, now - its.failed_at)), Evidence(seen)),
+        evidence=(Evidence(last, max(0.0, now - stats.failed_at)), Evidence(seen)),
         remedy=Remedy(RemedyAction.FAILED_TASKS, app=failing.app, name=failing.name),
         advice=f"'cyme describe task {failing.uuid}' shows the traceback. Once the cause is "
         "corrected, 'cyme retry' runs the failed tasks again.",

@@ -61,7 +61,7 @@ class Cause(StrEnum):
     QUEUE_DEEP = "queue-deep"
 
 
-_ORDER: Final = {cause: place for place, cause in enumerate(Cause)}
+_ORDER: Final = {cause: rank for rank, cause in enumerate(Cause)}
 
 #: These are effects of other causes, so they come last, even after uncertain causes.
 _EFFECTS: Final = frozenset({Cause.SCHEDULE_LATE, Cause.SCHEDULE_FAILING, Cause.QUEUE_DEEP})
@@ -156,26 +156,26 @@ class Diagnosis:
 
 def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:
     """Sort causes that stop a queue before those that affect single tasks, and effects last."""
-    place = _ORDER[finding.cause]
-    is_of_tasks = place >= _ORDER[Cause.QUEUE_SHARED]
-    return finding.cause in _EFFECTS, is_of_tasks, not finding.is_certain, place
+    rank = _ORDER[finding.cause]
+    is_of_tasks = rank >= _ORDER[Cause.QUEUE_SHARED]
+    return finding.cause in _EFFECTS, is_of_tasks, not finding.is_certain, rank
 
 
 def together(parts: Iterable[Diagnosis]) -> Diagnosis:
     """Merge diagnoses. The most severe cause comes first, and duplicates are removed."""
-    told = list(parts)
+    every = list(parts)
     findings: dict[object, Finding] = {}
-    for each in (finding for part in told for finding in part.findings):
+    for each in (finding for part in every for finding in part.findings):
         # One worker may be the cause of several stuck queues.
         key = each.cause, each.app, each.reason, each.command, each.instances
         if key not in findings or len(each.evidence) > len(findings[key].evidence):
             findings[key] = each
     return Diagnosis(
         findings=tuple(sorted(findings.values(), key=_rank)),
-        ruled_out=tuple(dict.fromkeys(text for part in told for text in part.ruled_out)),
-        unknown=tuple(dict.fromkeys(text for part in told for text in part.unknown)),
-        state=" ".join(dict.fromkeys(part.state for part in told if part.state)),
-        is_whole=all(part.is_whole for part in told),
-        depth=sum(part.depth for part in told),
-        reserved=sum(part.reserved for part in told),
+        ruled_out=tuple(dict.fromkeys(text for part in every for text in part.ruled_out)),
+        unknown=tuple(dict.fromkeys(text for part in every for text in part.unknown)),
+        state=" ".join(dict.fromkeys(part.state for part in every if part.state)),
+        is_whole=all(part.is_whole for part in every),
+        depth=sum(part.depth for part in every),
+        reserved=sum(part.reserved for part in every),
     )

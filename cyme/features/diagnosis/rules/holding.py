@@ -20,7 +20,7 @@ _RATE: Final = re.compile(r"(?P<count>\d+(?:\.\d+)?)(?:/(?P<unit>[smh]))?")
 _UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 #: Maximum number of tasks that a finding lists.
-_TOLD_MAX: Final = 5
+_SHOWN_MAX: Final = 5
 
 
 def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
@@ -72,7 +72,7 @@ def tasks_held(case: Case) -> Verdict:
             "run twice."
         ),
         instances=(holder, *names(idle)),
-        tasks=tuple(task.uuid for task in waiting[holder][:_TOLD_MAX]),
+        tasks=tuple(task.uuid for task in waiting[holder][:_SHOWN_MAX]),
     )
 
 
@@ -87,12 +87,12 @@ def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
 
 def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
     """Return the tasks that wait for their rate limit. Only events show them, not the answer."""
-    told = {each.uuid for each in answer.tasks}
+    reported = {each.uuid for each in answer.tasks}
     return [
         each
         for each in worker.seen
         if each.holding is Holding.RESERVED
-        and each.uuid not in told
+        and each.uuid not in reported
         and each.name in answer.rate_limits
     ]
 
@@ -192,7 +192,7 @@ def _full_of_limited(
             "to its own queue."
         ),
         instances=(worker.instance,),
-        tasks=tuple(each.uuid for each in held[:_TOLD_MAX]),
+        tasks=tuple(each.uuid for each in held[:_SHOWN_MAX]),
         is_certain=bool(held),
     )
 

@@ -28,25 +28,25 @@ DELIVERIES_MIN: Final = 3
 LOOPS_MIN: Final = 10
 
 #: Maximum number of tasks that the evidence lists.
-_TOLD_MAX: Final = 5
+_SHOWN_MAX: Final = 5
 
 
 def consumer_timeout(case: Case) -> Verdict:
     """RabbitMQ ended a delivery that was not acknowledged in time."""
     if case.facts.driver != "amqp":
         return None
-    told = [each for each in case.workers if each.timeouts]
+    timed_out = [each for each in case.workers if each.timeouts]
     held = [
         (worker, task)
         for worker in case.consuming
         for task in worker.active
         if not task.is_acknowledged and case.facts.age(task.began_at) > CONSUMER_TIMEOUT_S
     ]
-    if not told and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
+    if not timed_out and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
         held = []  # the type of the queue is not known, so a long task alone is no evidence
-    if not (told or held):
+    if not (timed_out or held):
         return "no delivery exceeded RabbitMQ's consumer_timeout"
-    worker = told[0] if told else held[0][0]
+    worker = timed_out[0] if timed_out else held[0][0]
     tasks = [task for _, task in held] or list(worker.active)
     return Finding(
         cause=Cause.CONSUMER_TIMEOUT,
@@ -57,7 +57,7 @@ def consumer_timeout(case: Case) -> Verdict:
         evidence=(
             *(
                 Evidence(f"{each.instance} logged {counted(each.timeouts, 'such timeout')}")
-                for each in told
+                for each in timed_out
             ),
             *(Evidence(_unacknowledged(case, task)) for task in tasks[:1]),
         ),
@@ -66,9 +66,9 @@ def consumer_timeout(case: Case) -> Verdict:
             "Also set consumer_timeout = 86400000 in rabbitmq.conf, or acknowledge long tasks "
             "early (task_acks_late=False)."
         ),
-        instances=names(told) or (worker.instance,),
+        instances=names(timed_out) or (worker.instance,),
         tasks=tuple(each.uuid for each in tasks[:1]),
-        is_certain=bool(told),
+        is_certain=bool(timed_out),
     )  # fmt: skip
 
 
@@ -82,8 +82,8 @@ def visibility_timeout(case: Case) -> Verdict:
     if case.facts.driver != "redis":
         return None
     # Count only the workers' own answers, because a killed worker's events still show its tasks.
-    told = [each.answer.tasks for each in case.consuming if each.answer is not None]
-    copies = Counter(task.uuid for tasks in told for task in tasks)
+    lists = [each.answer.tasks for each in case.consuming if each.answer is not None]
+    copies = Counter(task.uuid for tasks in lists for task in tasks)
     often = {each.uuid: each.deliveries for each in case.facts.tasks}
     for worker in case.consuming:
         limit_s = _limit_s(worker)
@@ -98,8 +98,8 @@ def visibility_timeout(case: Case) -> Verdict:
 
 
 def _limit_s(worker: WorkerFacts) -> float:
-    told = worker.answer.visibility_timeout_s if worker.answer else None
-    return told or VISIBILITY_TIMEOUT_S
+    reported = worker.answer.visibility_timeout_s if worker.answer else None
+    return reported or VISIBILITY_TIMEOUT_S
 
 
 def _held_s(case: Case, task: HeldTask) -> float:
@@ -210,7 +210,7 @@ def tasks_stranded(case: Case) -> Verdict:
         ),
         evidence=tuple(
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
-            for each in tasks[:_TOLD_MAX]
+            for each in tasks[:_SHOWN_MAX]
         ),
         remedy=Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,)),
         advice=(

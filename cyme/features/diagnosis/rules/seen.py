@@ -137,8 +137,8 @@ def unrun(outcomes: Outcomes, now: float) -> list[UnrunTask]:
     """Return the tasks that were not run or whose followers were not, the newest first."""
     found = []
     for task in reversed(outcomes.not_run.values()):
-        its = outcomes.by_name.get(task.name)
-        since = (step for step in its.steps if step.at > task.at - STEP_S) if its else ()
+        stats = outcomes.by_name.get(task.name)
+        since = (step for step in stats.steps if step.at > task.at - STEP_S) if stats else ()
         is_unknown = task.exception.startswith(_NOT_REGISTERED)
         found.append(
             UnrunTask(

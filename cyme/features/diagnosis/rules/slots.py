@@ -25,7 +25,7 @@ LONGER_THAN_ALL: Final = 2.0
 LONG_S: Final = 60.0
 
 #: Maximum number of tasks that a finding lists.
-_TOLD_MAX: Final = 5
+_SHOWN_MAX: Final = 5
 
 _Running = Sequence[tuple[WorkerFacts, HeldTask]]
 
@@ -107,7 +107,7 @@ def _all_busy(case: Case) -> Finding | None:
         else case.one_more(case.consuming[0]),
         advice=advice,
         instances=names(case.consuming),
-        tasks=tuple(task.uuid for _, task in running[:_TOLD_MAX]),
+        tasks=tuple(task.uuid for _, task in running[:_SHOWN_MAX]),
     )
 
 
@@ -132,7 +132,7 @@ def _which(slots: int) -> str:
 
 
 def _evidence(case: Case, running: _Running) -> tuple[Evidence, ...]:
-    some = running[:_TOLD_MAX]
+    some = running[:_SHOWN_MAX]
     return case.evidence(*(f"{runs_text(case.facts, *each)} ({each[1].uuid})" for each in some))
 
 
@@ -151,7 +151,7 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
             "of get(), or route the subtasks to a queue that has its own workers."
         ),
         instances=names(case.consuming),
-        tasks=tuple(task.uuid for _, task in running[:_TOLD_MAX]),
+        tasks=tuple(task.uuid for _, task in running[:_SHOWN_MAX]),
         is_certain=is_certain,
     )
 
@@ -239,7 +239,7 @@ def _is_blocked(facts: Facts, worker: WorkerFacts) -> bool:
 
 
 def _blocks(case: Case, worker: WorkerFacts) -> Finding:
-    running = sorted(worker.active, key=lambda task: -case.facts.age(task.began_at))[:_TOLD_MAX]
+    running = sorted(worker.active, key=lambda task: -case.facts.age(task.began_at))[:_SHOWN_MAX]
     name = worker.instance
     return Finding(
         cause=Cause.TASK_HANGS,

@@ -1,6 +1,6 @@
 """The next step of a release, given its record and the reports of the branches.
 
-``cyme.models.releases`` says what the record means, and why any branch may take the next step.
+``cyme.models.releases`` defines what the record means, and why any branch may take the next step.
 
 =============  ==================================================================================
 ``checking``   Every branch that runs a worker of the app loads the new code.
@@ -18,7 +18,7 @@ Laws:
 * A branch that is silent delays the release. A branch that is gone, or runs an earlier Cyme, does
   not. The reason names its instances at the end.
 * An instance that was failing before the release gets the new revision, and cannot fail it.
-* A release that nobody can judge says so and goes on.
+* A release that nobody can judge reports that and goes on.
 * A change of the app is watched only briefly, because programs wait for its workers. Only a deploy
   waits for a full verdict.
 """

@@ -85,9 +85,9 @@ def judged(growth: Growth, outcomes: Iterable[Outcome], now: float) -> Growth:
     if not better:
         return growth
     # A size that ran too few tasks to be judged gets a try. The sizes before it stay in reserve.
-    place = max(n for n, size in enumerate(sizes) if size.tally.share < min(better) + RISE_MIN)
+    index = max(n for n, size in enumerate(sizes) if size.tally.share < min(better) + RISE_MIN)
     reason = f"failures rose from {min(better):.0%} to {tally.share:.0%} when it grew"
-    return Growth(sizes=sizes[:place], changed_at=now, ceiling=sizes[place], reason=reason)
+    return Growth(sizes=sizes[:index], changed_at=now, ceiling=sizes[index], reason=reason)
 
 
 def _tally(outcomes: Iterable[Outcome], since: float) -> Tally:

@@ -102,9 +102,9 @@ def plan(
     room = bounds.max - sum(each.phase is not Phase.STOPPED for g in groups for each in g.workers)
     steps: list[Step] = []
     for sizing, count in zip(sized, counts, strict=True):
-        its = sizing.steps(count, room)
-        room -= sum(step.action is ScalingAction.ADD for step in its)
-        steps += its
+        planned = sizing.steps(count, room)
+        room -= sum(step.action is ScalingAction.ADD for step in planned)
+        steps += planned
     return ScalingPlan(
         steps=(*steps, *retirements(groups, but={step.instance for step in steps})),
         reports=tuple(each.report(count) for each, count in zip(sized, counts, strict=True)),
@@ -136,7 +136,7 @@ def _has_finished(worker: Worker, group: Group) -> bool:
 def _fill(counts: list[int], wishes: Sequence[int], total: int) -> None:
     """Raise counts towards their wishes, the smallest first, until their sum is ``total``."""
     for _ in range(total - sum(counts)):
-        short = [place for place, wish in enumerate(wishes) if counts[place] < wish]
+        short = [index for index, wish in enumerate(wishes) if counts[index] < wish]
         if not short:
             return
         counts[min(short, key=counts.__getitem__)] += 1

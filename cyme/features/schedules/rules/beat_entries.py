@@ -26,7 +26,7 @@ from cyme.models.prepared_tasks import BeatEntry, plan_of
 from cyme.models.records import Schedule, ScheduleName
 
 #: The fields of a schedule that come from the entry.
-_SAID: Final = ("task", "arguments", "queue", "priority", "timezone", *TIMES)
+_COPIED: Final = ("task", "arguments", "queue", "priority", "timezone", *TIMES)
 
 _NOT_NAMES: Final = re.compile(r"[^A-Za-z0-9._-]+")
 
@@ -50,12 +50,12 @@ def schedule_of(
     if before.task and not before.source:
         raise InvalidRequest(f"the app already has a schedule {before.name!r}")
     entry = _dated(entry) if entry.once else entry
-    said: dict[str, Any] = {each: getattr(entry, each) for each in _SAID}
+    copied: dict[str, Any] = {each: getattr(entry, each) for each in _COPIED}
     # An entry that is defined in code stays paused if a user paused it in Cyme.
-    is_heeded = before.task and source != "django"
-    is_enabled = before.is_enabled if is_heeded else entry.is_enabled
+    keeps_switch = before.task and source != "django"
+    is_enabled = before.is_enabled if keeps_switch else entry.is_enabled
     is_enabled = is_enabled and not _expires_first(entry, before, now)
-    after = replace(before, is_enabled=is_enabled, source=source, **said)
+    after = replace(before, is_enabled=is_enabled, source=source, **copied)
     after = with_message(before if after == before else after, entry.message, now)
     is_timed_anew = is_retimed(before, after)
     if not is_timed_anew and max(entry.starts_at or 0.0, before.since) <= now:
@@ -113,8 +113,8 @@ def _dated(entry: BeatEntry) -> BeatEntry:
     at = _times_of(entry, since).after(since)
     if at is None:
         raise InvalidRequest("it never runs")
-    told = datetime.fromtimestamp(at, zone_named(entry.timezone)).isoformat()
-    return replace(entry, cron=None, every_s=None, solar=None, at=told)
+    moment = datetime.fromtimestamp(at, zone_named(entry.timezone)).isoformat()
+    return replace(entry, cron=None, every_s=None, solar=None, at=moment)
 
 
 def missed_run(schedule: Schedule, now: float) -> float | None:

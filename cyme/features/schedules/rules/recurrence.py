@@ -77,7 +77,7 @@ def recurrence_of(
         case None, None, str(), None:
             return _BySun(read_sun_event(solar))
         case None, None, None, str():
-            return _Once(_moment_told(at, zone))
+            return _Once(_parse_moment(at, zone))
     raise InvalidRequest.of("cron", "give exactly one of cron, every, solar and at")
 
 
@@ -158,10 +158,10 @@ class _Once(Recurrence):
         return self.at if self.at > moment else None
 
 
-def _moment_told(text: str, zone: tzinfo) -> float:
+def _parse_moment(text: str, zone: tzinfo) -> float:
     try:
-        told = datetime.fromisoformat(text.strip())
-        moment = told.timestamp() if told.tzinfo else moment_of(zone, told)
+        parsed = datetime.fromisoformat(text.strip())
+        moment = parsed.timestamp() if parsed.tzinfo else moment_of(zone, parsed)
         datetime.fromtimestamp(moment, UTC)  # a time in the year 9999 may be out of range in UTC
     except (ValueError, OverflowError):
         raise InvalidRequest.of(

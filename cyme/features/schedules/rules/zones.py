@@ -31,9 +31,9 @@ def zone_named(name: str) -> tzinfo:
     if not known:
         raise _fault("this machine has no time zone data; install it: pip install tzdata")
     # Do not suggest zones like Etc/GMT+2: it is two hours behind UTC, but people mean ahead.
-    places = sorted(each for each in known if "/" in each and not each.startswith("Etc/"))
-    city = next((each for each in places if each.casefold().endswith(f"/{wanted}")), name)
-    hint = suggestion(city, places) or "; write it like Europe/Vienna or UTC"
+    cities = sorted(each for each in known if "/" in each and not each.startswith("Etc/"))
+    city = next((each for each in cities if each.casefold().endswith(f"/{wanted}")), name)
+    hint = suggestion(city, cities) or "; write it like Europe/Vienna or UTC"
     raise _fault(f"{name!r} is not the name of a time zone{hint}")
 
 

@@ -17,7 +17,7 @@ def plain(value: Any) -> Any:
     return str(value)
 
 
-def serializable(meta: Any) -> Any:
+def as_json(meta: Any) -> Any:
     """Return a backend's metadata of a task in a JSON-serializable form."""
     result = meta.get("result")
     if isinstance(result, BaseException):
@@ -64,8 +64,6 @@ def results(app: Any, ids: list[str]) -> dict[str, Any]:
     metas = {each: meta_of(app, each) for each in ids}
     return {
         "found": {
-            each: serializable(meta)
-            for each, meta in metas.items()
-            if meta.get("status") != "PENDING"
+            each: as_json(meta) for each, meta in metas.items() if meta.get("status") != "PENDING"
         }
     }
