@@ -65,7 +65,7 @@ from cyme.http.server import HttpServer
 from cyme.models.records import Broker
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
-from cyme.monitoring.places import Namespaces
+from cyme.monitoring.namespaces import Namespaces
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
 from cyme.service.parts import Parts

@@ -2,7 +2,7 @@
 
 Every branch decides on its own, and decides again as branches and records change. A ledger outlives
 its listener by an hour, so that no figures are lost when another branch takes over. All host names
-of one broker share a ledger and a listener (``cyme.monitoring.places``).
+of one broker share a ledger and a listener (``cyme.monitoring.namespaces``).
 """
 
 from __future__ import annotations

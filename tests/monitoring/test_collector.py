@@ -10,7 +10,7 @@ from cyme.monitoring import collector as collecting
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
-from tests.monitoring.telling import collector, gone, judge, judged, leave, task_event
+from tests.monitoring.collecting import collector, gone, judge, judged, leave, task_event
 from tests.waiting import eventually
 
 BROKER_KEY = broker_key(BROKER)

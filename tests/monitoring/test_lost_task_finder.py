@@ -6,7 +6,7 @@ from cyme.models.status import InstanceState, InstanceStatus
 from cyme.monitoring.local_workers import LocalWorkers
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
-from tests.monitoring.telling import collector, judge, judged, task_event
+from tests.monitoring.collecting import collector, judge, judged, task_event
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from cyme.monitoring.task_filter import NOWHERE, WorkerLocation
 from cyme.testing import FakeClock
 from tests.controller.house import BROKER
 from tests.controller.town import Town
-from tests.monitoring.telling import collector, gone, judge, judged, task_event
+from tests.monitoring.collecting import collector, gone, judge, judged, task_event
 from tests.waiting import eventually
 
 #: The place before all events.

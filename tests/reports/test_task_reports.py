@@ -8,7 +8,7 @@ from cyme.monitoring import tasks
 from cyme.monitoring.task_filter import TaskFilter, WorkerLocation
 from tests.controller.house import BROKER
 from tests.controller.town import Town
-from tests.monitoring.telling import collector, judged, leave, task_event
+from tests.monitoring.collecting import collector, judged, leave, task_event
 from tests.waiting import eventually
 
 

@@ -10,8 +10,8 @@ from cyme.monitoring.task_filter import TaskFilter
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town
+from tests.monitoring.collecting import collector, judged, leave, task_event
 from tests.monitoring.history.tasks import writer
-from tests.monitoring.telling import collector, judged, leave, task_event
 
 
 @pytest.fixture

@@ -1,13 +1,13 @@
 """Host names of one broker count as one place."""
 
 import pytest
-from cyme.monitoring.namespaces import AGAIN_S, UNANSWERED_S, Namespaces
 
 from cyme.brokers.keys import broker_key
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
+from cyme.monitoring.namespaces import AGAIN_S, UNANSWERED_S, Namespaces
 from tests.controller.house import BROKER
-from tests.monitoring.telling import judge, task_event
+from tests.monitoring.collecting import judge, task_event
 
 ONE, TWO, APART = (Broker(f"amqp://guest:guest@{host}/shop") for host in ("n1", "n2", "other"))
 LOCAL = Broker("amqp://guest:guest@localhost/shop")
