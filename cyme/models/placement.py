@@ -98,7 +98,7 @@ class Candidate:
     def with_more(self, more: int) -> Candidate:
         return replace(self, instances=self.instances + more)
 
-    def gaps(self, labels: Labels) -> Labels:
+    def lacks(self, labels: Labels) -> Labels:
         """Return the given labels that it lacks or has with another value."""
         return tuple(label for label in labels if label not in self.labels)
 

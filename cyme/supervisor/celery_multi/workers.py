@@ -78,7 +78,7 @@ ESCAPED_MAX = 1_000
 
 @dataclass(slots=True, eq=False)
 class Worker:
-    directory: Path  # the directory of its instance
+    path: Path  # the directory of its instance
     process: Process  # the process that was started or found; callers use it as the id
     child: Child | None = None  # that was started; None for a worker that was found
     main: Process | None = None  # its main process, once Celery has written the pid file
@@ -97,7 +97,7 @@ class Worker:
         if self.main is None or self.is_leaving:
             return False
         # pathlib would take five times as long.
-        return not os.access(f"{self.directory}/{PID_FILE}", os.F_OK)
+        return not os.access(f"{self.path}/{PID_FILE}", os.F_OK)
 
     @property
     def members(self) -> Sequence[Process]:
@@ -116,17 +116,17 @@ class Worker:
         """
         if self.main is None:
             try:
-                pid = int((self.directory / PID_FILE).read_text(encoding="ascii"))
+                pid = int((self.path / PID_FILE).read_text(encoding="ascii"))
             except (OSError, ValueError):
                 return self.process
             if pid == self.process.pid:
                 self.main = self.process
             elif (
                 any(each.pid == pid for each in processes.descendants(self.process.pid))
-                or processes.variable(pid, MARKER) == str(self.directory)
+                or processes.variable(pid, MARKER) == str(self.path)
             ) and (found := processes.identify(pid, self.process.digest)):
                 self.main = found
-                remember(self.directory, found)
+                remember(self.path, found)
         return self.main or self.process
 
 
@@ -309,15 +309,13 @@ class CeleryMulti:
 
     def _keep(self, worker: Worker) -> None:
         """Track a worker in place of its instance's previous one."""
-        for known in self._of(worker.directory, is_leaving=False):
+        for known in self._of(worker.path, is_leaving=False):
             del self._workers[known.process.pid]
         self._workers[worker.process.pid] = worker
 
     def _of(self, directory: Path, *, is_leaving: bool) -> list[Worker]:
         known = self._workers.values()
-        return [
-            each for each in known if each.directory == directory and each.is_leaving is is_leaving
-        ]
+        return [each for each in known if each.path == directory and each.is_leaving is is_leaving]
 
     def _worker(self, process: Process) -> Worker | None:
         """Return the entry of a worker, given its started process or its main process."""
@@ -380,7 +378,7 @@ class CeleryMulti:
             waits_for_events=self._processes.waits_for_events(main.pid),
             is_stopping=worker.is_stopping,
             has_let_go=has_let_go,
-            finishing=finishing(worker.directory, main.pid) if is_finishing else None,
+            finishing=finishing(worker.path, main.pid) if is_finishing else None,
             why_cold=worker.why_cold,
         )
 
@@ -397,11 +395,7 @@ class CeleryMulti:
 
     def fresh_memory(self, process: Process) -> int | None:
         worker = self._worker(process)
-        return (
-            fresh_bytes(worker.directory, worker.known_main(self._processes).pid)
-            if worker
-            else None
-        )
+        return fresh_bytes(worker.path, worker.known_main(self._processes).pid) if worker else None
 
     # --- end ------------------------------------------------------------------------------------
 
@@ -489,9 +483,7 @@ class CeleryMulti:
                 in_thread(lambda: leave_log(directory))
             else:
                 in_thread(lambda: shutil.rmtree(directory, ignore_errors=True))
-        self._workers = {
-            pid: each for pid, each in self._workers.items() if each.directory != directory
-        }
+        self._workers = {pid: each for pid, each in self._workers.items() if each.path != directory}
         self._fork_servers.forget(instance)
 
     def _make(self, directory: Path) -> None:
