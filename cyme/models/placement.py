@@ -87,12 +87,12 @@ class Candidate:
     @property
     def left(self) -> float:
         """A score from 0 to 1 for the shared resources that remain with one more worker."""
-        free = self.resources
-        more = max(0, self.instances - free.instances) + 1
-        processors = free.processors / (free.processors + free.load + free.slots + more)
+        own = self.resources
+        more = max(0, self.instances - own.instances) + 1
+        processors = own.processors / (own.processors + own.load + own.slots + more)
         memory = 1.0
-        if free.memory_bytes is not None:
-            memory = free.memory_bytes / (free.memory_bytes + more * WORKER_BYTES)
+        if own.memory_bytes is not None:
+            memory = own.memory_bytes / (own.memory_bytes + more * WORKER_BYTES)
         return processors * memory * (1.0 - min(1.0, self.fullness()))
 
     def with_more(self, more: int) -> Candidate:

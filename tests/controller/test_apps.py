@@ -71,7 +71,7 @@ def test_a_change_must_fit_every_instance(house):
     assert caught.value.faults[0].parameter == "max_concurrency"
 
 
-def test_what_is_tried_fits_what_the_application_says(house):
+def test_what_is_tried_fits_what_the_application_sets(house):
     house.code.there["shop"] = Application(pool="gevent")
     house.admin.apps.put("shop", {"celery_app": "shop"})
     house.admin.applications.get("shop")

@@ -69,7 +69,7 @@ def test_a_drained_branch_gives_all_its_instances_away_and_takes_none(town, aske
         create(town, "b1", "w9")
 
 
-def test_what_a_drain_would_move_is_told_beforehand(town):
+def test_what_a_drain_would_move_is_reported_beforehand(town):
     lacking = "it has no /srv/venv/bin/python"
     create(town, "b1", "w0", pinned=True)
     create(town, "b1", "w1", python="/srv/venv/bin/python")

@@ -26,7 +26,7 @@ from tests.waiting import eventually
 # --- the table -----------------------------------------------------------------------------------
 
 
-def test_every_call_says_what_it_is_made_of():
+def test_every_call_declares_what_it_is_made_of():
     for name, call in CALLS.items():
         assert name.endswith("_here")
         assert call.required <= call.arguments.keys()

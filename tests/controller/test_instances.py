@@ -148,7 +148,7 @@ def test_a_pin_is_set_and_removed_and_recorded(house):
     assert house.last_event().data["changed"] == ["pool", "pinned"]
 
 
-def test_an_instance_is_not_moved_by_a_put_but_told_how_it_is(house):
+def test_an_instance_is_not_moved_by_a_put_but_the_answer_explains_how(house):
     _put(house)
     with pytest.raises(Conflict, match=r"POST /shop/instances/w1/move/\?branch=b2 moves"):
         _put(house, branch="b2")
@@ -233,7 +233,7 @@ def test_instances_are_listed_and_found_by_app_or_without(house):
             find(name, app)
 
 
-def test_an_instance_runs_as_it_and_its_app_say_at_the_moment(house, monkeypatch):
+def test_an_instance_runs_as_it_and_its_app_specify_at_the_moment(house, monkeypatch):
     monkeypatch.setattr(lookup, "EFFECTIVE_KEPT_MAX", 1)
     effective = house.service.find.effective
     house.operator.apps.put("shop", {"pool": "gevent", "max_concurrency": 9})

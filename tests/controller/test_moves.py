@@ -91,7 +91,7 @@ def test_what_runs_away_from_its_home_stays_where_it_is_moved_to(town):
     assert not move(town, branch="b2", asked="b2").changed
 
 
-def test_a_pinned_instance_moves_only_where_it_is_told_to(town):
+def test_a_pinned_instance_moves_only_where_it_is_asked_to(town):
     assert pin(town, "b2").pinned
     with pytest.raises(Conflict, match="is pinned to branch 'b1'"):
         move(town)

@@ -96,7 +96,7 @@ def test_a_queue_is_paused_and_resumed_for_all_instances(house):
     assert house.service.find.app("shop").paused_queues == (), "one that is declared anew is not"
 
 
-def test_a_slip_in_the_name_of_a_queue_is_told(house):
+def test_a_slip_in_the_name_of_a_queue_is_reported(house):
     house.declare("mails")
     for create in (
         lambda: house.operator.instances.put("shop", "w1", {"queues": ["mials"]}),

@@ -62,7 +62,7 @@ def test_nobody_revokes_the_token_that_he_shows_by_mistake(town):
     assert not town["b1"].kept_tokens.kept
 
 
-def test_what_cannot_be_done_is_said_to_the_caller_alone(town, capfd):
+def test_what_cannot_be_done_is_reported_to_the_caller_alone(town, capfd):
     house = town["b1"]
     with pytest.raises(NotFound):
         make(house, "b9")

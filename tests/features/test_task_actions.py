@@ -86,7 +86,7 @@ def retry_all(house, **wanted):
     return eventually(ended)
 
 
-def test_the_group_of_a_task_is_told_though_a_branch_is_silent(town):
+def test_the_group_of_a_task_is_reported_though_a_branch_is_silent(town):
     here = town["b1"]
 
     def silent(*_):
@@ -291,7 +291,7 @@ def test_without_a_history_a_task_without_events_is_retried_only_by_its_id(town)
     assert [each.sent for each in town["b1"].operator.task_retries.retry("unheard")] == [1]
 
 
-def test_a_retry_says_that_its_limit_left_tasks_out(town):
+def test_a_retry_reports_that_its_limit_left_tasks_out(town):
     send_events(town, *((uuid, TaskEventKind.FAILED) for uuid in "abc"))
     keep(town, *"abc")
     retry_all = town["b1"].operator.task_retries.retry_all
@@ -403,7 +403,7 @@ def test_a_cancelled_task_is_known_to_all_branches_and_to_workers_once(town):
         cancel(town["b1"], "a\nb")
 
 
-def test_workers_are_told_though_the_branch_that_was_to_does_not_answer(town):
+def test_workers_are_notified_though_the_branch_that_was_to_does_not_answer(town):
     town.cut.add("b2")
     cancel(town["b1"], "a")
     assert len(town["b1"].controls.calls_of("revoke")) == 1
@@ -453,7 +453,7 @@ def test_a_cancel_expires_without_a_further_cancel(town):
 # --- limited -------------------------------------------------------------------------------------
 
 
-def test_limits_are_those_that_workers_tell_and_take(town):
+def test_limits_are_those_that_workers_report_and_take(town):
     limits = town["b1"].operator.task_limits
     assert [each.workers for each in limits.list("shop")] == [0, 0]
     for house in town:

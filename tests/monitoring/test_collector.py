@@ -75,7 +75,7 @@ def test_who_hands_on_listens_no_more_and_keeps_what_it_knows(town):
     assert first.service.telemetry.collecting.ledgers() == ledgers
 
 
-def test_how_busy_workers_are_is_told_by_who_listens_to_them_alone(town):
+def test_how_busy_workers_are_is_reported_by_who_listens_to_them_alone(town):
     first, other = collector(town)
 
     def busy(house):
@@ -141,7 +141,7 @@ def test_a_branch_listens_to_so_many_brokers_at_most(alone, monkeypatch):
     assert len(alone.listeners.listening) == 3
 
 
-def test_what_a_listener_tells_of_itself_is_counted(town):
+def test_what_a_listener_reports_itself_is_counted(town):
     first, _ = collector(town)
     sink = first.listeners.listening[BROKER.url]
     sink.on_shed(7)
@@ -166,7 +166,7 @@ def test_a_broker_that_comes_into_use_is_listened_to_before_its_worker_has_start
     assert not alone.listeners.listening
 
 
-def test_events_are_heard_once_wherever_applications_tell_them(alone):
+def test_events_are_heard_once_wherever_applications_send_them(alone):
     options = {
         "one": "{'sep': ':'}",
         "two": "{'visibility_timeout': 9}",

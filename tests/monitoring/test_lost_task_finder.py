@@ -99,7 +99,7 @@ def test_a_task_that_is_acknowledged_late_is_delivered_again(town):
     assert len(other.tasks.sources) == 1
 
 
-def test_what_a_worker_tells_while_its_application_is_asked_counts(town, monkeypatch):
+def test_what_a_worker_reports_while_its_application_is_asked_counts(town, monkeypatch):
     listening = take(town, task_event("started", name="add"))
     finder = listening.service.telemetry.lost_tasks
 
@@ -117,7 +117,7 @@ def test_the_worker_of_an_instance_that_is_deleted_may_finish_its_task(town):
     assert polled(listening) == ["STARTED"]
 
 
-def test_a_branch_that_does_not_tell_leaves_its_tasks_as_they_are(town):
+def test_a_branch_that_does_not_answer_leaves_its_tasks_as_they_are(town):
     other, node = elsewhere(town)
     listening = take(town, task_event("started", node=node))
     town.cut.add(str(other.records.branch_id))

@@ -45,7 +45,7 @@ def ground(house):
     return Ground(house)
 
 
-def test_only_names_that_could_be_one_place_are_compared_and_seldom(ground):
+def test_only_names_that_could_be_one_namespace_are_compared_and_seldom(ground):
     ground.use(ONE)
     assert ground.asked == []
     ground.use(TWO, APART)
@@ -54,13 +54,13 @@ def test_only_names_that_could_be_one_place_are_compared_and_seldom(ground):
     assert ground.namespace(TWO) == broker_key(ONE) != ground.namespace(APART)
 
 
-def test_a_place_goes_by_a_local_name_since_other_machines_cannot_reach_that(ground):
+def test_a_namespace_goes_by_a_local_name_since_other_machines_cannot_reach_that(ground):
     ground.words[early := Broker("amqp://guest:guest@amqp/shop")] = "cluster"
     ground.use(early, LOCAL)
     assert ground.namespace(early) == broker_key(LOCAL)
 
 
-def test_a_node_that_is_down_stays_in_its_place_until_it_says_otherwise(ground):
+def test_a_node_that_is_down_stays_in_its_position_until_it_reports_otherwise(ground):
     ground.use(ONE, TWO)
     for down in (ONE, TWO):
         del ground.words[down]
@@ -73,7 +73,7 @@ def test_a_node_that_is_down_stays_in_its_place_until_it_says_otherwise(ground):
     assert ground.namespace(TWO) == broker_key(TWO)
 
 
-def test_one_listener_with_all_names_counts_the_events_of_a_place(ground):
+def test_one_listener_with_all_names_counts_the_events_of_a_namespace(ground):
     house, both = ground.house, Broker(f"{ONE.url};{TWO.url}")
     ground.use(ONE, TWO)
     judge(house)

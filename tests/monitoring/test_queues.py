@@ -71,7 +71,7 @@ def house(monkeypatch):
     house.stop()
 
 
-def test_tells_what_waits_in_declared_queues(house):
+def test_reports_what_waits_in_declared_queues(house):
     house.declare("mails", "orders")
     house.has_queue("mails", 7)
     house.poll()
@@ -104,7 +104,7 @@ UNSEEN = {
 
 
 @pytest.mark.parametrize("name", UNSEEN)
-def test_a_queue_that_cannot_be_looked_at_says_why(house, monkeypatch, name):
+def test_a_queue_that_cannot_be_looked_at_explains_why(house, monkeypatch, name):
     prevent, why = UNSEEN[name]
     house.declare("mails", "orders")
     house.watch.judge()
@@ -118,7 +118,7 @@ def test_a_queue_that_cannot_be_looked_at_says_why(house, monkeypatch, name):
     assert (house.row("mails").depth is None) is (name == "its broker is away")
 
 
-def test_so_many_rows_are_told_as_another_branch_takes(house, monkeypatch):
+def test_so_many_rows_are_sent_as_another_branch_takes(house, monkeypatch):
     house.declare("mails")
     house.poll()
     (watched,) = house.watch._watched.values()
@@ -268,7 +268,7 @@ def test_rates_follow_from_what_workers_take(house):
     assert (house.row("mails").in_rate, house.row("mails").out_rate) == (3.0, 2.0)
 
 
-def test_rates_and_ages_are_not_known_where_workers_do_not_tell_of_tasks(house):
+def test_rates_and_ages_are_not_known_where_workers_do_not_report_tasks(house):
     house.declare("mails")
     house.put("w1", queues=["mails"])
     for _ in range(10):
@@ -302,7 +302,7 @@ def test_rates_are_not_known_where_strangers_consume_too(house):
     assert (house.row("mails").in_rate, house.row("mails").out_rate) == (None, None)
 
 
-def test_the_oldest_message_grows_older_between_two_looks_unless_it_says_its_age(house):
+def test_the_oldest_message_grows_older_between_two_looks_unless_it_states_its_age(house):
     house.declare("mails")
     for depth, wait_s in ((0, 10.0), (5, 20.0)):
         house.has_queue("mails", depth, consumers=0)

@@ -62,7 +62,7 @@ def test_events_are_kept_for_nobody_while_nobody_asks(heard):
     assert heard.page((2, 0)).events == ()
 
 
-def test_an_event_tells_whose_it_is_and_no_more_than_is_known(heard):
+def test_an_event_shows_whose_it_is_and_no_more_than_is_known(heard):
     heard.page()
     heard.hear(
         task_event("received", name="add", queue="q", retries=1),
@@ -95,7 +95,7 @@ def test_so_many_events_are_passed_on_a_second_and_the_others_counted(heard):
     assert heard.page((9_999, 0)) == TaskPage(events=(), cursor=second.cursor), "of an earlier life"
 
 
-def test_who_comes_too_late_is_told_how_many_it_missed(heard):
+def test_who_comes_too_late_learns_how_many_it_missed(heard):
     heard.page()
     for second in range(10):
         heard.hear_of(*range(second * PER_S_MAX, (second + 1) * PER_S_MAX))

@@ -138,7 +138,7 @@ def test_a_reader_waits_while_a_worker_changes_hands(town):
     assert reader.next(2) == "1 a\n-- cyme: w1 runs on branch b2 now --\n"
 
 
-def test_what_cannot_be_read_is_said(town):
+def test_what_cannot_be_read_is_reported(town):
     with pytest.raises(NotFound):
         read(town["b1"], app="other")
     town["b1"].logs.write("w1", *["x" * 99] * 3_000)

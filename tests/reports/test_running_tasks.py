@@ -38,7 +38,7 @@ def stack(town, branch="b1", uuid="a"):
     return town[branch].operator.running_tasks.stack(uuid)
 
 
-def test_each_branch_tells_what_all_workers_run_however_many_there_are(town, monkeypatch):
+def test_each_branch_reports_what_all_workers_run_however_many_there_are(town, monkeypatch):
     monkeypatch.setattr(running_tasks, "WORKERS_MAX", 1)
     put(town, "w2")
     town.gossip()
@@ -59,7 +59,7 @@ def test_the_branch_of_the_worker_reads_the_process_that_runs_the_task(town):
     assert found.threads == (TASK, LOOP)
 
 
-def test_only_processes_of_the_worker_are_read_whatever_it_says(town, monkeypatch):
+def test_only_processes_of_the_worker_are_read_whatever_it_claims(town, monkeypatch):
     runs(town, HeldTask(uuid="a", name="mail", pid=1))
     assert stack(town).pid == 70
     with pytest.raises(NotFound):

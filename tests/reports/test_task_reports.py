@@ -26,7 +26,7 @@ def recent(house, **wanted):
     return [each.uuid for each in house.service.task_reports.recent(filter_)]
 
 
-def test_any_branch_tells_how_tasks_go(town):
+def test_any_branch_reports_how_tasks_go(town):
     listening, _ = collector(town)
     listening.listeners.tell(
         BROKER,
@@ -61,7 +61,7 @@ def test_a_task_that_nobody_saw_is_not_found(town):
         town["b1"].service.task_reports.find("nothing")
 
 
-def test_what_the_collector_before_knew_is_told_with_what_the_next_one_knows(town):
+def test_what_the_collector_before_knew_is_reported_with_what_the_next_one_knows(town):
     first, _ = collector(town)
     first.listeners.tell(BROKER, task_event("received", name="add"), task_event("failed", "u0"))
     leave(town, first)
@@ -129,7 +129,7 @@ def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
     assert telemetry.locate(sender) == WorkerLocation(branch=listening.records.branch_id)
 
 
-def test_many_are_told_of_at_once_and_a_collector_that_is_away_costs_only_that(town, monkeypatch):
+def test_many_are_reported_at_once_and_a_collector_that_is_away_costs_only_that(town, monkeypatch):
     monkeypatch.setattr(tasks, "BATCH_MAX", 10)
     listening, other = collector(town)
     other.service.telemetry.start()
@@ -145,7 +145,7 @@ def test_many_are_told_of_at_once_and_a_collector_that_is_away_costs_only_that(t
     assert 3 <= len(calls) < 25
 
 
-def test_what_is_sent_where_nobody_collects_is_told_to_nobody(town):
+def test_what_is_sent_where_nobody_collects_is_reported_to_nobody(town):
     sent = SentTask(broker="x", uuid="u", name="n", app="a", queue="q", url="", at=0.0)
     town["b1"].peers.perform("note_sent_here", {"sent": (sent,), "by": "b2"}, timeout_s=1.0)
     for house in town.houses.values():

@@ -28,7 +28,7 @@ def town(three):
     return three
 
 
-def test_all_branches_that_are_there_tell_in_one_call_each(town):
+def test_all_branches_that_are_there_report_in_one_call_each(town):
     vitals = town["b1"].service.vitals.cluster()
     assert sorted(town.asked) == [("b2", "vitals_share_here"), ("b3", "vitals_share_here")]
     assert sorted(vitals.instances) == ["w1", "w2", "w3"]
@@ -66,7 +66,7 @@ def test_it_is_gathered_once_for_all_who_ask_at_about_the_same_time(town):
     assert len(town.asked) == 4
 
 
-def test_slots_that_a_worker_did_not_tell_are_those_that_it_was_started_with(town):
+def test_slots_that_a_worker_did_not_report_are_those_that_it_was_started_with(town):
     house = town["b1"]
     house.put("w1", max_concurrency=4)
     for vitals, slots in (({"processes": 2}, 4), ({"processes": 1, "slots": 7}, 7), ({}, None)):
@@ -124,7 +124,7 @@ def test_figures_are_of_what_is_ones_own_and_nobody_is_asked(town):
     assert (town.asked, town["b2"].watching.asked) == ([], 0)
 
 
-def test_what_somebody_should_look_at_is_told_once_the_newest_first(town):
+def test_what_somebody_should_look_at_is_reported_once_the_newest_first(town):
     def alert(subject, since, branch):
         return Alert(
             id=f"{branch} {subject}",

@@ -86,7 +86,7 @@ TROUBLE = {
 
 
 @pytest.mark.parametrize("name", TROUBLE)
-def test_trouble_is_told_with_its_reason_until_it_is_over(lookout, name):
+def test_trouble_is_reported_with_its_reason_until_it_is_over(lookout, name):
     begin, end, expected = TROUBLE[name]
     assert lookout.wait() == []
     begin(lookout)
@@ -117,7 +117,7 @@ def test_an_instance_that_fails_again_and_again_is_one_trouble_with_being_given_
     assert [each.id for each in lookout.watch.firing()] == [alert.id]
 
 
-def test_who_does_not_tell_of_something_any_more_ends_what_it_told(lookout):
+def test_who_does_not_report_something_any_more_ends_what_it_reported(lookout):
     """The owner tells of an instance, and who watches a broker of all that is there."""
     lookout.put_schedule()
     lookout.status(InstanceState.DISABLED)
@@ -146,7 +146,7 @@ def test_what_is_not_known_for_a_while_is_no_less_a_trouble(lookout):
         assert lookout.wait(300) == notices
 
 
-def test_exactly_one_living_branch_tells_of_one_that_failed_and_all_by_the_same_id():
+def test_exactly_one_living_branch_reports_one_that_failed_and_all_by_the_same_id():
     lookout = Lookout(4)
     members = lookout.house.members
     members.change("b4", state=BranchState.FAILED, heard_s=12.3, boot=4, incarnation=2)
@@ -168,7 +168,7 @@ def test_exactly_one_living_branch_tells_of_one_that_failed_and_all_by_the_same_
     assert alerts[0].reason == "branch b4 has been silent for 12 s"
 
 
-def test_who_does_not_tell_of_a_failed_branch_any_more_says_nothing(lookout):
+def test_who_does_not_report_a_failed_branch_any_more_reports_nothing(lookout):
     members = lookout.house.members
     members.change("b2", state=BranchState.FAILED)
     assert lookout.wait(5) == [AlertKind.BRANCH_FAILED]
@@ -180,7 +180,7 @@ def test_who_does_not_tell_of_a_failed_branch_any_more_says_nothing(lookout):
 
 
 @pytest.mark.parametrize("failed", ["b2", "b3", "b4"])
-def test_who_told_that_a_branch_has_failed_tells_that_it_is_back(failed):
+def test_who_reported_that_a_branch_has_failed_reports_that_it_is_back(failed):
     lookout = Lookout(4)
     members = lookout.house.members
     for branch in {"b2", "b3", "b4"} - {failed}:
@@ -193,7 +193,7 @@ def test_who_told_that_a_branch_has_failed_tells_that_it_is_back(failed):
     lookout.house.stop()
 
 
-def test_a_deep_queue_is_told_of_until_it_is_well_below(lookout):
+def test_a_deep_queue_is_reported_until_it_is_well_below(lookout):
     lookout.rows = [row(100), row(900, name="big"), row(10**6, name="any")]
     assert lookout.wait() == []
     lookout.rows[0] = row(101)
@@ -261,7 +261,7 @@ def test_a_branch_of_the_release_before_gets_the_kinds_that_it_knows(lookout):
     assert kept == [AlertKind.INSTANCE_DISABLED]
 
 
-def test_a_beat_beside_another_one_is_told_of(lookout):
+def test_a_beat_beside_another_one_is_reported(lookout):
     lookout.put("w1", arguments="-B")
     assert lookout.wait() == []
     lookout.put("w2", arguments="-E --beat")
@@ -279,7 +279,7 @@ def test_a_login_that_is_refused_is_not_hidden_by_one_that_is_not(lookout):
     assert lookout.wait(20) == [AlertKind.BROKER_LOST]
 
 
-def test_targets_are_told_what_happened_where(lookout, monkeypatch, caplog):
+def test_targets_learn_what_happened_where(lookout, monkeypatch, caplog):
     monkeypatch.setattr(monitor, "PERIOD_S", 0.01)
     looks = iter([True])
 
@@ -335,7 +335,9 @@ def test_the_reason_is_that_of_the_last_look(lookout):
 
 
 @pytest.mark.parametrize("holds", [True, False])
-def test_what_was_told_before_a_restart_goes_on_under_its_id_until_it_is_over(lookout, has_queues):
+def test_what_was_reported_before_a_restart_goes_on_under_its_id_until_it_is_over(
+    lookout, has_queues
+):
     lookout.status(InstanceState.DISABLED)
     assert lookout.wait() == [AlertKind.INSTANCE_DISABLED]
     (notices,) = lookout.watch.firing()

@@ -65,7 +65,7 @@ def test_expired_ids_leave_the_file(file, is_restarted):
     assert file.stat().st_ino == written
 
 
-def test_a_file_that_cannot_be_looked_at_is_told_and_passed_over(tmp_path, caplog):
+def test_a_file_that_cannot_be_looked_at_is_reported_and_passed_over(tmp_path, caplog):
     opened(tmp_path / "none")
     assert caplog.messages == []
     opened(tmp_path / ("x" * 300))

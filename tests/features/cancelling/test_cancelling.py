@@ -74,7 +74,7 @@ def test_a_task_that_ran_meanwhile_is_not_counted_as_cancelled(town):
     assert (done.count, done.missed, done.running, done.is_complete) == (1, 1, 1, False)
 
 
-def test_a_dry_run_takes_no_message_and_says_how_many_it_did_not_read(town):
+def test_a_dry_run_takes_no_message_and_reports_how_many_it_did_not_read(town):
     browser = town["b2"].browser
     browser.must_take, browser.tasks = True, [*mails("a", "b"), *mails("x", name="shop.bill")]
     forecast = cancel(town, names=("shop.mail",), dry_run=True)

@@ -76,7 +76,7 @@ def test_all_is_looked_at_where_nothing_is_named(town):
 
 
 @pytest.mark.parametrize("state", [InstanceState.BACKOFF, InstanceState.PENDING])
-def test_where_nothing_is_named_an_instance_that_is_down_is_told_though_nothing_waits_for_it(
+def test_where_nothing_is_named_an_instance_that_is_down_is_reported_though_nothing_waits_for_it(
     town, state
 ):
     for house in town:
@@ -109,7 +109,7 @@ def test_an_instance_and_an_app_are_as_stuck_as_their_queues(town):
     assert not diagnoses.why("w1").stuck
 
 
-def test_a_task_is_found_at_its_worker_though_no_event_told_of_it(town):
+def test_a_task_is_found_at_its_worker_though_no_event_reported_of_it(town):
     runs(town, HeldTask(uuid=TASK, name="mail", holding=Holding.ACTIVE, began_at=0.0))
     diagnoses = town["b1"].service.diagnoses
     assert "w1 has been running mail" in diagnoses.why(TASK).state
@@ -122,7 +122,7 @@ def test_a_task_that_nobody_has_may_wait_in_any_stuck_queue(town):
     assert "No worker has received it" in found.state
 
 
-def test_what_nobody_knows_is_told_to_be_unknown(town):
+def test_what_nobody_knows_is_reported_to_be_unknown(town):
     runs(town)
     with pytest.raises(NotFound, match="ordres"):
         town["b1"].service.diagnoses.why("ordres")

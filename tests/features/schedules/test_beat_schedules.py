@@ -145,7 +145,7 @@ def test_an_application_is_followed_until_somebody_deletes_the_last_of_its_sched
     assert schedule(house, "new") is None
 
 
-def test_tables_are_told_when_schedules_ran_last(house):
+def test_tables_learn_when_schedules_ran_last(house):
     row = '{"headers": {"periodic_task_name": "Each minute"}, "properties": {}}'
     rows = [replace(entry("Each minute"), message=row), entry("later", since=house.now + 999)]
     house.tasks.beat = beat_with(*rows, source="django", version="1")
@@ -190,7 +190,7 @@ def test_an_application_that_cannot_be_loaded_is_seldom_tried_again(house, monke
     )
 
 
-def test_tables_that_cannot_be_read_are_told_of_once_each_time(house):
+def test_tables_that_cannot_be_read_are_reported_once_each_time(house):
     house.tasks.beat = beat_with(entry(), source="django", version="1")
     take_over(house)
     for _ in range(2):

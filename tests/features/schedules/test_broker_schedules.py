@@ -180,7 +180,7 @@ def test_a_schedule_is_taken_in_as_it_is_now(ground):
     assert ground.due("new") == [1.5]
 
 
-def test_runs_that_are_not_sent_are_told_with_the_reason(ground):
+def test_runs_that_are_not_sent_are_reported_with_the_reason(ground):
     ground.schedules = [
         schedule(overlap="skip"),
         schedule("lost"),

@@ -89,7 +89,7 @@ def test_a_run_is_late_until_a_worker_takes_it(watched):
     ("depth", "oldest_s", "is_late"),
     [(0, 0.0, False), (3, 9.0, False), (3, 60.0, True), (3, None, True), (None, None, True)],
 )
-def test_a_run_that_has_left_its_queue_was_taken_by_a_worker_that_does_not_tell(
+def test_a_run_that_has_left_its_queue_was_taken_by_a_worker_that_does_not_report(
     watched, depth, oldest_s, is_late
 ):
     watched.queues = [QueueVitals(app="shop", name="q", broker="", depth=depth, oldest_s=oldest_s)]
@@ -117,7 +117,7 @@ def test_a_run_that_was_forgotten_since_it_was_taken_is_not_late(watched):
     assert watched.wait(LATE_S) == []
 
 
-def test_runs_that_fail_are_told_of_however_seldom_they_come(watched):
+def test_runs_that_fail_are_reported_however_seldom_they_come(watched):
     watched.wait(70)
     for due in (1, 2, 3):
         assert watched.wait(3530) == []
@@ -170,7 +170,7 @@ def test_nor_is_one_that_is_left_out_for_a_run_that_began_before_this_branch_did
     assert Watched(new).wait(100 + LATE_S) == [("schedule-late", "its last run was not sent")]
 
 
-def test_runs_that_wait_for_a_worker_that_does_not_tell_are_told_of():
+def test_runs_that_wait_for_a_worker_that_does_not_report_are_reported():
     short = schedule(every_s=100.0, overlap="skip")
     watched = Watched(short)
     watched.queues = [QueueVitals(app="shop", name="q", broker="", depth=0)]
@@ -203,7 +203,7 @@ def test_a_schedule_that_changes_while_the_others_are_taken_in_is_known_as_it_is
     assert ("schedule-late", "its last run was not sent") in watched.wait(60 + LATE_S)
 
 
-def test_who_does_not_lead_the_events_any_more_says_nothing(watched):
+def test_who_does_not_lead_the_events_any_more_reports_nothing(watched):
     watched.wait(3600 + LATE_S)
     watched.leads = False
     assert watched.wait(5) == []

@@ -111,7 +111,7 @@ def test_schedules_go_with_their_app(house):
     assert house.service.schedules.all("shop") == []
 
 
-def test_messages_follow_the_application_and_so_do_schedules_that_it_says(house):
+def test_messages_follow_the_application_and_so_do_schedules_that_it_defines(house):
     house.code.there["store"] = Application(tasks=("report",), timezone="Europe/Vienna")
     house.admin.apps.put("store", {"celery_app": "store"})
     mine = {"task": "report", "cron": "0 3 * * *"}
@@ -137,7 +137,7 @@ def test_a_schedule_is_paused_though_its_application_cannot_be_loaded_any_more(h
     assert not change("store", "s", {"is_enabled": False}).record.is_enabled
 
 
-def test_a_run_is_told_with_the_queue_that_its_application_chooses(house, monkeypatch):
+def test_a_run_is_shown_with_the_queue_that_its_application_chooses(house, monkeypatch):
     house.code.there["store"] = Application(tasks=("report",))
     house.admin.apps.put("store", {"celery_app": "store"})
     house.tasks.routing_key = "reports"

@@ -42,7 +42,7 @@ def test_a_result_is_read_as_the_application_reads_it(town):
     }
 
 
-def test_what_cyme_was_told_of_broker_backend_and_settings_goes_along(town):
+def test_what_is_set_in_cyme_of_broker_backend_and_settings_goes_along(town):
     changes = {
         "broker": Broker("amqp://b//"),
         "result_backend": "db+sqlite:///r",
@@ -71,7 +71,7 @@ def test_what_cyme_was_told_of_broker_backend_and_settings_goes_along(town):
         (TaskEventKind.REQUEUED, TaskState.PENDING),
     ],
 )
-def test_events_tell_what_no_backend_does(town, action, state):
+def test_events_show_what_no_backend_does(town, action, state):
     send_event(town, action)
     assert outcome(town["b1"]).state is state
 

@@ -36,7 +36,7 @@ def why_not(sender):
     return caught.value
 
 
-def test_a_target_is_told_in_json_that_it_can_verify(target):
+def test_a_target_is_notified_in_json_that_it_can_verify(target):
     sender(f"{target.url}/hook?x=1").send(BODY, delivery="d1")
     (sent,) = target.sent
     assert (sent.path, sent.body) == ("/hook?x=1", BODY)
@@ -62,7 +62,7 @@ def test_without_a_secret_nothing_is_signed(target):
     assert "x-cyme-signature" not in sent.headers
 
 
-def test_the_login_of_a_url_is_sent_as_basic_and_not_told(target):
+def test_the_login_of_a_url_is_sent_as_basic_and_not_shown(target):
     url = target.url.replace("://", "://me:pass%40word@")
     me = sender(f"{url}/secret/path")
     me.send(BODY, delivery="d1")
@@ -82,7 +82,7 @@ def test_any_success_is_one(target, status):
     ("status", "is_final"),
     [*((status, True) for status in (307, 400, 404, 410)), *((s, False) for s in (408, 429, 500))],
 )
-def test_what_may_be_taken_later_is_told_from_what_never_will(target, status, is_final):
+def test_what_may_be_taken_later_is_distinguished_from_what_never_will(target, status, is_final):
     target.answers = [(status, {"Location": f"{target.url}/elsewhere"})]
     refused = why_not(sender(target.url))
     assert refused.is_final is is_final
@@ -91,7 +91,7 @@ def test_what_may_be_taken_later_is_told_from_what_never_will(target, status, is
     assert ("redirects are not followed" in str(refused)) is (status == 307)
 
 
-def test_a_target_that_is_not_there_or_says_nothing_may_be_there_later(monkeypatch):
+def test_a_target_that_is_not_there_or_sends_nothing_may_be_there_later(monkeypatch):
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{silent.getsockname()[1]}/hush"
@@ -130,7 +130,7 @@ def certificate(tmp_path_factory):
     return self_signed(tmp_path_factory.mktemp("tls"), "IP:127.0.0.1")
 
 
-def test_only_a_target_that_proves_itself_is_told(certificate, monkeypatch):
+def test_only_a_target_that_proves_itself_is_notified(certificate, monkeypatch):
     with alert_target(certificate) as target:
         stranger = sender(target.url)
         for _ in range(2):

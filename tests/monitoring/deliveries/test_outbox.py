@@ -58,7 +58,9 @@ def test_what_failed_is_tried_again_under_the_same_name_before_anything_else(box
     assert caplog.text.count("it answers 500") == 1
 
 
-def test_what_is_refused_or_failed_too_often_is_dropped_and_told(box, target, caplog, monkeypatch):
+def test_what_is_refused_or_failed_too_often_is_dropped_and_reported(
+    box, target, caplog, monkeypatch
+):
     monkeypatch.setattr(outbox, "ATTEMPTS_MAX", 3)
     target.answers = [REFUSED, *[FAILED] * 3]
     for name in "abc":

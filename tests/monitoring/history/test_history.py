@@ -116,7 +116,7 @@ def test_what_cannot_be_written_waits_within_a_bound_and_delays_nobody(
     assert "u8" in recorder.listed()
 
 
-def test_a_slow_disk_holds_up_nobody_who_tells(recorder, monkeypatch):
+def test_a_slow_disk_holds_up_nobody_who_reports(recorder, monkeypatch):
     disk, other_end = os.pipe()
     with monkeypatch.context() as patched:
         patched.setattr(recorder.writer, "write", lambda *_: os.read(disk, 1))

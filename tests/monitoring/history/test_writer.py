@@ -55,14 +55,14 @@ def kept(path):
     return search.search(path / "tasks.sqlite", TaskFilter(), 10_000, 5.0)
 
 
-def test_what_is_known_later_takes_the_place_of_what_was_known_before(tmp_path):
+def test_what_is_known_later_replaces_what_was_known_before(tmp_path):
     history = writer(tmp_path)
     history.write([task(1, state="STARTED", ended_at=None, runtime_s=None), task(2)], NOW)
     history.write([task(1, at=NOW + 9)], NOW)
     assert kept(tmp_path) == [task(1, at=NOW + 9), task(2)]
 
 
-def test_a_task_whose_name_is_not_told_again_keeps_it(tmp_path):
+def test_a_task_whose_name_is_not_reported_again_keeps_it(tmp_path):
     """As after a restart of the branch in the middle of a task."""
     writer(tmp_path).write([task(1, state="STARTED", ended_at=None, root="r")], NOW)
     end = task(1, at=NOW + 9, name="", queue=None, received_at=None, started_at=None)

@@ -53,7 +53,7 @@ def test_every_kind_has_its_patience():
     assert DELAYS.keys() == set(AlertKind)
 
 
-def test_trouble_is_told_once_and_once_when_it_is_over(looking):
+def test_trouble_is_reported_once_and_once_when_it_is_over(looking):
     ((began, alert),) = looking.see(DISABLED, since=WALL - 5)
     assert began == "firing"
     assert (alert.kind, alert.subject, alert.app) == ("instance-disabled", "w1", "shop")
@@ -66,7 +66,7 @@ def test_trouble_is_told_once_and_once_when_it_is_over(looking):
     looking.none_for(100)
 
 
-def test_what_holds_for_a_moment_is_not_told(looking):
+def test_what_applies_for_a_moment_is_not_reported(looking):
     fires_after_s, _ = DELAYS[AlertKind.QUEUE_DEEP]
     for _ in range(5):
         looking.none_for(int(fires_after_s), DEEP)
@@ -102,7 +102,7 @@ def test_trouble_that_comes_back_has_an_id_of_its_own_and_is_slower_to_be_over(l
     assert looking.until_reported()[2] == over_after_s
 
 
-def test_what_others_tell_of_is_over_here_but_for_what_has_the_same_id_there(looking):
+def test_what_others_report_is_over_here_but_for_what_has_the_same_id_there(looking):
     ((_, began), _) = looking.see(DISABLED, FAILED)
     looking.unseen = {DISABLED: Unseen.ELSEWHERE, FAILED: Unseen.ELSEWHERE}
     assert looking.see() == [("resolved", began)]
@@ -111,7 +111,9 @@ def test_what_others_tell_of_is_over_here_but_for_what_has_the_same_id_there(loo
     looking.none_for(100)
 
 
-def test_what_was_told_before_a_restart_is_told_by_the_same_id_or_is_over_after_a_while(looking):
+def test_what_was_reported_before_a_restart_is_reported_by_the_same_id_or_is_over_after_a_while(
+    looking,
+):
     reported = [alert for _, alert in looking.see(DISABLED, FAILED, occurrence="3.0")]
     looking.book = AlertBook("default", "b1")
     looking.book.resume(reported, looking.now)
@@ -127,7 +129,9 @@ def test_what_was_told_before_a_restart_is_told_by_the_same_id_or_is_over_after_
     looking.none_for(5, DISABLED, FAILED)
 
 
-def test_what_another_branch_ended_is_over_and_told_anew_by_another_id_if_it_still_holds(looking):
+def test_what_another_branch_ended_is_over_and_reported_anew_by_another_id_if_it_still_applies(
+    looking,
+):
     (_, began), (_, shared) = looking.see(DISABLED, FAILED, since=WALL)
     assert looking.book.end({began.id, shared.id}) == [("resolved", began)]
     ((state, again),) = looking.see(DISABLED, FAILED, since=WALL)
@@ -152,7 +156,7 @@ def test_the_id_is_the_same_for_the_same_trouble_and_no_other():
     assert len(set(others)) == len(others)
 
 
-def test_what_every_branch_sees_alike_has_one_id_whoever_tells_of_it():
+def test_what_every_branch_sees_alike_has_one_id_whoever_reports_it():
     first = id_of(FAILED, occurrence="3.0")
     assert id_of(FAILED, WALL + 1, occurrence="3.0", branch="b3") == first
     others = {first, id_of(FAILED, occurrence="3.1"), id_of(FAILED, occurrence="4.0")}
@@ -168,7 +172,7 @@ def test_the_gravest_trouble_stands_first_and_then_the_newest(looking):
     assert [alert.subject for alert in looking.book.firing()] == ["b2", "w2", "w1"]
 
 
-def test_only_so_much_trouble_is_told(looking, monkeypatch):
+def test_only_so_much_trouble_is_reported(looking, monkeypatch):
     monkeypatch.setattr(rules, "ALERTS_MAX", 2)
     keys = [replace(DISABLED, subject=f"w{n}") for n in range(3)]
     assert len(looking.see(*keys)) == 2

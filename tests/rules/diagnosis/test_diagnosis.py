@@ -400,12 +400,12 @@ def test_what_is_concluded_is_no_fact_and_comes_after_what_was_seen():
         (0, "orders is empty, 195 tasks done in the last minute."),
     ],
 )
-def test_a_queue_that_drains_is_told_with_how_long_that_takes(depth, state):
+def test_a_queue_that_drains_is_reported_with_how_long_that_takes(depth, state):
     queue = QueueFacts(name="orders", depth=depth, done_lately=195, out_rate=3.0, in_rate=1.0)
     assert diagnose(replace(facts(worker("w1")), queues=(queue,))).state == state
 
 
-def test_it_is_told_what_was_ruled_out_how_things_are_and_what_is_not_known():
+def test_it_lists_what_was_ruled_out_how_things_are_and_what_is_not_known():
     diagnosed = diagnose(
         replace(
             facts(worker("w1"), worker("w2"), depth=0),
@@ -472,13 +472,13 @@ def test_the_answer_is_one_sentence():
     assert "could not find out" in together([well, Diagnosis(is_whole=False)]).summary
 
 
-def test_nothing_is_told_twice():
+def test_nothing_is_reported_twice():
     part = diagnose(facts(down(InstanceState.STOPPED)))
     assert together([part, part]).findings == part.findings
     assert together([]) == Diagnosis()
 
 
-def test_a_worker_that_hangs_is_told_once_for_all_its_queues():
+def test_a_worker_that_hangs_is_reported_once_for_all_its_queues():
     hangs = worker(answers=False, is_silent=True, slots=20, queues=("mails", "orders"))
     known = facts(hangs)
     also = replace(known.queues[0], name="mails", depth=0)

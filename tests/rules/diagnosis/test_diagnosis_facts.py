@@ -32,7 +32,7 @@ def heard(*events):
     return tasks.newest(lambda _: True, 100)
 
 
-def test_events_tell_what_a_worker_holds_has_taken_and_has_done():
+def test_events_show_what_a_worker_holds_has_taken_and_has_done():
     seen = workers_seen(
         heard(
             ("received", "a", 900.0, {"name": "mail"}),
@@ -53,7 +53,7 @@ def test_events_tell_what_a_worker_holds_has_taken_and_has_done():
     assert seen.done_of("mails") == []
 
 
-def test_what_was_done_lately_tells_what_is_done_in_a_minute():
+def test_what_was_done_lately_shows_what_is_done_in_a_minute():
     assert per_minute([], NOW) == 0.0
     assert per_minute([980.0, 985.0, 999.0], NOW) == 9.0
     assert per_minute([999.9], NOW) == 60.0
@@ -103,7 +103,7 @@ def test_the_usual_runtime_is_the_median():
     assert usual_runtimes(tasks) == {"mail": 2.0}
 
 
-def test_logs_tell_of_ended_deliveries_once_and_of_killed_processes():
+def test_logs_show_ended_deliveries_once_and_of_killed_processes():
     assert timeouts_in("\n".join([RABBITMQ.format(1), RABBITMQ.format(1), RABBITMQ.format(2)])) == 2
     assert losses_in(f"{KILLED}\nfine\n{KILLED}") == 2
     assert timeouts_in("fine") == losses_in("fine") == 0
@@ -158,7 +158,7 @@ def test_a_thread_shows_whether_it_runs_a_task():
     assert not Thread(frames=calls[:1]).runs_a_task
 
 
-def test_of_a_worker_that_is_silent_its_events_tell():
+def test_of_a_worker_that_is_silent_its_events_count():
     seen = (HeldTask(uuid="a", name="mail", began_at=990.0),)
     reported = worker_tasks("w1", "shop", None, seen, {}, NOW)
     assert (reported.answers, reported.slots, reported.reserved) == (False, None, 0)

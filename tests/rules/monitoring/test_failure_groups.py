@@ -8,7 +8,7 @@ TRACER = '  File "/srv/venv/lib/python3.11/site-packages/celery/app/trace.py", l
 SOCKET = '  File "/usr/lib/python3.11/socket.py", line 8, in connect\n    raise err\n'
 
 
-def test_the_place_is_the_innermost_call_outside_of_libraries():
+def test_the_location_is_the_innermost_call_outside_of_libraries():
     own = '  File "/srv/releases/{}/shop/tasks.py", line 42, in charge\n    bank.pay()\n'
     locations = {location_in(TRACER + own.format(release) + SOCKET) for release in (1, 2)}
     assert locations == {"tasks.py:42 in charge"}
@@ -16,7 +16,7 @@ def test_the_place_is_the_innermost_call_outside_of_libraries():
     assert location_in("") == ""
 
 
-def test_tasks_that_fail_alike_form_a_group_whatever_their_messages_say():
+def test_tasks_that_fail_alike_form_a_group_whatever_their_messages_are():
     def failed(uuid, exception, place=None, name="charge", at=0.0):
         return TaskSighting(uuid=uuid, name=name, exception=exception, place=place, at=at)
 

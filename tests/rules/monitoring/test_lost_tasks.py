@@ -50,7 +50,7 @@ def test_a_worker_has_left_a_task_if_another_process_runs_or_none(since, pids, h
     assert is_left(only(ledger_of((0, task_event("started", pid=7)))), since, pids) is has_left
 
 
-def test_of_a_worker_that_does_not_tell_its_number_only_the_times_count():
+def test_of_a_worker_that_does_not_report_its_number_only_the_times_count():
     assert not is_left(only(ledger_of((0, task_event("started")))), NOW + MARGIN_S, (9,))
 
 
@@ -78,7 +78,7 @@ def test_only_what_was_acknowledged_is_lost(kind, acks_late):
     ],
     ids=["another worker has it", "it was done all the same"],
 )
-def test_what_a_worker_tells_counts_more_than_what_was_concluded(concluded, later, state):
+def test_what_a_worker_reports_counts_more_than_what_was_concluded(concluded, later, state):
     ledger = ledger_of(
         (0, task_event("started")), (9, task_event(concluded, at=NOW + 9)), (10, later)
     )
@@ -122,7 +122,7 @@ def test_a_worker_that_took_its_leave_starts_nothing():
     assert ledger.has_left(only(ledger), NOW + SILENCE_S + 1)
 
 
-def test_a_worker_that_was_forgotten_says_nothing():
+def test_a_worker_that_was_forgotten_reports_nothing():
     ledger = ledger_of((0, task_event("started")))
     ledger.forget(NOW + 1e6)
     assert not ledger.has_left(only(ledger), NOW + 1e6)

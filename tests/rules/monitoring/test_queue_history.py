@@ -81,7 +81,7 @@ def test_the_age_of_the_oldest_message_lies_between_two_looks(name):
     assert (it.age_bounds(now), it.age_s(now)) == (bounds, age_s)
 
 
-def test_an_age_that_may_be_anything_is_not_told():
+def test_an_age_that_may_be_anything_is_not_shown():
     it = history(*((at, 100 + at % 7) for at in range(1000)))
     least, most = it.age_bounds(1000)
     assert least == pytest.approx(1.0)

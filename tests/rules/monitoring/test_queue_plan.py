@@ -123,7 +123,7 @@ def test_what_workers_of_one_queue_take_they_take_from_that():
     }
 
 
-def test_of_a_worker_of_several_queues_only_what_events_tell_is_known():
+def test_of_a_worker_of_several_queues_only_what_events_show_is_known():
     both = {"w1@b1": frozenset({"a", "b", "c"})}
 
     used = consumption_of(["a", "b"], both, [count("w1@b1", "a", 5)], {}, HEARD)
@@ -134,7 +134,7 @@ def test_of_a_worker_of_several_queues_only_what_events_tell_is_known():
     assert (used["b"].taken, used["b"].unassigned) == (0, 1)
 
 
-def test_what_a_worker_took_of_its_only_queue_is_known_before_its_sender_tells():
+def test_what_a_worker_took_of_its_only_queue_is_known_before_its_sender_reports():
     consumers = {"w1@b1": frozenset({"a"}), "w2@b1": frozenset({"b", "c"})}
     counts = [count("w1@b1", "a", 5), count("w2@b1", "b", 5)]
 
@@ -170,5 +170,5 @@ ONE, OTHERS = frozenset({"w1"}), frozenset({"w1", "w2"})
         ((ONE, 100), (ONE, 3), None),
     ],
 )
-def test_what_was_taken_meanwhile_is_known_if_the_same_workers_told_of_all(before, now, taken):
+def test_what_was_taken_meanwhile_is_known_if_the_same_workers_reported_of_all(before, now, taken):
     assert Consumption(*now).taken_since(Consumption(*before)) is taken

@@ -29,7 +29,7 @@ def seen(*events):
 
 @pytest.mark.parametrize("sent_at", [1.5, 99.0], ids=["clocks agree", "the sender's is ahead"])
 @pytest.mark.parametrize("order", list(itertools.permutations(range(4))))
-def test_events_in_any_order_tell_the_same(order, sent_at):
+def test_events_in_any_order_give_the_same(order, sent_at):
     events = [msgspec.structs.replace(SENT, at=sent_at), RECEIVED, STARTED, SUCCEEDED]
     sighting = seen(*(events[index] for index in order)).sighting()
     values = (sighting.state, sighting.name, sighting.queue, sighting.app, sighting.url)
@@ -43,7 +43,7 @@ def test_a_task_that_was_sent_only_waits():
     assert (sighting.state, sighting.worker, sighting.at) == ("PENDING", "", 1.5)
 
 
-def test_a_failure_tells_why_and_a_later_success_wipes_it():
+def test_a_failure_shows_why_and_a_later_success_wipes_it():
     assert seen(STARTED, FAILED).sighting().exception == "ValueError('x')"
     assert seen(STARTED, FAILED).sighting().state == "FAILURE"
     assert seen(STARTED, FAILED, task_event("succeeded", 9.0)).sighting().exception is None
@@ -57,14 +57,14 @@ def test_another_try_begins_anew():
     assert (sighting.state, sighting.retries, sighting.started_at) == ("RECEIVED", 1, None)
 
 
-def test_of_two_actions_of_one_moment_the_graver_tells():
+def test_of_two_actions_of_one_moment_the_graver_counts():
     started = task_event("started", 3.0)
     assert seen(SUCCEEDED, started).state == "SUCCESS"
     assert seen(started, SUCCEEDED).state == "SUCCESS"
 
 
 @pytest.mark.parametrize("event", [SENT, RECEIVED, STARTED, SUCCEEDED, FAILED, RETRIED])
-def test_what_comes_twice_is_told_once(event):
+def test_what_comes_twice_is_reported_once(event):
     recents = RecentTasks()
     assert recents.take(event) is not None
     assert recents.take(event) is None
@@ -125,7 +125,7 @@ def test_a_task_waits_until_it_is_started():
     assert seen(SENT, RECEIVED, STARTED).sighting().waited_s == STARTED.at - SENT.at
 
 
-def test_a_failed_task_that_was_sent_again_waits_until_a_worker_tells_of_it():
+def test_a_failed_task_that_was_sent_again_waits_until_a_worker_reports_it():
     recents = RecentTasks()
     recents.take(FAILED)
     recents.set_resent("u", 9.0)

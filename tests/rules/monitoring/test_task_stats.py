@@ -49,7 +49,7 @@ def test_what_became_of_tasks_is_counted_by_name_worker_and_queue():
     assert ledger.totals(NOW).events == 5
 
 
-def test_a_worker_that_tells_of_a_task_before_its_sender_does_is_counted_with_its_queue():
+def test_a_worker_that_reports_a_task_before_its_sender_does_is_counted_with_its_queue():
     ledger = entered(
         task_event("received", at=NOW + 1, name="add"),
         task_event("succeeded", at=NOW + 2, runtime_s=0.03),
@@ -134,7 +134,7 @@ def test_a_worker_is_up_until_it_was_silent_for_some_periods():
     assert worker(ledger, NOW + 40) == (False, 3)
 
 
-def test_a_worker_that_has_tasks_and_tells_of_none_is_not_heard():
+def test_a_worker_that_has_tasks_and_reports_none_is_not_heard():
     busy, idle = (WorkerEvent("w1@b1", NOW, True, active=n, pid=7) for n in (2, 0))
     again = WorkerEvent("w1@b1", NOW, True, active=2, pid=8)
     ledger = TaskLedger()
@@ -153,7 +153,7 @@ def test_a_worker_that_takes_its_leave_is_down_and_works_on_nothing():
     assert worker(ledger) == (False, 0)
 
 
-def test_tasks_that_begin_and_end_are_counted_until_the_worker_tells_itself():
+def test_tasks_that_begin_and_end_are_counted_until_the_worker_reports_itself():
     ledger = entered(
         task_event("started", "a"), task_event("started", "a", NOW + 1), task_event("started", "b")
     )

@@ -32,7 +32,7 @@ def with_new(app, release):
         ({"state": DONE}, ["w1", "w2", "w3"]),
     ],
 )
-def test_a_worker_has_one_whole_revision_whatever_the_app_says(fields, expected):
+def test_a_worker_has_one_whole_revision_whatever_the_app_sets(fields, expected):
     for app, release in ((APP, deploy(**fields)), change(**fields)):
         assert with_new(app, release) == expected
         assert all(released(app, release, name).spec in (OLD, NEW) for name in ("w1", "w2", "w3"))

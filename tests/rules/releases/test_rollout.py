@@ -109,7 +109,7 @@ def test_the_first_worker_stays_up_and_runs_enough_tasks(up_s, tasks, goes_on):
     assert waits(first(), w2={**UP, "up_s": up_s}, tasks=tasks) != goes_on
 
 
-def test_the_verdict_says_what_it_rests_on():
+def test_the_verdict_shows_what_it_rests_on():
     gate = GateRun(has_ended=True)
     step = next_step(first(gate="shop.selftest"), fleet(tasks=BUSY, gate=gate))
     assert step.reason == "w2 ran 20 tasks, of which 1 failed; it passed the gate shop.selftest"
@@ -240,7 +240,7 @@ def test_workers_go_back_a_part_at_a_time():
     assert (release.state, release.reason) == (REVERTED, "the cause")
 
 
-def test_the_end_says_what_did_not_go_back():
+def test_the_end_reports_what_did_not_go_back():
     release = deploy(OLD, state=REVERTING, reason="the cause", is_in_place=True)
     step = next_step(release, fleet(w2={"failures": 2}))
     assert step.state is FAILED
@@ -284,7 +284,7 @@ def test_a_start_that_waits_is_measured_against_all_that_is_known_of_the_applica
     assert waits(first(start_timeout_s=60.0), w2=waiting)
 
 
-def test_the_end_says_that_a_pinned_instance_has_no_worker():
+def test_the_end_reports_that_a_pinned_instance_has_no_worker():
     without_b2 = fleet(without=["b2"])
     pinned = [replace(each, pinned=True) for each in without_b2.instances]
     step = next_step(deploy(state=REVERTING, tried=("w2",)), replace(without_b2, instances=pinned))

@@ -122,7 +122,7 @@ def test_a_worker_that_restarts_counts_from_zero_again():
 # --- what it cannot hold -------------------------------------------------------------------------
 
 
-def test_it_says_how_many_workers_the_bound_would_take():
+def test_it_shows_how_many_workers_the_bound_would_take():
     plant = flooded(replace(BOUNDS, max=2))
     plant.run(30)
     (report,) = plant.reports

@@ -67,7 +67,7 @@ def next_run(schedule, now=NOON):
     return recurrence(schedule).after(max(now, schedule.since))
 
 
-def test_an_interval_starts_when_its_row_says_so_and_so_if_that_is_changed_later():
+def test_an_interval_starts_as_its_row_specifies_also_if_that_is_changed_later():
     def starts(at, before=BLANK):
         beat_entry = entry(every_s=86_400.0, since=at - 86_400.0, starts_at=at)
         return taken(beat_entry, before, is_followed=True)
@@ -90,7 +90,7 @@ def test_no_run_comes_at_the_moment_when_an_entry_expires():
 
 
 @pytest.mark.parametrize(("source", "is_enabled"), [("application", False), ("django", True)])
-def test_who_pauses_what_stands_in_the_code_is_heeded(source, is_enabled):
+def test_who_pauses_what_stands_in_the_code_is_obeyed(source, is_enabled):
     paused = replace(taken(entry(), source=source), is_enabled=False)
     assert taken(entry(), paused, source=source).is_enabled is is_enabled
 
@@ -112,14 +112,14 @@ def test_what_runs_once_is_sent_though_its_time_is_over_but_not_again():
     assert (again.since, again.created_at) == (NOON - 8, NOON + 90)
 
 
-def test_what_cyme_cannot_send_says_why():
+def test_what_cyme_cannot_send_explains_why():
     with pytest.raises(InvalidRequest, match="computed for each run"):
         taken(BeatEntry(name="s", why="its arguments are computed for each run"))
     with pytest.raises(InvalidRequest, match="already has a schedule 's'"):
         taken(entry(), replace(BLANK, task="mine"))
 
 
-def test_a_run_that_beat_did_not_send_is_told():
+def test_a_run_that_beat_did_not_send_is_reported():
     assert missed_run(taken(entry(since=NOON - 130)), NOON) == NOON - 10
     assert missed_run(taken(entry(since=NOON - 10)), NOON) is None
 

@@ -80,7 +80,7 @@ def test_ways_to_write_the_same(cron, same):
         ("1," * CRON_CHARS_MAX, "at most 1000 are allowed"),
     ],
 )
-def test_an_error_says_what_to_write(cron, instead):
+def test_an_error_explains_what_to_write(cron, instead):
     with pytest.raises(InvalidRequest) as refused:
         read_crontab(cron)
     assert instead in str(refused.value)

@@ -150,7 +150,7 @@ def test_a_thousand_expressions(zone):
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Vienna", "Asia/Kathmandu", "America/New_York"])
-def test_a_relative_interval_runs_when_celery_says(zone):
+def test_a_relative_interval_runs_when_celery_would(zone):
     chance, tz = random.Random(zone), ZoneInfo(zone)
     for seconds in (30, 60, 90, 300, HOUR, 1.5 * HOUR, 6 * HOUR, DAY, 1.5 * DAY, 7 * DAY) * 20:
         last = float(chance.choice(YEAR))

@@ -81,7 +81,7 @@ def test_ways_to_write_the_same(text):
         ("sunset nan nan", "latitude goes from -90 to 90"),
     ],
 )
-def test_an_error_says_what_to_write(text, instead):
+def test_an_error_explains_what_to_write(text, instead):
     with pytest.raises(InvalidRequest) as refused:
         recurrence_of(solar=text)
     assert instead in str(refused.value)

@@ -94,7 +94,7 @@ def test_a_change_of_the_task_leaves_its_runs_as_they_are():
     assert (run.schedule.task, run.due) == ("other", NOON + 20)
 
 
-def test_another_timing_counts_from_when_it_was_said_and_never_for_what_was_sent():
+def test_another_timing_counts_from_when_it_was_set_and_never_for_what_was_sent():
     made = timetable(schedule(every_s=10.0))
     due(made, 10.0)
     made.put(schedule(every_s=5.0, since=NOON + 3))  # by a clock that is behind

@@ -18,7 +18,7 @@ def test_reads_utf_16_of_either_byte_order():
 
 
 @pytest.mark.parametrize("encoding", ["latin-1", "utf-16-le", "utf-32"])
-def test_refuses_others_and_says_what_to_do(encoding):
+def test_refuses_others_and_explains_what_to_do(encoding):
     with pytest.raises(ValueError, match="save it as UTF-8"):
         decoded(TEXT.encode(encoding))
 

@@ -96,7 +96,7 @@ def test_accepts_what_celery_reads_as_it_is_meant(url):
         "",
     ],
 )
-def test_refuses_what_would_be_read_otherwise_and_tells_how_to_write_it(url):
+def test_refuses_what_would_be_read_otherwise_and_explains_how_to_write_it(url):
     with pytest.raises(ValueError, match="percent-encode") as caught:
         check(url, example="x://")
     with pytest.raises(ValueError, match="percent-encode") as empty:
@@ -125,7 +125,7 @@ def test_masks_passwords_wherever_urls_stand_in_a_text():
     )
 
 
-def test_tells_errors_what_to_hide():
+def test_lists_what_errors_must_hide():
     found = secrets_in("amqp://u:a%2Fb@h;redis://h/0?password=c")
     assert found == {"a%2Fb", "a/b", "c"}
     assert secrets_in(AZURE.format("k")) == {"k"}
