@@ -109,7 +109,7 @@ def test_an_instance_and_an_app_are_as_stuck_as_their_queues(town):
     assert not diagnoses.why("w1").stuck
 
 
-def test_a_task_is_found_at_its_worker_though_no_event_reported_of_it(town):
+def test_a_task_is_found_at_its_worker_though_no_event_reported_it(town):
     runs(town, HeldTask(uuid=TASK, name="mail", holding=Holding.ACTIVE, began_at=0.0))
     diagnoses = town["b1"].service.diagnoses
     assert "w1 has been running mail" in diagnoses.why(TASK).state

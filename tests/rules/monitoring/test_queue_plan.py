@@ -170,5 +170,5 @@ ONE, OTHERS = frozenset({"w1"}), frozenset({"w1", "w2"})
         ((ONE, 100), (ONE, 3), None),
     ],
 )
-def test_what_was_taken_meanwhile_is_known_if_the_same_workers_reported_of_all(before, now, taken):
+def test_what_was_taken_meanwhile_is_known_if_the_same_workers_reported_all(before, now, taken):
     assert Consumption(*now).taken_since(Consumption(*before)) is taken
