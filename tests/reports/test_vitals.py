@@ -28,7 +28,7 @@ def town(three):
     return three
 
 
-def test_all_branches_that_are_there_tell_in_one_call_each(town):
+def test_all_branches_that_are_there_report_in_one_call_each(town):
     vitals = town["b1"].service.vitals.cluster()
     assert sorted(town.asked) == [("b2", "vitals_share_here"), ("b3", "vitals_share_here")]
     assert sorted(vitals.instances) == ["w1", "w2", "w3"]
@@ -58,15 +58,15 @@ def test_who_cannot_be_asked_or_is_late_is_named_and_left_out(town, monkeypatch)
 
 def test_it_is_gathered_once_for_all_who_ask_at_about_the_same_time(town):
     house = town["b1"]
-    told = [gevent.spawn(house.service.vitals.cluster) for _ in range(10)]
-    gevent.joinall(told, timeout=5.0)
-    assert (len({id(each.value) for each in told}), len(town.asked)) == (1, 2)
+    reported = [gevent.spawn(house.service.vitals.cluster) for _ in range(10)]
+    gevent.joinall(reported, timeout=5.0)
+    assert (len({id(each.value) for each in reported}), len(town.asked)) == (1, 2)
     house.clock.advance(2.1)
     house.service.vitals.cluster()
     assert len(town.asked) == 4
 
 
-def test_slots_that_a_worker_did_not_tell_are_those_that_it_was_started_with(town):
+def test_slots_that_a_worker_did_not_report_are_those_that_it_was_started_with(town):
     house = town["b1"]
     house.put("w1", max_concurrency=4)
     for vitals, slots in (({"processes": 2}, 4), ({"processes": 1, "slots": 7}, 7), ({}, None)):
@@ -124,7 +124,7 @@ def test_figures_are_of_what_is_ones_own_and_nobody_is_asked(town):
     assert (town.asked, town["b2"].watching.asked) == ([], 0)
 
 
-def test_what_somebody_should_look_at_is_told_once_the_newest_first(town):
+def test_what_somebody_should_look_at_is_reported_once_the_newest_first(town):
     def alert(subject, since, branch):
         return Alert(
             id=f"{branch} {subject}",
@@ -135,11 +135,11 @@ def test_what_somebody_should_look_at_is_told_once_the_newest_first(town):
             since=since,
         )
 
-    told = {
+    reported = {
         "b1": (alert("new", 9.0, "b1"), alert("both", 5.0, "b1")),
         "b2": (alert("both", 4.0, "b2"), alert("old", 1.0, "b2")),
     }
-    for branch, alerts in told.items():
+    for branch, alerts in reported.items():
         town[branch].alerts = tuple(alerts)
     seen = town["b1"].service.vitals.cluster().alerts
     assert [each.id for each in seen] == ["b1 new", "b2 both", "b2 old"]
