@@ -31,6 +31,17 @@ def test_the_modules_of_use_cases_import_each_other_in_no_circle():
     assert set(modules) <= set(TopologicalSorter(imports).static_order())
 
 
+def test_only_the_adapters_know_a_broker_by_name():
+    by_name = r"""(?i:["'](amqps?|pyamqp|rabbitmq|rediss?|sentinel|valkey)(://)?["'])"""
+    found = modules_with(rf"{by_name}|import [\w, (\n]*\b(RABBITMQ|REDIS)\b|driver_type")
+    adapters = ("brokers/", "inside/", "worker_protocol/")
+    assert {each for each in found if not each.startswith(adapters)} == {
+        "models/broker.py",  # the table of kinds
+        "models/parameters.py",  # the schemes that a URL may have
+        "branch/logs.py",  # the loggers of libraries
+    }
+
+
 def test_only_peers_sends_calls_and_ranks_branches():
     assert modules_with(r"members\.forward\(") == {"peers/peers.py"}
     assert modules_with(r"peers\.ranking import .*ranking") == {

@@ -187,8 +187,8 @@ def _env_shown(spec: WorkerSpec, clearance: Clearance) -> Mapping[str, str] | No
 def _broker_reply(url: str, clearance: Clearance) -> BrokerReply:
     """Return the reply for a broker. Cached, as parsing the URL would dominate reads."""
     broker = Broker(url)
-    is_guest = broker.is_amqp and (broker.userid, broker.password) == ("guest", "guest")
-    may_see = clearance is Clearance.ALL or (clearance is Clearance.WELL_KNOWN and is_guest)
+    is_well_known = clearance is Clearance.WELL_KNOWN and broker.has_default_login
+    may_see = clearance is Clearance.ALL or is_well_known
     # The reply has only one password field, which a client would apply to all passwords.
     is_shown = not broker.password or (may_see and has_one_password(url))
     return reply(

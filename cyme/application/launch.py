@@ -77,9 +77,6 @@ _BY_DIRECTION = {
 #: How often a worker sends a heartbeat event, in seconds: rarely, because there are many workers.
 HEARTBEAT_INTERVAL_S = 60
 
-#: Kinds of broker that keep results too.
-RESULT_KEEPING_SCHEMES = frozenset({"redis", "rediss", "sentinel"})
-
 #: The default result backend, which sends results back to the task's sender.
 RPC_BACKEND = "rpc://"
 
@@ -279,7 +276,7 @@ def result_backend_of(
     is_default = default_broker is not None and spec.broker.url == default_broker.url
     if is_default and default_result_backend is not None:
         return default_result_backend
-    return result_url(spec.broker) if spec.broker.scheme in RESULT_KEEPING_SCHEMES else None
+    return result_url(spec.broker) if spec.broker.kind.stores_results else None
 
 
 def launch_of(

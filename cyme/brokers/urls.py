@@ -14,10 +14,10 @@ from dataclasses import replace
 from functools import lru_cache
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
+from cyme.models.broker import RABBITMQ
 from cyme.models.records import Broker
 
 _TLS_PREFIX = "ssl_"
-_AMQP = frozenset({"amqps", "amqp", "pyamqp"})
 _MASTER_NAME = "master_name"
 
 #: The ``ssl`` module's numbers for the names that Celery and redis-py accept.
@@ -40,7 +40,7 @@ def settled(broker: Broker) -> Broker:
     for url in broker.url.split(";"):
         parts = urlsplit(url)
         query = parse_qsl(parts.query, keep_blank_values=True)
-        moved = {name: value for name, value in query if _is_moved(parts.scheme, name)}
+        moved = {name: value for name, value in query if _is_moved(Broker(url), name)}
         if moved:
             left = urlencode([(name, value) for name, value in query if name not in moved])
             url = urlunsplit(parts._replace(query=left))  # noqa: PLW2901 - the same URL, cleaned
@@ -84,10 +84,10 @@ def result_url(broker: Broker) -> str:
     return urlunsplit(parts._replace(query="&".join(filter(None, (parts.query, needed)))))
 
 
-def _is_moved(scheme: str, name: str) -> bool:
-    if scheme == "sentinel":
+def _is_moved(broker: Broker, name: str) -> bool:
+    if broker.scheme == "sentinel":
         return name == _MASTER_NAME
-    return scheme in _AMQP and name.startswith(_TLS_PREFIX)
+    return broker.kind is RABBITMQ and name.startswith(_TLS_PREFIX)
 
 
 def _options(given: Mapping[str, str]) -> Mapping[str, object]:

@@ -1,4 +1,4 @@
-"""A message broker and its connection options: plain values."""
+"""A message broker, its connection options, and what its kind can do: plain values."""
 
 from __future__ import annotations
 
@@ -6,16 +6,71 @@ from ast import literal_eval
 from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, quote, unquote
 
+from cyme.errors import NotSupported
 from cyme.text.urls import masked, parts_of, password_in
 
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BrokerKind:
+    """What a kind of broker can do for Cyme. By default it can do none of these things.
+
+    Code outside of ``cyme.brokers`` asks for these facts, and never which kind a broker is.
+    """
+
+    name: str  # for messages
+    counts_consumers: bool = False  # of a queue, including the unmanaged workers
+    shows_messages: bool = False  # without delivering them
+    #: Asking for a queue that does not exist leaves an error in the broker's log.
+    logs_missing_queues: bool = False
+    has_queue_arguments: bool = False  # such as ``x-max-length`` and ``x-message-ttl``
+    has_queue_order: bool = False  # workers follow ``queue_order_strategy``
+    enforces_prefetch: bool = False  # elsewhere a worker keeps to its prefetch count by itself
+    #: It closes the channel of a worker that does not acknowledge a task in time.
+    has_consumer_timeout: bool = False
+    #: It delivers a task again after a time, even if a worker still has it.
+    has_visibility_timeout: bool = False
+    has_identity: bool = False  # Cyme can find out whether two host names lead to it
+    has_nodes: bool = False  # its other host names may work while one is down
+    has_leases: bool = False  # so that only one branch sends the runs of schedules
+    has_limits: bool = False  # workers can share limits through it
+    has_costly_rates: bool = False  # a rate needs queues for each value of its argument
+    stores_results: bool = False
+
+    def refusal(self, feature: str) -> NotSupported:
+        """Return the error for a feature, named in the plural, that this kind cannot support."""
+        return NotSupported(f"{feature} need RabbitMQ, Redis or Valkey; the broker is {self.name}.")
+
+
+RABBITMQ = BrokerKind(
+    name="RabbitMQ",
+    counts_consumers=True,
+    logs_missing_queues=True,
+    has_queue_arguments=True,
+    enforces_prefetch=True,
+    has_consumer_timeout=True,
+    has_identity=True,
+    has_nodes=True,
+    has_leases=True,
+    has_limits=True,
+    has_costly_rates=True,
+)
+REDIS = BrokerKind(
+    name="Redis",
+    shows_messages=True,
+    has_queue_order=True,
+    has_visibility_timeout=True,
+    has_identity=True,
+    has_leases=True,
+    has_limits=True,
+    stores_results=True,
+)
+
+#: The URL schemes of each kind, with their default ports.
 _DEFAULT_PORTS = {
-    "amqp": 5672,
-    "amqps": 5671,
-    "pyamqp": 5672,
-    "redis": 6379,
-    "rediss": 6379,
-    "sentinel": 26379,
+    RABBITMQ: {"amqp": 5672, "amqps": 5671, "pyamqp": 5672},
+    REDIS: {"redis": 6379, "rediss": 6379, "sentinel": 26379},
 }
+_KINDS = {scheme: kind for kind, ports in _DEFAULT_PORTS.items() for scheme in ports}
 _SOCKET = "+socket"
 
 
@@ -73,18 +128,18 @@ class Broker:
 
     @property
     def scheme(self) -> str:
-        """The kind of broker: ``amqp``, ``redis``, ..., without a ``+`` suffix."""
+        """The scheme of the URL: ``amqp``, ``redis``, ..., without a ``+`` suffix."""
         return self.url.partition("://")[0].partition("+")[0].lower()
 
     @property
-    def is_amqp(self) -> bool:
-        return self.scheme in {"amqp", "amqps", "pyamqp"}
+    def kind(self) -> BrokerKind:
+        return _KINDS.get(self.scheme) or BrokerKind(name=f"{self.scheme}://")
 
     @property
     def ranks_queues(self) -> bool:
         """Whether a worker prefers the queues that it began to consume from first."""
         strategy = literal_eval(self.options.transport).get("queue_order_strategy")
-        return not self.is_amqp and strategy not in (None, "round_robin", "sorted")
+        return self.kind.has_queue_order and strategy not in (None, "round_robin", "sorted")
 
     @property
     def hostname(self) -> str | None:
@@ -95,9 +150,8 @@ class Broker:
     def port(self) -> int | None:
         """The port, or the scheme's default one; None for a Unix socket."""
         parts = parts_of(self.url)
-        return parts.port or (
-            None if parts.scheme.endswith(_SOCKET) else _DEFAULT_PORTS.get(self.scheme)
-        )
+        default = _DEFAULT_PORTS.get(self.kind, {}).get(self.scheme)
+        return parts.port or (None if parts.scheme.endswith(_SOCKET) else default)
 
     @property
     def userid(self) -> str | None:
@@ -109,13 +163,18 @@ class Broker:
         return password_in(self.url) or None
 
     @property
+    def has_default_login(self) -> bool:
+        """Whether the user and the password are those that every new RabbitMQ has."""
+        return self.kind is RABBITMQ and (self.userid, self.password) == ("guest", "guest")
+
+    @property
     def virtual_host(self) -> str:
         """The AMQP virtual host (``/`` by default), or the Redis database."""
         parts = parts_of(self.url)
         if parts.scheme.endswith(_SOCKET):  # the path is that of the socket
             return dict(parse_qsl(parts.query)).get("virtual_host", "0")
         path = unquote(parts.path[1:])
-        return path or ("/" if self.is_amqp else "0")
+        return path or ("/" if self.kind is RABBITMQ else "0")
 
     @property
     def masked_url(self) -> str:

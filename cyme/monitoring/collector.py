@@ -281,7 +281,7 @@ class Collecting(PeriodicTask):
     def _by_place(self) -> Iterator[tuple[Access, Broker]]:
         """Return the brokers by the keys of their places, those with the place's own name first.
 
-        On RabbitMQ, the URL also lists the other names, so that it works while a node is down.
+        If a broker has nodes, the URL also lists the other names, so it works while one is down.
         """
         place_of = self._records.namespace_of
         others = [
@@ -294,7 +294,9 @@ class Collecting(PeriodicTask):
                 urls = sorted(
                     its.url
                     for (key, _), its in others
-                    if key == access[0] and its.is_amqp and _login_of(its) == _login_of(broker)
+                    if key == access[0]
+                    and its.kind.has_nodes
+                    and _login_of(its) == _login_of(broker)
                 )
                 yield access, replace(broker, url=";".join([broker.url, *urls]))
         yield from others

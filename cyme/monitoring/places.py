@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from cyme.brokers.connection.connections import REDIS_SCHEMES
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.broker import BrokerKind
 from cyme.models.clock import Clock
 from cyme.models.records import App, Broker, Instance, Record
 from cyme.monitoring.leader import brokers_in_use
@@ -99,10 +99,10 @@ class Places(PeriodicTask):
         self._brokers, self._owned = brokers, frozenset(owners)
 
     def _ask(self) -> None:
-        alike: defaultdict[tuple[bool, object], dict[Broker, str]] = defaultdict(dict)
+        alike: defaultdict[tuple[BrokerKind, str], dict[Broker, str]] = defaultdict(dict)
         for key, broker in sorted(self._brokers.items()):
-            if broker.is_amqp or broker.scheme in REDIS_SCHEMES:
-                alike[broker.is_amqp, broker.virtual_host][broker] = key
+            if broker.kind.has_identity:
+                alike[broker.kind, broker.virtual_host][broker] = key
         groups: list[frozenset[str]] = []
         pause_s = AGAIN_S
         for keys in (each for each in alike.values() if len(each) > 1):

@@ -15,12 +15,9 @@ from celery import Celery, Task
 from celery.app.backends import by_url
 from kombu import Connection
 
-from cyme.worker_protocol.redis import settings_at_broker
+from cyme.worker_protocol.redis import URL_PREFIXES, settings_at_broker
 
 VARIABLE = "CYME_RESULT_BACKEND"
-
-#: The URL prefixes of brokers that also store results.
-REDIS = ("redis", "sentinel")
 
 
 # A backend has connections, which neither threads nor processes can share.
@@ -50,8 +47,8 @@ def _backend(app: Celery, url: str) -> Any:
         # A reply on its way to a branch survives a restart of RabbitMQ.
         return backend(app=app, url=backend_url, serializer="json", persistent=True)
     broker = app.connection_for_read()
-    is_redis = url.startswith(REDIS)  # most other result backends are no brokers
-    if is_redis and _address(Connection(url)) == _address(broker):
+    may_be_broker = url.startswith(URL_PREFIXES)  # most other result backends are no brokers
+    if may_be_broker and _address(Connection(url)) == _address(broker):
         # The application's settings for its own results may be meant for another server.
         expires = app.conf.result_expires
         app = Celery("cyme.results", set_as_current=False)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+#: How the URLs of Redis begin.
+URL_PREFIXES = ("redis", "sentinel")
 #: Transport options of a broker on Redis that its result backend needs too.
 SHARED_OPTIONS = frozenset(
     {"global_keyprefix", "master_name", "min_other_sentinels", "sentinel_kwargs"}

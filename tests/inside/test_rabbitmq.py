@@ -11,6 +11,7 @@ from kombu import Connection, Exchange, Queue
 from cyme.brokers.connection.declarations import compare, declare
 from cyme.brokers.queues.readers import MISSING, statuses
 from cyme.errors import BrokerRefused, Conflict
+from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import UNREACHABLE
 from cyme.worker_protocol.commands import ANSWER_IN
 from tests.brokers.tasks.ground import Worker, celery_app, queue, running, unique
@@ -123,7 +124,7 @@ def test_restarts_use_up_no_deliveries_of_a_task_that_waits(rabbitmq_url, connec
 
 def test_a_queue_whose_node_is_down_is_not_missing(connection, monkeypatch):
     def error_of(name):
-        return statuses(connection.channel(), "amqp", [name], float("inf"))[name].error
+        return statuses(connection.channel(), RABBITMQ, [name], float("inf"))[name].error
 
     def refuse(*_, **__):
         raise NotFound(NODE_DOWN)

@@ -5,6 +5,7 @@ from ast import literal_eval
 import pytest
 
 from cyme.brokers.urls import result_url, settled, worker_settings
+from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.records import Broker, BrokerOptions
 
 
@@ -72,3 +73,29 @@ def test_workers_are_configured_by_settings():
 )
 def test_a_result_backend_is_given_whether_to_verify(url, result):
     assert result_url(Broker(url)) == result
+
+
+@pytest.mark.parametrize(
+    ("url", "kind"),
+    [
+        ("amqps://mq/shop", RABBITMQ),
+        ("pyamqp://a//;pyamqp://b//", RABBITMQ),
+        ("rediss://cache/0", REDIS),
+        ("sentinel://a;sentinel://b", REDIS),
+        ("redis+socket:///run/redis.sock", REDIS),
+        ("sqs://", BrokerKind(name="sqs://")),
+        ("sqla+sqlite:///broker.db", BrokerKind(name="sqla://")),
+    ],
+)
+def test_the_scheme_decides_what_a_broker_can_do(url, kind):
+    assert Broker(url).kind == kind
+
+
+def test_a_refusal_names_the_feature_and_the_broker():
+    refusal = Broker("mongodb://user:secret@db/shop").kind.refusal("Limits")
+    assert refusal.detail == "Limits need RabbitMQ, Redis or Valkey; the broker is mongodb://."
+
+
+def test_only_rabbitmq_has_a_default_login():
+    urls = ("amqp://guest:guest@mq//", "amqp://guest:secret@mq//", "redis://guest:guest@cache")
+    assert [Broker(each).has_default_login for each in urls] == [True, False, False]

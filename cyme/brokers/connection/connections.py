@@ -20,7 +20,9 @@ import gevent
 from kombu import Connection
 from kombu.transport import virtual
 
+from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.urls import settled
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.records import Broker
 
 logger = logging.getLogger(__name__)
@@ -32,9 +34,6 @@ REDIS_TIMEOUT_S = 2.0
 LEAVE_S = 0.5
 #: The timeout of closing after a failed call, when the broker may never answer.
 DROP_S = 0.25
-
-AMQP_SCHEMES = frozenset({"amqp", "amqps", "pyamqp"})
-REDIS_SCHEMES = frozenset({"redis", "rediss", "sentinel"})
 
 
 def connection_to(
@@ -58,24 +57,27 @@ def connection_to(
     broker = settled(broker)
     hosts = broker.url.count(";") + 1
     options = dict(literal_eval(broker.options.transport) or {})
-    if broker.scheme in AMQP_SCHEMES:
+    if broker.kind is RABBITMQ:
         properties = {**options.get("client_properties", {}), "connection_name": name}
         options |= {"client_properties": properties, "confirm_publish": confirms}
-    elif broker.scheme in REDIS_SCHEMES:
+    elif broker.kind is REDIS:
         options |= {
             "socket_timeout": REDIS_TIMEOUT_S,
             "socket_connect_timeout": REDIS_TIMEOUT_S / hosts,
             "client_name": name,
             **({} if acknowledges else {"ack_emulation": False}),
         }
-    connection = Connection(
-        broker.url,
-        connect_timeout=CONNECT_TIMEOUT_S / hosts,
-        heartbeat=heartbeat_s,
-        ssl=literal_eval(broker.options.ssl),
-        login_method=broker.options.login_method,
-        transport_options=options,
-    )
+    try:
+        connection = Connection(
+            broker.url,
+            connect_timeout=CONNECT_TIMEOUT_S / hosts,
+            heartbeat=heartbeat_s,
+            ssl=literal_eval(broker.options.ssl),
+            login_method=broker.options.login_method,
+            transport_options=options,
+        )
+    except ImportError as exc:  # kombu needs a library for this kind of broker
+        raise unavailable(broker.url, exc) from exc
     if isinstance(connection.transport, virtual.Transport):
         # By default, all connections of a process share their declarations forever.
         connection.transport.state = virtual.BrokerState()

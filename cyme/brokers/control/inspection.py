@@ -104,14 +104,15 @@ class CeleryInspections:
     def strays(
         self, broker: Broker, search: StraySearch, *, timeout_s: float
     ) -> Sequence[StrayQueue]:
-        connection = connection_to(broker, self._name)
         found: list[StrayQueue] = []
         # Return a partial result after a timeout, or if the user lacks permission.
-        try:
-            with suppress(CymeError), answering(broker, timeout_s):
-                found.extend(strays(connection, broker, self._name, search))
-        finally:
-            leave(connection, LEAVE_S)
+        with suppress(CymeError):
+            connection = connection_to(broker, self._name)
+            try:
+                with answering(broker, timeout_s):
+                    found.extend(strays(connection, broker, self._name, search))
+            finally:
+                leave(connection, LEAVE_S)
         return found
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:

@@ -19,6 +19,7 @@ from kombu import Connection
 from kombu.exceptions import OperationalError
 
 from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
 
@@ -43,17 +44,18 @@ def strays(
     connection: Connection, broker: Broker, name: str, search: StraySearch
 ) -> Iterator[StrayQueue]:
     """Yield the stray queues that contain messages; ``name`` names further connections."""
-    if connection.transport.driver_type == "redis":
+    if broker.kind is REDIS:
         found = _on_redis(connection.default_channel, broker, search)
     else:
-        found = _on_amqp(broker, name, search)
+        found = _by_name(broker, name, search)
     return (each for each in found if each.depth)
 
 
-def _on_amqp(broker: Broker, name: str, search: StraySearch) -> Iterator[StrayQueue]:
-    """Ask for queues by name: AMQP lists neither queues nor virtual hosts."""
+def _by_name(broker: Broker, name: str, search: StraySearch) -> Iterator[StrayQueue]:
+    """Ask for queues by name: only Redis lists its queues."""
     yield from _in_virtual_host(broker, name, broker.virtual_host, search.guesses)
-    for host in sorted({_DEFAULT_HOST, *search.virtual_hosts} - {broker.virtual_host}):
+    hosts = {_DEFAULT_HOST, *search.virtual_hosts} if broker.kind is RABBITMQ else set()
+    for host in sorted(hosts - {broker.virtual_host}):
         yield from _in_virtual_host(broker, name, host, search.queues)
 
 

@@ -8,13 +8,13 @@ from typing import Final
 import gevent
 
 from cyme.brokers.connection.calls import reason_of
-from cyme.brokers.connection.connections import REDIS_SCHEMES
 from cyme.brokers.events.amqp import EventQueue
 from cyme.brokers.events.decoding import Intake
 from cyme.brokers.events.redis import RedisSubscription
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.task_interfaces import EventSink
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.broker import REDIS
 from cyme.models.records import Broker
 
 logger = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ class CeleryEventListener(PeriodicTask):
         super().__init__(
             self._listen, period_s=self._next_retry_s, what="listening to events", is_due=True
         )
-        source_of = RedisSubscription if broker.scheme in REDIS_SCHEMES else EventQueue
+        source_of = RedisSubscription if broker.kind is REDIS else EventQueue
         self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), turns)
         self._broker = broker
         self._sink = sink

@@ -31,7 +31,7 @@ from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to,
 from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
-from cyme.errors import NotSupported
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
 from cyme.worker_protocol.rabbitmq import differences, is_absent
@@ -78,27 +78,22 @@ class KombuBrowser:
     def browse(
         self, broker: Broker, queues: Collection[str], *, may_take: bool, timeout_s: float
     ) -> Iterator[QueuePass]:
-        deadline = time.monotonic() + timeout_s
+        if broker.kind not in (RABBITMQ, REDIS):
+            raise broker.kind.refusal("Searches in queues")
+        deadline, names = time.monotonic() + timeout_s, sorted(queues)
         connection = connection_to(broker, self._name)
         try:
             with answering(broker, CONNECT_S):
                 connect(connection)
-                reader = _reader(connection, sorted(queues), may_take, deadline)
+                reader = (
+                    _RedisReader(connection, names, deadline)
+                    if broker.kind is REDIS
+                    else _AmqpReader(connection, names, deadline, may_take=may_take)
+                )
             with closing(_Pass(reader, broker)) as tasks:
                 yield tasks
         finally:
             leave(connection, LEAVE_S)
-
-
-def _reader(
-    connection: Connection, queues: Sequence[str], may_take: bool, deadline: float
-) -> _AmqpReader | _RedisReader:
-    kind = connection.transport.driver_type
-    if kind == "amqp":
-        return _AmqpReader(connection, queues, deadline, may_take=may_take)
-    if kind == "redis":
-        return _RedisReader(connection, queues, deadline)
-    raise NotSupported(f"Cyme cannot read the queues of a {kind} broker.")
 
 
 class _Pass:

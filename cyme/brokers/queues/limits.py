@@ -15,13 +15,14 @@ from redis.exceptions import ResponseError
 
 from cyme.brokers.connection.calls import answering, missing_permission, reason_of
 from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
-from cyme.errors import BrokerRefused, NotSupported
+from cyme.errors import BrokerRefused
+from cyme.models.broker import RABBITMQ
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
 
 # ``session_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
 from cyme.worker_protocol.limits import amqp_lines, definitions, redis_lines  # noqa: F401
-from cyme.worker_protocol.limits.session import BROKER_KINDS, Session, session_on
+from cyme.worker_protocol.limits.session import Session, session_on
 
 #: The broker is asked for at most this many lines whether their tasks could start.
 LINES_ASKED_MAX: Final = 100
@@ -73,6 +74,8 @@ class KombuLimitReader:
 
     @contextmanager
     def _connection(self, broker: Broker) -> Iterator[Any]:
+        if not broker.kind.has_limits:
+            raise broker.kind.refusal("Limits")
         connection = connection_to(broker, self._name)
         try:
             yield connection
@@ -90,15 +93,13 @@ def _asking(broker: Broker, timeout_s: float) -> Iterator[None]:
             reason = reason_of(exc, broker.url)
             if not (missing_permission(exc) or "access to" in reason):
                 raise
-            needed = _AMQP_NEEDS if broker.is_amqp else _REDIS_NEEDS
+            needed = _AMQP_NEEDS if broker.kind is RABBITMQ else _REDIS_NEEDS
             raise BrokerRefused(
                 f"The broker {broker.masked_url} does not permit limits: {reason}. {needed}"
             ) from exc
 
 
 def _session(connection: Any) -> Session:
-    if (kind := connection.transport.driver_type) not in BROKER_KINDS:
-        raise NotSupported(f"Limits do not work on a broker of the kind {kind}.")
     connect(connection)
     session = session_on(connection)
     session.keep_alive()  # which frees the permits of dead workers, if no other worker does

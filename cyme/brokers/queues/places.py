@@ -13,6 +13,7 @@ from amqp.exceptions import NotFound
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
 from cyme.errors import BrokerUnavailable
+from cyme.models.broker import RABBITMQ
 from cyme.models.records import Broker
 
 logger = logging.getLogger(__name__)
@@ -40,7 +41,7 @@ def identify_places(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker
                     made: list[str] = []
                     stack.callback(_leave, connection, made)
                     connect(connection)
-                    if broker.is_amqp:
+                    if broker.kind is RABBITMQ:
                         found[broker] = _marker_at(connection, name, markers, made)
                     else:
                         found[broker] = connection.default_channel.client.info("server")["run_id"]

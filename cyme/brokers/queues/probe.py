@@ -19,7 +19,7 @@ from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, leave, open_channel
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues.readers import statuses, waiting_tasks
-from cyme.errors import Conflict
+from cyme.errors import Conflict, NotSupported
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
 
@@ -36,14 +36,15 @@ class KombuProbe:
         self._large: dict[str, float] = {}  # see ``statuses``
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
-        return self._calls.make(
-            lambda until: statuses(*self._open(), queues, until, self._large), timeout_s
-        )
+        def poll(deadline: float) -> Mapping[str, QueueStatus]:
+            return statuses(self._open(), self._broker.kind, queues, deadline, self._large)
+
+        return self._calls.make(poll, timeout_s)
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
         def purge(deadline: float) -> int:
-            channel, kind = self._open()
-            observed = statuses(channel, kind, [queue], deadline)[queue]
+            channel = self._open()
+            observed = statuses(channel, self._broker.kind, [queue], deadline)[queue]
             if observed.is_missing:
                 return 0
             if observed.depth is None:
@@ -64,19 +65,21 @@ class KombuProbe:
         return self._calls.make(purge, timeout_s)
 
     def waiting(self, queue: str, *, count: int, timeout_s: float) -> Sequence[WaitingTask]:
-        return self._calls.make(lambda _: waiting_tasks(*self._open(), queue, count), timeout_s)
+        if not self._broker.kind.shows_messages:
+            raise NotSupported(
+                f"On {self._broker.kind.name}, reading a waiting task marks it as redelivered. "
+                "'cyme why QUEUE' shows what is known without reading the queue."
+            )
+        return self._calls.make(lambda _: waiting_tasks(self._open(), queue, count), timeout_s)
 
     def close(self) -> None:
         connection, self._connection, self._channel = self._connection, None, None
         if connection is not None:
             leave(connection, LEAVE_S)
 
-    def _open(self) -> tuple[Any, str]:
-        """Return the channel, and the kind of its transport.
-
-        If the broker closes the channel to refuse a request, the channel reopens itself.
-        """
+    def _open(self) -> Any:
+        """Return the channel. If the broker closes it to refuse a request, it reopens itself."""
         if self._connection is None:
             self._connection = connection_to(self._broker, self._name)
             self._channel = open_channel(self._connection)
-        return self._channel, self._connection.transport.driver_type
+        return self._channel

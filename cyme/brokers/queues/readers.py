@@ -19,7 +19,7 @@ from amqp.exceptions import ChannelError, NotFound
 
 from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.interfaces import MISSING, QueueStatus
-from cyme.errors import NotSupported
+from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.inspection import UNREACHABLE
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
 from cyme.worker_protocol.rabbitmq import is_absent
@@ -48,7 +48,7 @@ return found
 
 def statuses(
     channel: Any,
-    kind: str,
+    kind: BrokerKind,
     queues: Sequence[str],
     deadline: float,
     large: dict[str, float] | None = None,
@@ -56,18 +56,16 @@ def statuses(
     """Return the status of each queue that could be read before the deadline.
 
     Args:
-        kind: The transport's driver type, such as ``amqp`` or ``redis``.
         deadline: Monotonic seconds.
         large: When the oldest message of each Redis list was too large. The call updates it, and
             the caller keeps it for the next call.
     """
-    match kind:
-        case "amqp":
-            found = _by_amqp(channel, queues)
-        case "redis":
-            found = _by_redis(channel, queues, {} if large is None else large)
-        case _:
-            found = _by_size(channel, queues)
+    if kind is RABBITMQ:
+        found = _by_amqp(channel, queues)
+    elif kind is REDIS:
+        found = _by_redis(channel, queues, {} if large is None else large)
+    else:
+        found = _by_size(channel, queues)
     seen: dict[str, QueueStatus] = {}
     for queue, observed in found:
         seen[queue] = observed
@@ -162,13 +160,8 @@ def _by_size(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueSt
         yield queue, QueueStatus(depth=int(size))
 
 
-def waiting_tasks(channel: Any, kind: str, queue: str, count: int) -> Sequence[WaitingTask]:
-    """Return the first tasks of a queue, in the order in which workers take them."""
-    if kind != "redis":
-        raise NotSupported(
-            "On this broker, reading a waiting task marks it as redelivered. 'cyme why QUEUE' "
-            "shows what is known without reading the queue."
-        )
+def waiting_tasks(channel: Any, queue: str, count: int) -> Sequence[WaitingTask]:
+    """Return the first tasks of a queue on Redis, in the order in which workers take them."""
     found: list[WaitingTask] = []
     for step in channel.priority_steps:
         key = channel._q_for_pri(queue, step)  # noqa: SLF001 - as kombu's own _size

@@ -14,19 +14,11 @@ from contextlib import contextmanager
 from typing import TypeVar
 
 from cyme.brokers.connection.calls import answering
-from cyme.brokers.connection.connections import (
-    AMQP_SCHEMES,
-    DROP_S,
-    LEAVE_S,
-    REDIS_SCHEMES,
-    connect,
-    connection_to,
-    leave,
-)
+from cyme.brokers.connection.connections import DROP_S, LEAVE_S, connect, connection_to, leave
 from cyme.brokers.task_interfaces import FailedTask, FailedTasks, KeptDetails
 from cyme.brokers.tasks.failed_tasks_amqp import FailedTaskQueue
 from cyme.brokers.tasks.failed_tasks_redis import FailedTaskHash
-from cyme.errors import NotSupported
+from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.records import Broker
 
 T = TypeVar("T")
@@ -35,21 +27,23 @@ CONNECT_S = 10.0
 #: The timeout of one request to the broker, in seconds.
 ANSWER_S = 15.0
 
+_KEEPERS: dict[BrokerKind, type[FailedTaskQueue | FailedTaskHash]] = {
+    RABBITMQ: FailedTaskQueue,
+    REDIS: FailedTaskHash,
+}
+
 
 @contextmanager
 def failed_tasks(broker: Broker, connection_name: str) -> Iterator[FailedTasks]:
     """Begin a pass over a broker's failed tasks. Unsent tasks are returned when it ends."""
-    if broker.scheme not in AMQP_SCHEMES | REDIS_SCHEMES:
-        raise NotSupported(
-            f"Workers cannot keep failed tasks on a broker of the type {broker.scheme}."
-        )
+    if broker.kind not in _KEEPERS:
+        raise broker.kind.refusal("Retries of failed tasks")
     connection = connection_to(broker, connection_name)
-    is_amqp = broker.scheme in AMQP_SCHEMES
     in_peace = False
     try:
         with answering(broker, CONNECT_S):
             connect(connection)
-            kept = FailedTaskQueue(connection) if is_amqp else FailedTaskHash(connection)
+            kept = _KEEPERS[broker.kind](connection)
         yield _Answering(kept, broker)
         with answering(broker, ANSWER_S):
             kept.give_back()

@@ -20,7 +20,6 @@ from typing import Any
 
 import gevent
 
-from cyme.brokers.connection.connections import REDIS_SCHEMES
 from cyme.brokers.connection.declarations import declaration_of
 from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
@@ -39,6 +38,7 @@ from cyme.greenlets.late_import import late_import
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
+from cyme.models.broker import REDIS
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import (
     AppCode,
@@ -210,7 +210,7 @@ class CeleryTaskGateway:
         if _is_replied(broker, result_backend):
             return self._connections.get(self._replies, broker)
         place = Broker(result_backend or broker.url)
-        if place.scheme not in REDIS_SCHEMES:
+        if place.kind is not REDIS:
             return self._asked(reader_of(place)).results
         is_broker = broker_key(place) == broker_key(broker)
         return self._connections.get(self._polled, broker if is_broker else place)
@@ -275,5 +275,5 @@ class CeleryTaskGateway:
 def _is_replied(broker: Broker, result_backend: str | None) -> bool:
     """Return whether workers send results back through the broker."""
     if result_backend is None:
-        return broker.scheme not in REDIS_SCHEMES
+        return broker.kind is not REDIS
     return result_backend.partition("://")[0] == "rpc"

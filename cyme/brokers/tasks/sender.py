@@ -27,7 +27,6 @@ from kombu.transport.native_delayed_delivery import calculate_routing_key, level
 
 from cyme.brokers.connection.calls import BLOCKED, answering, unavailable
 from cyme.brokers.connection.connections import (
-    AMQP_SCHEMES,
     DROP_S,
     LEAVE_S,
     connection_to,
@@ -39,6 +38,7 @@ from cyme.brokers.connection.declarations import declare, is_broadcast
 from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.tasks.messages import FANOUT
 from cyme.errors import BrokerRefused, BrokerUnavailable, CymeError
+from cyme.models.broker import RABBITMQ
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import TTL_PROPERTY, PreparedTask
 from cyme.models.records import Broker
@@ -65,7 +65,7 @@ class TaskSender:
     def __init__(self, broker: Broker, connection_name: str, clock: Clock) -> None:
         self._broker = broker
         self._name = connection_name
-        self._is_amqp = broker.scheme in AMQP_SCHEMES
+        self._is_amqp = broker.kind is RABBITMQ
         self._clock = clock
         self._turn = BoundedSemaphore(1)
         self._connection: Connection | None = None

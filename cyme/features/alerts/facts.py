@@ -248,9 +248,11 @@ class Observed:
                         f"{most:.0f}"
                     )
                 yield Condition(deep, reason)
-            # Redis does not count consumers, so outgoing messages indicate unmanaged workers.
-            # RabbitMQ counts them, and its messages may leave by expiring without any consumer.
-            if row.consumers == 0 and (Broker(row.broker).is_amqp or not row.out_rate):
+            # Unless the broker counts consumers, outgoing messages indicate unmanaged workers.
+            # Otherwise its count decides, because messages may also leave by expiring.
+            if row.consumers == 0 and (
+                Broker(row.broker).kind.counts_consumers or not row.out_rate
+            ):
                 reason = f"{waiting}, and no worker consumes from the queue"
                 yield Condition(AlertKey(AlertKind.QUEUE_UNCONSUMED, row.name, row.app), reason)
 

@@ -376,7 +376,8 @@ class CancelRun(UseCases):
         if request.dry_run and not self._shows_taken:
             if self._matches_every_message():
                 return Cancelled(count=unread)
-            why = "RabbitMQ marks a message that is read as redelivered, so a dry run reads none."
+            broker = self._plan.broker.kind.name
+            why = f"{broker} marks a message that is read as redelivered, so a dry run reads none."
             return replace(remark(f"Up to {where} may match too. {why}"), unread=unread)
         if request.lasting_id is not None:
             return Cancelled(unread=unread)

@@ -159,9 +159,10 @@ class TaskCancelling(UseCases):
         is_found = done.count or done.running or done.out_of_reach
         if request.uuid is not None and done.unread and not is_found:
             # Searching for one id would mark every message of those queues as redelivered.
+            kinds = {broker.kind.name for broker, part in results.items() if part.unread}
             warning = (
-                "RabbitMQ's queues were not searched for this id. Workers discard its task, or the "
-                "tasks of its group, when they receive them."
+                f"{' and '.join(sorted(kinds))}'s queues were not searched for this id. Workers "
+                "discard its task, or the tasks of its group, when they receive them."
             )
             done = combined([done, Cancelled(count=1), remark(warning)])
         if request.uuid is not None or done.count or done.running:

@@ -97,7 +97,7 @@ class AppLimits(UseCases):
         """Create a limit, or change some of its fields."""
         require(caller, Role.OPERATOR, "change limits")
         deadline = self._deadlines.after(timeout_s)
-        self._check_permissions(app, self.proposal(app, task, changes), timeout_s)
+        self._check_broker(app, self.proposal(app, task, changes), timeout_s)
         with self._writes.holding(KIND, app, task, deadline):
             record, before = self._find.app(app), self._policy(app, task)
             check_match(KIND, before, if_match)
@@ -110,9 +110,11 @@ class AppLimits(UseCases):
         self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
         return Written(policy, created=before is None, changed=True)
 
-    def _check_permissions(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
+    def _check_broker(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
         """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
         broker, timeout_s = self._find.broker_of(self._find.app(app)), min(CHECK_S, timeout_s / 2)
+        if not broker.kind.has_limits:
+            raise broker.kind.refusal("Limits")
         try:
             ask = self.check_limit_here
             self._leaders.ask(broker, ask, timeout_s=timeout_s, app=app, task=limit.task)
@@ -154,10 +156,11 @@ class AppLimits(UseCases):
 
     def cost_warning(self, app: str, limit: TaskLimit) -> str:
         """Return why a limit is costly on the app's broker; empty if it is not."""
-        if not (limit.rate and limit.per and self._find.broker_of(self._find.app(app)).is_amqp):
+        kind = self._find.broker_of(self._find.app(app)).kind
+        if not (limit.rate and limit.per and kind.has_costly_rates):
             return ""
         return (
-            f"On RabbitMQ, a rate for each {limit.per} needs two durable queues for each value, "
+            f"On {kind.name}, a rate for each {limit.per} needs two durable queues for each value, "
             "and one of them stays for the rate's period. For more than some hundred values, "
             "limit the tasks at once instead, or use Redis as the broker."
         )

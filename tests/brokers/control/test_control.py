@@ -250,7 +250,7 @@ def test_a_hung_broker_is_away_by_the_deadline(proxy, control_of, call, is_conne
 
 
 def test_a_memory_alarm_is_named_as_the_reason_for_the_silence(proxy, control_of):
-    if not Broker(proxy.url).is_amqp:
+    if not proxy.url.startswith("amqp"):
         pytest.skip("only RabbitMQ blocks connections")
     control = control_of(proxy.url, wait_s=1.0)
     ping(control)

@@ -13,6 +13,7 @@ from cyme.features.diagnosis.rules.inputs import (
     UnrunTask,
     WorkerFacts,
 )
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 
@@ -61,13 +62,13 @@ def down(state, name="w1", **facts):
     return worker(name, answers=False, state=state, reason="so it is", **facts)
 
 
-def facts(*workers, depth=5, driver="amqp", tasks=(), usual_s=None, queue=None, **more):
+def facts(*workers, depth=5, kind=RABBITMQ, tasks=(), usual_s=None, queue=None, **more):
     consumers = sum("orders" in each.queues and each.runs for each in workers)
-    known = {"consumers": consumers if driver == "amqp" else None, **(queue or {})}
+    known = {"consumers": consumers if kind.counts_consumers else None, **(queue or {})}
     return Facts(
         now=NOW,
         broker="amqp://mq//",
-        driver=driver,
+        kind=kind,
         queues=(QueueFacts(name="orders", app="shop", depth=depth, **known),),
         workers=workers,
         tasks=tasks,
@@ -189,7 +190,7 @@ STUCK = {
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
     "a worker takes nothing, though its tasks have rate limits": (
-        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}), driver="redis"),
+        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}), kind=REDIS),
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
     "no worker knows the task": (
@@ -206,18 +207,18 @@ STUCK = {
         Cause.CONSUMER_TIMEOUT, "redelivers tasks that w1", "rabbitmqctl",
     ),
     "a task outlasts the visibility_timeout of Redis": (
-        facts(worker("w1", active(2 * HOUR_S)), depth=0, driver="redis"),
+        facts(worker("w1", active(2 * HOUR_S)), depth=0, kind=REDIS),
         Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 60 min", "cyme describe app shop",
     ),
     "a countdown outlasts it": (
         facts(
             worker("w1", scheduled(60.0), said={"visibility_timeout_s": 5.0}),
-            depth=0, driver="redis",
+            depth=0, kind=REDIS,
         ),
         Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 5 s", "cyme describe app shop",
     ),
     "two workers have the same task": (
-        facts(worker("w1", active(60.0)), worker("w2", active(5.0)), depth=0, driver="redis"),
+        facts(worker("w1", active(60.0)), worker("w2", active(5.0)), depth=0, kind=REDIS),
         Cause.VISIBILITY_TIMEOUT, "delivers mail again while w1 still has it",
         "cyme describe app shop",
     ),
@@ -241,7 +242,7 @@ STUCK = {
     ),
     "a worker was killed, and Redis keeps its tasks": (
         facts(
-            worker(), depth=0, driver="redis", stranded=(troubled(queue="orders", at_s=720.0),)
+            worker(), depth=0, kind=REDIS, stranded=(troubled(queue="orders", at_s=720.0),)
         ),
         Cause.TASKS_STRANDED, (
             "w1 ended with 1 task of orders unacknowledged; Redis delivers them again"
@@ -354,7 +355,7 @@ WELL = {
         worker("w1", active(1.0), reserved()), worker("w2"), depth=0
     ),
     "a task that was acknowledged runs for hours": facts(
-        worker("w1", active(2 * HOUR_S, is_acknowledged=True)), depth=0, driver="redis"
+        worker("w1", active(2 * HOUR_S, is_acknowledged=True)), depth=0, kind=REDIS
     ),
     "tasks of another queue came back": facts(
         worker(), depth=0, tasks=(troubled(deliveries=9, queue="mails"),)
@@ -364,7 +365,7 @@ WELL = {
     ),
     "a task that waited at a killed worker runs at another one": facts(
         worker("w1", active(60.0), answers=False), worker("w2", active(9.0)),
-        depth=0, driver="redis", tasks=(troubled(uuid="t1", deliveries=2),),
+        depth=0, kind=REDIS, tasks=(troubled(uuid="t1", deliveries=2),),
     ),
     "a task came back once": facts(worker(failures=1), tasks=(troubled(deliveries=2),), depth=0),
     "a task was not known an hour ago": facts(
@@ -379,7 +380,7 @@ def test_a_queue_that_is_not_stuck_has_no_cause(name):
 
 
 def test_what_is_concluded_is_no_fact_and_comes_after_what_was_seen():
-    found = diagnose(facts(driver="redis"))
+    found = diagnose(facts(kind=REDIS))
     assert not found.findings[0].is_certain
     assert "No managed worker consumes" in found.findings[0].reason
     assert "unmanaged workers consume from orders" in found.unknown[0]

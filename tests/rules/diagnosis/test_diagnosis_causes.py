@@ -10,6 +10,7 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.doubled_runs import comes_every
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import BackendFault, DoubledSchedule, TroubledTask
+from cyme.models.broker import REDIS
 from cyme.models.inspection import StrayQueue
 from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
@@ -142,7 +143,7 @@ STUCK = {
         Cause.UNMANAGED_WORKER, "old@m, a worker that Cyme does not manage, takes tasks from",
     ),
     "an unmanaged worker throws tasks away": (
-        facts(unmanaged=stranger(failures={"NotRegistered": 401}), driver="redis"),
+        facts(unmanaged=stranger(failures={"NotRegistered": 401}), kind=REDIS),
         Cause.UNMANAGED_WORKER, "discards",
     ),
     "an unmanaged worker runs a beat": (
@@ -207,7 +208,7 @@ WELL = {
     "chains fail now and then": idle(not_run=(unrun("E()", followers=REST, is_usual=True),)),
     "somebody cancelled a chain": idle(not_run=(unrun("", followers=REST, is_revoked=True),)),
     "an unmanaged worker alone serves the queue": facts(
-        unmanaged=stranger(taken=3), driver="redis"
+        unmanaged=stranger(taken=3), kind=REDIS
     ),
     "an unmanaged worker has ended": idle(unmanaged=stranger(state=Presence.GONE, taken=3)),
     "another database has its own workers": idle(strays=stray(has_workers=True)),
@@ -278,7 +279,7 @@ def test_countdowns_are_no_finding_while_the_worker_has_room_or_will_soon():
     assert not countdowns(3)
     assert not countdowns(3, active(1.0, is_acknowledged=True))
     assert not countdowns(4, in_s=2.0)
-    assert not countdowns(4, driver="redis")
+    assert not countdowns(4, kind=REDIS)
     assert not countdowns(4, queue={"depth_before": 0})
     assert not countdowns(4, more=[worker("w2", active(1.0))])
 

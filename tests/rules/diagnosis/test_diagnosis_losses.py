@@ -6,6 +6,7 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import UnreceivedTask
 from cyme.features.diagnosis.rules.seen import late_starts_in, lost, refused_in, unreceived
+from cyme.models.broker import REDIS
 from cyme.models.inspection import StrayQueue
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEvent, TaskEventKind
@@ -84,7 +85,7 @@ STUCK = {
         Cause.BROKER_AWAY, "The key of the queue orders in Redis is not a list",
     ),
     "an ETA lies beyond the visibility timeout": (
-        idle(worker("w1", scheduled(8 * 3600.0)), driver="redis"),
+        idle(worker("w1", scheduled(8 * 3600.0)), kind=REDIS),
         Cause.VISIBILITY_TIMEOUT, "mail waits 8 h more for its ETA, and Redis will deliver it",
     ),
     "the first task of a name does not end": (

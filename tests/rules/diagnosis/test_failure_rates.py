@@ -9,6 +9,7 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.failure_rates import fails_now_and_then, may_be_failing
 from cyme.features.diagnosis.rules.inputs import Facts, FailingName, Tally, WorkerFacts
 from cyme.features.diagnosis.rules.seen import awaits_result, longest_runtimes, parents, unrun
+from cyme.models.broker import REDIS
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import EXPIRED, Follower, TaskEvent, TaskEventKind
@@ -45,7 +46,7 @@ class Broker:
         if not may_be_failing(self.mail, self.now):
             return ""
         failing = FailingName(name="mail", outcomes=self.mail, earlier=Tally(*earlier))
-        found = diagnose(Facts(now=self.now, failing=(failing,))).findings
+        found = diagnose(Facts(now=self.now, kind=REDIS, failing=(failing,))).findings
         return found[0].reason if found else ""
 
 

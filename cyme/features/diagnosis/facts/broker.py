@@ -205,7 +205,7 @@ class BrokerFactFinder(UseCases):
         return Facts(
             now=now,
             broker=asked.broker.masked_url,
-            driver=_driver(asked.broker),
+            kind=asked.broker.kind,
             rabbitmq_version=inspection.rabbitmq_version,
             queues=tuple(_with_done(each, workers, seen, now) for each in queues),
             instances=asked.instances,
@@ -244,13 +244,7 @@ class BrokerFactFinder(UseCases):
     def _without_broker(self, broker: Broker, failure: str) -> Facts:
         url, now = broker.masked_url, self._clock.wall()
         since = next((each.since for each in self._alerts() if each.subject == url), now)
-        return Facts(
-            now=now,
-            broker=url,
-            driver=_driver(broker),
-            failure=failure,
-            failure_s=now - since,
-        )
+        return Facts(now=now, broker=url, kind=broker.kind, failure=failure, failure_s=now - since)
 
     def _unwatched(self, asked: Asked) -> tuple[str, ...]:
         """Return the gaps in the facts if the broker's event leader is another, silent branch."""
@@ -449,7 +443,8 @@ def _doubtful(
 ) -> frozenset[str]:
     """Return the instances whose history may explain why a queue is stuck."""
     had_trouble = {each.instance for each in tasks}
-    filled = {each.name for each in queues if each.depth} if asked.broker.is_amqp else ()
+    may_time_out = asked.broker.kind.has_consumer_timeout
+    filled = {each.name for each in queues if each.depth and may_time_out}
     return frozenset(
         each.instance
         for each in workers
@@ -457,10 +452,6 @@ def _doubtful(
         or (each.runs and not each.queues.isdisjoint(filled))
         or (each.reserved and not each.active)
     )
-
-
-def _driver(broker: Broker) -> str:
-    return "amqp" if broker.is_amqp else "redis"
 
 
 def _with_done(

@@ -48,8 +48,8 @@ REMEMBERED_MAX: Final = 200
 class QueueFactFinder(UseCases):
     """Remembers each stray queue until it is empty.
 
-    AMQP cannot list queues. A stray that one question has found is therefore checked by all later
-    ones, so that the status reports it too.
+    Only a thorough question guesses names on a broker that logs missing queues. A stray that one
+    question has found is therefore checked by all later ones, so that the status reports it too.
     """
 
     _watching: QueueMonitor
@@ -79,7 +79,7 @@ class QueueFactFinder(UseCases):
         else:
             wanted = asked.there.queues if asked.queues is None else asked.queues
             fresh = set(sorted(wanted, key=_direct_last)[:QUEUES_MAX])
-        if asked.queues is None and (asked.is_thorough or not asked.broker.is_amqp):
+        if asked.queues is None and _may_guess(asked):
             fresh |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
         for name in sorted(fresh):
             # Stop at the deadline, so that there is time left to report a broker that hangs.
@@ -117,7 +117,7 @@ class QueueFactFinder(UseCases):
         wanted = asked.there.queues if asked.queues is None else asked.queues
         queues = sorted(wanted, key=lambda name: (name not in remembered, _direct_last(name)))
         queues = [name for name in queues[:QUEUES_MAX] if not _direct_last(name)[0]]
-        if asked.broker.is_amqp and not asked.is_thorough:
+        if not _may_guess(asked):
             queues = [name for name in queues if name in remembered]
         sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
         # RabbitMQ logs each unknown name, so typos are tried only for queues without work.
@@ -137,7 +137,7 @@ class QueueFactFinder(UseCases):
             for name in remembered:
                 self._remembered.pop((asked.key, name), None)
         for each in found:
-            if each.place or asked.broker.is_amqp or each.name in remembered:
+            if each.place or asked.broker.kind.logs_missing_queues or each.name in remembered:
                 self._remember(asked, each.name)
         return found
 
@@ -158,7 +158,7 @@ class QueueFactFinder(UseCases):
             if is_wanted and not (each.place or each.has_workers or each.name in names):
                 depths[each.name] = depths.get(each.name, 0) + each.depth
                 self._remember(asked, each.name)
-        consumers = 0 if asked.broker.is_amqp else None
+        consumers = 0 if asked.broker.kind.counts_consumers else None
         return [
             *(replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues),
             *(QueueFacts(name=name, depth=n, consumers=consumers) for name, n in depths.items()),
@@ -172,7 +172,7 @@ class QueueFactFinder(UseCases):
     def _virtual_hosts(self, broker: Broker) -> tuple[str, ...]:
         """Return the virtual hosts of a server that the cluster or an application names."""
         named = [self._default_broker]
-        for app in self._records.apps() if broker.is_amqp else ():
+        for app in self._records.apps():
             its = self._records.find_application(app.spec)
             named += filter(None, (self._find.broker_of(app), its.broker if its else None))
         server = broker.hostname, broker.port
@@ -180,16 +180,16 @@ class QueueFactFinder(UseCases):
         return tuple(sorted(hosts)[:QUEUES_MAX])
 
     def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
-        app = self._records.app(row.app)
-        arguments = self._arguments(app, row.name) if app and asked.broker.is_amqp else {}
+        app, kind = self._records.app(row.app), asked.broker.kind
+        arguments = self._arguments(app, row.name) if app and kind.has_queue_arguments else {}
         length_max, ttl_ms = arguments.get("x-max-length"), arguments.get("x-message-ttl")
         ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
         return QueueFacts(
             name=row.name,
             app=row.app,
             depth=row.depth,
-            # Redis does not count consumers, so the row only repeats Cyme's own count.
-            consumers=row.consumers if asked.broker.is_amqp else None,
+            # Unless the broker counts consumers, the row only repeats Cyme's own count.
+            consumers=row.consumers if kind.counts_consumers else None,
             # On RabbitMQ the age is an estimate, which does not count expired messages.
             oldest_s=min(row.oldest_s, ttl_s) if row.oldest_s and ttl_s else row.oldest_s,
             in_rate=row.in_rate,
@@ -219,6 +219,11 @@ class QueueFactFinder(UseCases):
             raise
         except CymeError as exc:
             return QueueVitals(app=app, name=name, broker="", error=exc.detail)
+
+
+def _may_guess(asked: Asked) -> bool:
+    """Return whether the broker may be asked for queues that probably do not exist."""
+    return asked.is_thorough or not asked.broker.kind.logs_missing_queues
 
 
 def _is_doubtful(row: QueueVitals) -> bool:

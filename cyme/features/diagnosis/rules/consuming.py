@@ -234,5 +234,5 @@ def unread(queues: Iterable[QueueFacts]) -> Iterator[str]:
 
 
 def _worker(case: Case) -> str:
-    """Return the noun for the known consumers. Only AMQP brokers count unmanaged ones too."""
-    return "worker" if case.facts.driver == "amqp" else "managed worker"
+    """Return the noun for the known consumers. Only the broker can count unmanaged ones too."""
+    return "worker" if case.facts.kind.counts_consumers else "managed worker"

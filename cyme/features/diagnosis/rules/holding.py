@@ -124,7 +124,7 @@ def _is_window_fixed_and_full(case: Case, answer: WorkerAnswer) -> bool:
     count that it began with.
     """
     window = (answer.prefetch or 0) - answer.scheduled
-    if case.facts.driver != "amqp" or window <= 0 or answer.reserved:
+    if not case.facts.kind.enforces_prefetch or window <= 0 or answer.reserved:
         return False
     etas = [each.eta for each in answer.tasks if each.eta is not None]
     if min(etas, default=0.0) < case.facts.now + PATIENCE_S:

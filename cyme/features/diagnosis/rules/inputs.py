@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.models.broker import BrokerKind
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
@@ -266,7 +267,7 @@ class Facts:
 
     Attributes:
         now: When this was gathered, seconds since 1970 UTC.
-        driver: The kind of broker: ``amqp``, ``redis`` or another.
+        kind: What the broker can do.
         failure: Why it does not answer, in words; empty if it does.
         instances: The instances that are asked about by their names.
         tasks: Tasks that were recently delivered more than once.
@@ -286,7 +287,7 @@ class Facts:
 
     now: float
     broker: str = ""
-    driver: str = "amqp"
+    kind: BrokerKind
     rabbitmq_version: tuple[int, ...] = ()
     failure: str = ""
     failure_s: float = 0.0

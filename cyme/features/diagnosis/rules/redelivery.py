@@ -33,7 +33,7 @@ _TOLD_MAX: Final = 5
 
 def consumer_timeout(case: Case) -> Verdict:
     """RabbitMQ ended a delivery that was not acknowledged in time."""
-    if case.facts.driver != "amqp":
+    if not case.facts.kind.has_consumer_timeout:
         return None
     told = [each for each in case.workers if each.timeouts]
     held = [
@@ -45,14 +45,14 @@ def consumer_timeout(case: Case) -> Verdict:
     if not told and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
         held = []  # the type of the queue is not known, so a long task alone is no evidence
     if not (told or held):
-        return "no delivery exceeded RabbitMQ's consumer_timeout"
+        return f"no delivery exceeded {case.facts.kind.name}'s consumer_timeout"
     worker = told[0] if told else held[0][0]
     tasks = [task for _, task in held] or list(worker.active)
     return Finding(
         cause=Cause.CONSUMER_TIMEOUT,
         reason=(
-            f"RabbitMQ redelivers tasks that {worker.instance} does not acknowledge within the "
-            "consumer_timeout."
+            f"{case.facts.kind.name} redelivers tasks that {worker.instance} does not acknowledge "
+            "within the consumer_timeout."
         ),
         evidence=(
             *(
@@ -78,8 +78,8 @@ def _unacknowledged(case: Case, task: HeldTask) -> str:
 
 
 def visibility_timeout(case: Case) -> Verdict:
-    """Redis delivers a task again while a worker still has it."""
-    if case.facts.driver != "redis":
+    """The broker delivers a task again while a worker still has it."""
+    if not case.facts.kind.has_visibility_timeout:
         return None
     # Count only the workers' own answers, because a killed worker's events still show its tasks.
     told = [each.answer.tasks for each in case.consuming if each.answer is not None]
@@ -90,11 +90,10 @@ def visibility_timeout(case: Case) -> Verdict:
         for task in worker.tasks:
             if task.is_acknowledged or not case.came_by(task):
                 continue
-            held_s = _held_s(case, task)
             deliveries = max(often.get(task.uuid, 1), copies[task.uuid])
-            if held_s > limit_s or copies[task.uuid] > 1:
-                return _redelivered(worker, task, held_s, deliveries)
-    return "no task exceeds the visibility_timeout of Redis"
+            if _held_s(case, task) > limit_s or copies[task.uuid] > 1:
+                return _redelivered(case, worker, task, deliveries)
+    return f"no task exceeds the visibility_timeout of {case.facts.kind.name}"
 
 
 def _limit_s(worker: WorkerFacts) -> float:
@@ -109,7 +108,8 @@ def _held_s(case: Case, task: HeldTask) -> float:
     return case.facts.age(task.began_at)
 
 
-def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries: int) -> Finding:
+def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: int) -> Finding:
+    broker, held_s = case.facts.kind.name, _held_s(case, task)
     waits = task.holding is Holding.SCHEDULED
     does = (
         f"waits {duration(held_s)} more for its ETA"
@@ -118,9 +118,9 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
     )
     times = f"it was delivered {deliveries} times"
     limit = f"its visibility_timeout is {duration(_limit_s(worker))}"
-    reason = f"Redis delivers {task.name} again while {worker.instance} still has it: {limit}."
+    reason = f"{broker} delivers {task.name} again while {worker.instance} still has it: {limit}."
     if waits and deliveries == 1:
-        reason = f"{task.name} {does}, and Redis will deliver it again before it ends: {limit}."
+        reason = f"{task.name} {does}, and {broker} will deliver it again before it ends: {limit}."
     return Finding(
         cause=Cause.VISIBILITY_TIMEOUT,
         reason=reason,
@@ -206,7 +206,7 @@ def tasks_stranded(case: Case) -> Verdict:
         cause=Cause.TASKS_STRANDED,
         reason=(
             f"{instance} ended with {counted(len(tasks), 'task')} of {case.queue.name} "
-            f"unacknowledged; Redis delivers them again in {duration(left_s)}."
+            f"unacknowledged; {case.facts.kind.name} delivers them again in {duration(left_s)}."
         ),
         evidence=tuple(
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
