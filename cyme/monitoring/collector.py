@@ -283,7 +283,7 @@ class Collecting(PeriodicTask):
     def _by_namespace(self) -> Iterator[tuple[Access, Broker]]:
         """Return the brokers by the keys of their namespaces, those with the key's own host first.
 
-        On RabbitMQ, the URL also lists the other names, so that it works while a node is down.
+        If a broker has nodes, the URL also lists the other names, so it works while one is down.
         """
         namespace_of = self._records.namespace_of
         others = [
@@ -296,7 +296,9 @@ class Collecting(PeriodicTask):
                 urls = sorted(
                     other.url
                     for (key, _), other in others
-                    if key == access[0] and other.is_amqp and _login_of(other) == _login_of(broker)
+                    if key == access[0]
+                    and other.kind.has_nodes
+                    and _login_of(other) == _login_of(broker)
                 )
                 yield access, replace(broker, url=";".join([broker.url, *urls]))
         yield from others
