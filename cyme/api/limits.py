@@ -83,12 +83,9 @@ class LimitsResource(Resource):
     def list_all_limits(self, req: ApiRequest) -> Sequence[LimitReply]:
         limits, apps = self._service.limits, self._service.limits.limited_apps()
         found = {app: [self._reply(app, each) for each in limits.all(app)] for app in apps}
-
-        def read(app: str) -> None:
-            found[app] = self._with_usage(app)
-
         if req.given["usage"]:
-            for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=req.given["timeout"])
+            read, timeout_s = self._with_usage, req.given["timeout"]
+            found |= for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
         return [each for app in apps for each in found[app]]
 
     @operation("Show a limit", "GET /{app}/limits/{name}")

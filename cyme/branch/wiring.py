@@ -137,8 +137,7 @@ def start_branch(
     )
     parts = _make_parts(base, cluster, secret)
     silent = lifetimes.step(
-        "checking the broker",
-        partial(why_silent, parts.brokers, base.default.broker, base.clock),
+        "checking the broker", partial(why_silent, parts.brokers, base.default.broker, base.clock)
     )
     lifetimes.step("finding other branches", cluster.wait_joined)
     _begin_watching(base, parts, cluster)
@@ -201,31 +200,6 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         cluster=settings.cluster,
         clock=clock,
     )
-    alerts = AlertMonitor(
-        AlertSources(
-            records=records,
-            members=cluster.members,
-            peers=cluster.peers,
-            status_of=supervisor.status,
-            trouble_of=supervisor.trouble,
-            memory_growth_of=supervisor.memory_growth,
-            brokers=brokers,
-            queues=queues.known,
-            leads=leads,
-            clock=clock,
-            default_broker=default_broker,
-            thresholds=thresholds_of(settings),
-            schedules=lambda: [*of_unsent(scheduler.unsent()), *runs.troubles()],
-            is_schedule_known=lambda *about: runs.is_known(*about),  # noqa: PLW0108 - as above
-            scaling=lambda: service.scaler.conditions(),  # noqa: PLW0108 - as above
-            clock_fault=cluster.driver.clock_fault,
-            load_failures=known.failures,
-            diagnosed=lambda: diagnoses.conditions(),  # noqa: PLW0108 - as above
-        ),
-        cluster=settings.cluster,
-        journal=base.journal,
-        targets=alert_targets,
-    )
     history = None
     if settings.task_history_days and settings.task_history_bytes:
         history = HistoryWriter(
@@ -250,7 +224,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         watching=queues,
         log_files=WorkerLogFiles(base.directory / WORKERS_DIR),
         token_store=base.tokens,
-        alerts=alerts.firing,
+        alerts=lambda: alerts.firing(),  # noqa: PLW0108 - as above
         alert_targets=alert_targets,
         machine=LocalMachine(),
         event_listeners=partial(CeleryEventListener, branch_id, TimeSlices()),
@@ -271,7 +245,6 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     )
     service = Service(parts)
     base.lifetimes.at_end(partial(service.stop, PART_STOP_TIMEOUT_S))
-    cluster.driver.serve(cluster.peers.perform)
     diagnoses = DiagnosisWatch(service.diagnoses, queues, service.telemetry.collecting, clock)
     runs = RunWatch(
         records=records,
@@ -293,6 +266,32 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         on_sent=service.schedule_runs.note_sent,
         applications=service.application_runs,
     )
+    alerts = AlertMonitor(
+        AlertSources(
+            records=records,
+            members=cluster.members,
+            peers=cluster.peers,
+            status_of=supervisor.status,
+            trouble_of=supervisor.trouble,
+            memory_growth_of=supervisor.memory_growth,
+            brokers=brokers,
+            queues=queues.known,
+            leads=leads,
+            clock=clock,
+            default_broker=default_broker,
+            thresholds=thresholds_of(settings),
+            schedules=lambda: [*of_unsent(scheduler.unsent()), *runs.troubles()],
+            is_schedule_known=runs.is_known,
+            scaling=service.scaler.conditions,
+            clock_fault=cluster.driver.clock_fault,
+            load_failures=known.failures,
+            diagnosed=diagnoses.conditions,
+        ),
+        cluster=settings.cluster,
+        journal=base.journal,
+        targets=alert_targets,
+    )
+    cluster.driver.serve(cluster.peers.perform)
     return _Parts(brokers, supervisor, queues, alerts, service, diagnoses, runs, scheduler)
 
 
@@ -323,23 +322,12 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
             leader_of=telemetry.collecting.leader,
         )
     )
-    for learn, period_s, is_due, what in (
-        (
-            service.applications.learn,
-            LEARN_S,
-            False,
-            "fetching application settings from other branches",
-        ),
-        (service.task_cancelling.learn, CANCELLED_S, True, "asking which tasks were cancelled"),
-        (service.unmanaged_workers.refresh, UNMANAGED_S, False, "looking for unmanaged workers"),
-        (
-            service.beat_schedules.follow,
-            FOLLOW_S,
-            False,
-            "comparing schedules with their applications",
-        ),
-    ):
-        run(PeriodicTask(learn, period_s=period_s, is_due=is_due, what=what))
+    applications, unmanaged = service.applications, service.unmanaged_workers
+    run(PeriodicTask(applications.learn, period_s=LEARN_S, what="fetching application settings"))
+    run(PeriodicTask(unmanaged.refresh, period_s=UNMANAGED_S, what="looking for unmanaged workers"))
+    run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
+    learn = service.task_cancelling.learn
+    run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))
     run(service.adoptions.watch)
     run(service.release_driver)
     run(service.scaler)

@@ -53,7 +53,6 @@ T = TypeVar("T")
 OWN_PYTHON = ""
 
 
-@dataclass(eq=False, repr=False)
 class Applications(UseCases):
     _machine: Machine
     _known: KnownApplications
@@ -128,11 +127,9 @@ class Applications(UseCases):
 
     def learn_unknown(self) -> None:
         """Ask other branches for the applications of which this branch knows nothing yet."""
-        unknown = [app for app in self._records.apps() if self._is_unknown(app)]
         for_all(
-            unknown,
+            filter(self._is_unknown, self._records.apps()),
             lambda app: self._ask_others(app, None, self._records.instances_of(app.name)),
-            at_once_max=len(unknown) or 1,
             timeout_s=ASK_S,
         )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cyme.controller.applications import Applications
 from cyme.controller.interfaces import ReleaseStarter
@@ -14,21 +14,13 @@ from cyme.controller.writes import check_match
 from cyme.errors import Conflict, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
-from cyme.models.records import (
-    EPOCH_STAMP,
-    App,
-    AppName,
-    Instance,
-    Record,
-    WorkerSpec,
-)
+from cyme.models.records import EPOCH_STAMP, App, AppName, Instance, Record, WorkerSpec
 from cyme.peers.remote import remote
 from cyme.text.words import listed
 
 APPS_MAX = 10_000
 
 
-@dataclass(eq=False, repr=False)
 class Apps(UseCases):
     """An app sets the defaults of its instances, and the broker that they share."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from cyme.application.launch import effective_spec
@@ -15,6 +15,7 @@ from cyme.errors import (
     Conflict,
     DeadlineExceeded,
     NotFound,
+    NotSupported,
     Remedy,
     TooLarge,
     Unavailable,
@@ -34,7 +35,6 @@ ASK_S: Final = 1.0
 SILENT: Final = "it does not answer"
 
 
-@dataclass(eq=False, repr=False)
 class Branches(UseCases):
     """The branches that this branch knows, and their capacity."""
 
@@ -161,7 +161,7 @@ class Branches(UseCases):
             found.values(), key=lambda each: each.processors / (1 + each.load), default=UNKNOWN
         )
         assumed = replace(worst, instances=0, slots=0, missing=())
-        for branch in set(branches) - found.too_old:
+        for branch in set(branches) - found.failed_with(NotSupported):
             found.setdefault(branch, Resources(missing=(SILENT,) * len(wanted)))
         return [_equipped(each, found.get(each.branch, assumed), wanted) for each in candidates]
 

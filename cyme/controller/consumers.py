@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from cyme.controller.applications import Applications
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
@@ -15,7 +13,6 @@ from cyme.models.records import App, Instance, Queue
 from cyme.peers.remote import remote
 
 
-@dataclass(eq=False, repr=False)
 class Consumers(UseCases):
     """The queues of instances. Every instance also always consumes from its direct queue."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from gevent.event import Event as Signalled
 from gevent.pool import Pool
@@ -43,7 +43,6 @@ LAST_RETRY_S = 1.0
 TRIES_MAX = 20
 
 
-@dataclass(eq=False, repr=False)
 class Draining(UseCases):
     _branches: Branches
     _moves: Moves

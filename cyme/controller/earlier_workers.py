@@ -5,7 +5,7 @@ Any branch may have earlier workers of an instance, so all branches are asked.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from cyme.controller.branches import Branches
@@ -25,7 +25,6 @@ WORKERS_MAX: Final = 1_000
 TASKS_MAX: Final = 2_000
 
 
-@dataclass(eq=False, repr=False)
 class EarlierWorkers(UseCases):
     _branches: Branches
     _supervisor: Supervision

@@ -5,7 +5,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from cyme.application.released import next_spec
@@ -17,27 +17,13 @@ from cyme.controller.proposals import Judge, queues_after
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import (
-    Conflict,
-    CymeError,
-    DeadlineExceeded,
-    NotOwner,
-    WorkerStartFailed,
-)
+from cyme.errors import Conflict, CymeError, DeadlineExceeded, NotOwner, WorkerStartFailed
 from cyme.greenlets.background_pool import BackgroundPool
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import spec_with, what_changed
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes
-from cyme.models.records import (
-    App,
-    AppName,
-    BranchId,
-    Instance,
-    InstanceName,
-    Queue,
-    WorkerSpec,
-)
+from cyme.models.records import App, AppName, BranchId, Instance, InstanceName, Queue, WorkerSpec
 from cyme.models.status import NO_SUCCESSOR
 from cyme.peers.remote import remote
 
@@ -50,7 +36,6 @@ LOAD_PART = 0.7
 LOADED_S = 660.0
 
 
-@dataclass(eq=False, repr=False)
 class Instances(UseCases):
     """Instances: Celery workers, each run by the branch that owns it."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -22,7 +21,6 @@ logger = logging.getLogger(__name__)
 TIMEOUT_S: Final = 30.0
 
 
-@dataclass(eq=False, repr=False)
 class Leftovers(UseCases):
     _apps: Apps
     _queues: Queues

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 
 from cyme.controller.branches import Branches
 from cyme.controller.interfaces import Supervision
@@ -27,7 +26,6 @@ START_S = 15.0
 _UNDER_WAY = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 
 
-@dataclass(eq=False, repr=False)
 class Moves(UseCases):
     _branches: Branches
     _supervisor: Supervision

@@ -7,7 +7,6 @@ that. Nothing is deserialized there: Cyme's workers answer, and send events, in 
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import Final
 
 import gevent
@@ -33,7 +32,6 @@ WAIT_S: Final = 15.0
 AT_ONCE_MAX: Final = 256
 
 
-@dataclass(eq=False, repr=False)
 class OwnSerializers(UseCases):
     _applications: Applications
     _gateway: TaskGateway

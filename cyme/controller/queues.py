@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge
@@ -22,7 +21,6 @@ QUEUES_PER_APP_MAX = 10_000
 QUEUES_PAUSED_MAX = 1_000
 
 
-@dataclass(eq=False, repr=False)
 class Queues(UseCases):
     """An app declares queues, and its instances refer to them by name."""
 

@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from cyme.controller.interfaces import Supervision
 from cyme.controller.results import FreshStatus
 from cyme.controller.use_cases import UseCases
-from cyme.errors import (
-    DeadlineExceeded,
-    Unavailable,
-)
+from cyme.errors import DeadlineExceeded, Unavailable
 from cyme.models.records import Instance
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.peers.remote import remote
@@ -22,7 +17,6 @@ SETTLED = frozenset({InstanceState.RUNNING, InstanceState.DISABLED, InstanceStat
 ANSWER_S = 5.0
 
 
-@dataclass(eq=False, repr=False)
 class InstanceStatuses(UseCases):
     _supervisor: Supervision
 

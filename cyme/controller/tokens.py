@@ -6,8 +6,6 @@ creator, and never appears in events or logs.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from cyme.controller.branches import Branches
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, Remedy
@@ -19,7 +17,6 @@ from cyme.store.interfaces import TokenKeeping
 _ACTION = "manage tokens"
 
 
-@dataclass(eq=False, repr=False)
 class Tokens(UseCases):
     _branches: Branches
     _token_store: TokenKeeping

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import dataclass_transform
 
 from cyme.controller.lookup import Lookup
 from cyme.controller.owners import Owners
@@ -34,14 +35,18 @@ class Context:
     leaders: EventLeaders
 
 
+@dataclass_transform(eq_default=False)
 @dataclass(eq=False, repr=False)
 class UseCases:
     """The use cases of one noun. Other branches can call their ``@remote`` methods.
 
-    A subclass declares everything else that it uses as fields, and its constructor receives them.
+    Each subclass is a dataclass. Its fields are everything else that it uses.
     """
 
     _context: Context
+
+    def __init_subclass__(cls) -> None:
+        dataclass(cls, eq=False, repr=False)
 
     def __post_init__(self) -> None:
         context = self._context

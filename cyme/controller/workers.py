@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from cyme.application.launch import pool_of
 from cyme.brokers.interfaces import Control
@@ -27,7 +26,6 @@ _AUTOSCALE_NAMES = {"max_concurrency": "max", "min_concurrency": "min"}
 TASKS_S = 2.0
 
 
-@dataclass(eq=False, repr=False)
 class WorkerCommands(UseCases):
     _instances: Instances
     _supervisor: Supervision

@@ -2,22 +2,55 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 import gevent
 from gevent.pool import Pool
 
-T = TypeVar("T")
+from cyme.errors import CymeError
+
+logger = logging.getLogger(__name__)
+
+#: The default number of concurrent actions. A branch uses at most this many brokers.
+AT_ONCE = 64
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class Results(dict[K, V]):
+    """The result of each item whose action succeeded.
+
+    Attributes:
+        errors: The error of each item whose action failed. An item that took too long has neither.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.errors: dict[K, CymeError] = {}
+
+    def failed_with(self, kind: type[CymeError]) -> frozenset[K]:
+        return frozenset(each for each, error in self.errors.items() if isinstance(error, kind))
 
 
 def for_all(
-    things: Iterable[T], action: Callable[[T], object], *, at_once_max: int, timeout_s: float
-) -> None:
+    items: Iterable[K], action: Callable[[K], V], *, at_once_max: int = AT_ONCE, timeout_s: float
+) -> Results[K, V]:
     """Call ``action`` for each item concurrently; kill the calls that exceed the timeout."""
-    pool = Pool(at_once_max)
+    pool, results = Pool(at_once_max), Results[K, V]()
+
+    def run(item: K) -> None:
+        try:
+            results[item] = action(item)
+        except CymeError as exc:
+            logger.debug("one of several concurrent calls failed: %s", exc.detail)
+            results.errors[item] = exc
+
     with gevent.Timeout(max(0.0, timeout_s), False):
-        for thing in things:
-            pool.spawn(action, thing)
+        for item in items:
+            pool.spawn(run, item)
         pool.join()
     pool.kill(block=False)
+    return results

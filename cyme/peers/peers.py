@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeVar, cast
 
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, OwnerUnreachable, ProtocolError
-from cyme.greenlets.gather import for_all
+from cyme.greenlets.gather import Results, for_all
 from cyme.models.branches import ABSENT, BranchInfo
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
@@ -23,8 +23,6 @@ from cyme.peers.remote import CALLS
 
 logger = logging.getLogger(__name__)
 
-#: Number of branches that are asked concurrently.
-ASKED_AT_A_TIME: Final = 64
 #: The ``Retry-After`` for a request that needs an absent branch. A takeover may be done by then.
 ABSENT_RETRY_AFTER_S: Final = 15.0
 #: The fraction of a calling branch's timeout that is reserved for the reply, and its maximum in
@@ -37,26 +35,6 @@ NAME_CHARS_MAX: Final = 64
 _PING: Final = "vitals_here"
 
 T = TypeVar("T")
-
-
-class Answers(dict[BranchId, T]):
-    """The results of the branches that answered a call.
-
-    Attributes:
-        errors: The error of each other branch. A branch that answered too late has none.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.errors: dict[BranchId, CymeError] = {}
-
-    def failed_with(self, kind: type[CymeError]) -> frozenset[BranchId]:
-        return frozenset(each for each, error in self.errors.items() if isinstance(error, kind))
-
-    @property
-    def too_old(self) -> frozenset[BranchId]:
-        """The branches that do not know the call."""
-        return self.failed_with(NotSupported)
 
 
 class Peers:
@@ -144,21 +122,13 @@ class Peers:
         *,
         timeout_s: float,
         **arguments: object,
-    ) -> Answers[T]:
-        """Ask several branches concurrently, like ``ask``. No error of theirs is raised."""
-        answers = Answers[T]()
-
-        def ask(branch: BranchId) -> None:
-            try:
-                answers[branch] = self.ask(
-                    branch, call, if_too_old, timeout_s=timeout_s, **arguments
-                )
-            except CymeError as exc:
-                logger.debug("%s failed on branch %s: %s", call.__name__, branch, exc.detail)
-                answers.errors[branch] = exc
-
-        for_all(branches, ask, at_once_max=ASKED_AT_A_TIME, timeout_s=timeout_s)
-        return answers
+    ) -> Results[BranchId, T]:
+        """Ask several branches concurrently. Those that are too old fail with ``NotSupported``."""
+        return for_all(
+            branches,
+            lambda branch: self.ask(branch, call, if_too_old, timeout_s=timeout_s, **arguments),
+            timeout_s=timeout_s,
+        )
 
     def listen(self, listener: Callable[[object], None]) -> None:
         """Register a callback for every result that another branch returns."""

@@ -13,7 +13,7 @@ from cyme.monitoring.queue_plan import queues_by_broker
 from cyme.store.records import RecordStore
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class BrokerPlan:
     """A broker with the apps that share its queues and its remote control.
 
@@ -25,7 +25,7 @@ class BrokerPlan:
     """
 
     broker: Broker
-    namespace_of: Callable[[str], str] = field(default=str, compare=False)
+    namespace_of: Callable[[str], str] = str
     variants: dict[Broker, set[str]] = field(default_factory=dict)
     queues: dict[str, set[str]] = field(default_factory=dict)
     tasks: dict[str, Set[str]] = field(default_factory=dict)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from cyme.controller.use_cases import UseCases
 from cyme.events.event import Event, EventFilter
 from cyme.events.feed import Feed
@@ -15,7 +13,6 @@ from cyme.peers.remote import remote
 OTHERS_TIMEOUT_S = 2.0
 
 
-@dataclass(eq=False, repr=False)
 class Events(UseCases):
     _feed: Feed
 

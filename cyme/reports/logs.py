@@ -11,20 +11,12 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 
 import gevent
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import (
-    CymeError,
-    DeadlineExceeded,
-    NotFound,
-    NotOwner,
-    Overloaded,
-    Unavailable,
-)
+from cyme.errors import CymeError, DeadlineExceeded, NotFound, NotOwner, Overloaded, Unavailable
 from cyme.models.records import BranchId
 from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
 from cyme.peers.remote import remote
@@ -59,7 +51,6 @@ _MOVE_OVERLAP_S = 60.0
 _RETRY_AFTER_S = 10.0
 
 
-@dataclass(eq=False, repr=False)
 class Logs(UseCases):
     _log_files: WorkerLogs
 

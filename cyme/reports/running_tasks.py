@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -10,7 +11,7 @@ from cyme.controller.interfaces import Supervision
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
-from cyme.errors import Conflict, CymeError, NotFound, Remedy
+from cyme.errors import Conflict, NotFound, Remedy
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import HeldTask
@@ -50,7 +51,6 @@ class TaskStack:
     threads: tuple[Thread, ...]  # the threads of that process; those that run tasks come first
 
 
-@dataclass(eq=False, repr=False)
 class RunningTasks(UseCases):
     _statuses: InstanceStatuses
     _task_reports: TaskReports
@@ -70,24 +70,20 @@ class RunningTasks(UseCases):
         by_broker: dict[Broker, list[str]] = {}
         for each in instances:
             by_broker.setdefault(self._find.broker_of(each), []).append(each.name)
-        answers: dict[str, WorkerTasks] = {}
 
-        def ask(some: tuple[Broker, tuple[str, ...]]) -> None:
+        def ask(some: tuple[Broker, tuple[str, ...]]) -> Sequence[WorkerTasks]:
             broker, names = some
-            try:
-                found = self._leaders.ask(
-                    broker, self.running_here, instances=names, timeout_s=timeout_s
-                )
-            except CymeError:
-                return  # its workers are reported as silent
-            answers.update({each.instance: each for each in found})
+            return self._leaders.ask(
+                broker, self.running_here, instances=names, timeout_s=timeout_s
+            )
 
         asked = [
             (broker, tuple(names[start : start + WORKERS_MAX]))
             for broker, names in by_broker.items()
             for start in range(0, len(names), WORKERS_MAX)
         ]
-        for_all(asked, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
+        found = for_all(asked, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
+        answers = {each.instance: each for part in found.values() for each in part}
         return [
             answers.get(each.name, WorkerTasks(instance=each.name, app=each.app, answers=False))
             for each in instances

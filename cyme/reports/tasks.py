@@ -8,7 +8,7 @@ branch that does not answer in time is left out.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import reduce
 from itertools import chain, islice
 from statistics import median
@@ -72,7 +72,6 @@ def _age(task: TaskSighting) -> float:
     return task.at
 
 
-@dataclass(eq=False, repr=False)
 class TaskReports(UseCases):
     _feed: Feed
     _telemetry: TaskMonitor

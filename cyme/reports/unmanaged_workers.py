@@ -52,7 +52,6 @@ class _Survey:
     profiles: Mapping[str, WorkerProfile]
 
 
-@dataclass(eq=False, repr=False)
 class UnmanagedWorkers(UseCases):
     _telemetry: TaskMonitor
     _surveys: WorkerSurveys

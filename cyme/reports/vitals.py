@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TypeVar
 
 from gevent.lock import BoundedSemaphore
@@ -51,7 +51,6 @@ PURGED_MORE = 100
 T = TypeVar("T")
 
 
-@dataclass(eq=False, repr=False)
 class Vitals(UseCases):
     _applications: Applications
     _branches: Branches

@@ -3,6 +3,7 @@
 import gevent
 from gevent.event import Event
 
+from cyme.errors import Conflict
 from cyme.greenlets.gather import for_all
 from tests.waiting import eventually
 
@@ -47,3 +48,14 @@ def test_what_is_not_done_in_time_is_given_up_though_more_waits_than_fits():
 def test_without_time_nothing_is_waited_for():
     with gevent.Timeout(LONG_S / 2):
         for_all(range(2), lambda _: Event().wait(LONG_S), at_once_max=1, timeout_s=-1.0)
+
+
+def test_results_and_errors_are_returned_and_an_item_that_is_late_has_neither():
+    def action(name):
+        if name == "refused":
+            raise Conflict("No.")
+        return Event().wait(LONG_S) if name == "late" else name.upper()
+
+    results = for_all(["quick", "refused", "late"], action, timeout_s=0.2)
+    assert (results, results.failed_with(Conflict)) == ({"quick": "QUICK"}, {"refused"})
+    assert list(results.errors) == ["refused"]

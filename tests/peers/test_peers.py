@@ -31,7 +31,7 @@ def test_answers_are_kept_apart_from_silent_old_and_refusing_branches():
     peers, _ = peers_with(c=NotSupported("No such call."), d=Conflict("No."), e=60)
     answers = peers.ask_all(peers.present(), greet_here, name="x", timeout_s=0.5)
     assert answers == {"a": "x at a", "b": "x at b"}
-    assert (answers.too_old, answers.failed_with(Conflict)) == ({"c"}, {"d"})
+    assert (answers.failed_with(NotSupported), answers.failed_with(Conflict)) == ({"c"}, {"d"})
 
 
 def test_only_a_branch_that_is_too_old_gets_the_other_call():

@@ -60,7 +60,6 @@ class Twin:
     instance_changes: Mapping[str, Any] = field(repr=False)
 
 
-@dataclass(eq=False, repr=False)
 class Twins(UseCases):
     _applications: Applications
     _machine: Machine

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import chain
 from typing import Final
 
@@ -60,7 +60,6 @@ _ACTION: Final = "adopt workers, which reads their environment and chooses what 
 _UNDER_WAY: Final = frozenset({AdoptionState.STARTING, AdoptionState.STOPPING})
 
 
-@dataclass(eq=False, repr=False)
 class Adoptions(UseCases):
     _apps: Apps
     _instances: Instances

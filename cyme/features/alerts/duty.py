@@ -23,12 +23,7 @@ class AlertMonitor(PeriodicTask):
     """Checks the conditions, and fires and resolves alerts."""
 
     def __init__(
-        self,
-        sources: AlertSources,
-        *,
-        cluster: str,
-        journal: Journal,
-        targets: AlertTargets,
+        self, sources: AlertSources, *, cluster: str, journal: Journal, targets: AlertTargets
     ) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="checking the conditions of alerts")
         self._sources = sources

@@ -19,7 +19,7 @@ import gevent
 import msgspec
 from gevent.lock import RLock
 
-from cyme.errors import Conflict, CymeError, NotFound, Unavailable
+from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Unavailable
 from cyme.features.alerts.formats import body_of, format_of
 from cyme.features.alerts.rules.targets import (
     TARGETS_MAX,
@@ -217,7 +217,7 @@ class AlertTargets(PeriodicTask):
         answers = self._peers.ask_all(
             lacking, self.merge_alert_targets_here, targets=ours, timeout_s=SHARE_S
         )
-        for branch in answers.too_old:
+        for branch in answers.failed_with(NotSupported):
             logger.warning("branch %s is too old to use the alert targets of the cluster", branch)
             self._sent[lives[branch]] = ours
         for branch, theirs in answers.items():

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from cyme.controller.use_cases import UseCases
@@ -15,7 +14,6 @@ from cyme.peers.remote import remote
 _ACTION = "change alert targets"
 
 
-@dataclass(eq=False, repr=False)
 class Alerting(UseCases):
     _alert_targets: AlertTargets
 

@@ -56,7 +56,3 @@ def shortfall(warning: str, out_of_reach: int = 0) -> Cancelled:
 
 def remark(warning: str) -> Cancelled:
     return Cancelled(warnings=(warning,))
-
-
-def counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final, TypeVar
 
 import gevent
@@ -25,7 +25,7 @@ from cyme.controller.workers import ASKABLE
 from cyme.errors import CymeError
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
+from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
 from cyme.features.cancelling.search import CancelRequest, CancelSearch, Match, timeless
 from cyme.features.cancelling.tally import caveats, tally
 from cyme.features.limits.use_cases import AppLimits
@@ -41,7 +41,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.broker_plans import BrokerPlan
 from cyme.reports.tasks import TaskReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
-from cyme.text.words import listed
+from cyme.text.words import counted, listed
 from cyme.worker_protocol.commands import GRACE_S
 
 T = TypeVar("T")
@@ -69,7 +69,6 @@ PREFETCH_MULTIPLIER: Final = 4
 RECENT_S: Final = 24 * 3600.0
 
 
-@dataclass(eq=False, repr=False)
 class CancelRun(UseCases):
     """One cancel on one broker.
 
@@ -246,15 +245,12 @@ class CancelRun(UseCases):
         self, nodes: Sequence[str], ask: Callable[[Broker, Sequence[str]], Mapping[str, T]]
     ) -> dict[str, T]:
         """Ask workers, each with the broker settings of its own application."""
-        answers: dict[str, T] = {}
-
-        def ask_on(broker: Broker) -> None:
-            with suppress(CymeError):  # its workers are reported as silent
-                answers.update(ask(broker, [each for each in nodes if self._nodes[each] == broker]))
-
-        brokers = {self._nodes[node] for node in nodes}
-        for_all(brokers, ask_on, at_once_max=len(brokers) or 1, timeout_s=3 * ANSWER_S)
-        return answers
+        answers = for_all(
+            {self._nodes[node] for node in nodes},
+            lambda broker: ask(broker, [each for each in nodes if self._nodes[each] == broker]),
+            timeout_s=3 * ANSWER_S,
+        )
+        return {node: answer for part in answers.values() for node, answer in part.items()}
 
     def _chosen(self, search: CancelSearch) -> tuple[dict[str, Match], list[str]]:
         """Return the tasks to cancel, and the ids of tasks in events that seem to be gone."""

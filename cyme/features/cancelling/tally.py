@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
+from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
 from cyme.features.cancelling.search import CancelRequest, Match
 from cyme.models.open_tasks import CancelOutcome, Holdings
+from cyme.text.words import counted
 from cyme.worker_protocol.additions import described
 
 _WAY_OUT = "To end it, stop the instance with a stop_timeout."

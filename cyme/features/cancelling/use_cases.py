@@ -9,8 +9,7 @@ from __future__ import annotations
 import logging
 import random
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -19,7 +18,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
 from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
+from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
 from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
 from cyme.features.cancelling.search import CancelRequest
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
@@ -31,7 +30,7 @@ from cyme.monitoring.task_filter import TaskFilter
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.tasks import SELECTED_MAX, TaskReports
-from cyme.text.words import listed
+from cyme.text.words import counted, listed
 from cyme.worker_protocol.commands import FROM_BRANCH
 
 logger = logging.getLogger(__name__)
@@ -59,7 +58,6 @@ COMMAND_S: Final = 2.0
 _UNSTOPPABLE: Final = frozenset({"threads", "solo"})
 
 
-@dataclass(eq=False, repr=False)
 class TaskCancelling(UseCases):
     _applications: Applications
     _task_reports: TaskReports
@@ -126,30 +124,15 @@ class TaskCancelling(UseCases):
             for plan in broker_plans(self._records, self._default_broker)
             if apps is None or not plan.tasks.keys().isdisjoint(apps)
         ]
-        results: dict[Broker, Cancelled] = {}
-
-        def cancel_on(broker: Broker) -> None:
-            try:
-                results[broker] = self._leaders.ask(
-                    broker,
-                    self.cancel_on_broker_here,
-                    broker=broker,
-                    request=request,
-                    caller=caller,
-                    timeout_s=timeout_s,
-                )
-            except CymeError as exc:
-                results[broker] = shortfall(
-                    f"The cancel on {broker.masked_url} failed. {exc.detail}"
-                )
-
+        call = self.cancel_on_broker_here
+        ask = partial(self._leaders.ask, request=request, caller=caller, timeout_s=timeout_s)
         brokers = [plan.broker for plan in plans]
-        for_all(brokers, cancel_on, at_once_max=len(brokers) or 1, timeout_s=timeout_s)
-        late = [each.masked_url for each in brokers if each not in results]
-        parts = [
-            *results.values(),
-            *(shortfall(f"The cancel on {url} took too long.") for url in late),
-        ]
+        results = for_all(brokers, lambda each: ask(each, call, broker=each), timeout_s=timeout_s)
+        parts = list(results.values())
+        for broker in (each for each in brokers if each not in results):
+            error = results.errors.get(broker)
+            why = "took too long." if error is None else f"failed. {error.detail}"
+            parts.append(shortfall(f"The cancel on {broker.masked_url} {why}"))
         parts.append(unknown)
         if request.dry_run:
             return combined(parts)
@@ -194,14 +177,11 @@ class TaskCancelling(UseCases):
             if app.spec.celery_app and request.lasting_id is None
         ]
 
-        def load(app: App) -> None:
-            with suppress(CymeError):
-                self._applications.insist_on(app, LOADING_PART * timeout_s)
-
         def unloaded() -> list[App]:
             return [app for app in apps if self._records.application(app.spec) is None]
 
-        for_all(unloaded(), load, at_once_max=len(apps) or 1, timeout_s=LOADING_PART * timeout_s)
+        load_s = LOADING_PART * timeout_s
+        for_all(unloaded(), lambda app: self._applications.insist_on(app, load_s), timeout_s=load_s)
         return combined(
             shortfall(f"The application of {app.name} does not load, so its queues are not known.")
             for app in unloaded()

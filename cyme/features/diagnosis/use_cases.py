@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 import gevent
@@ -18,7 +18,7 @@ from cyme.brokers.keys import Access, queues_at
 from cyme.controller.applications import Applications
 from cyme.controller.earlier_workers import EarlierWorkers
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CymeError, NotFound
+from cyme.errors import NotFound
 from cyme.features.diagnosis.facts.broker import BrokerFactFinder
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
 from cyme.features.diagnosis.facts.limits import LimitFactFinder
@@ -64,7 +64,6 @@ _TASK_ID: Final = re.compile(r"[0-9a-fA-F]{8}-?(?:[0-9a-fA-F]{4}-?){3}[0-9a-fA-F
 _LATE: Final = Diagnosis(unknown=("the state of a broker (it took too long)",), is_whole=False)
 
 
-@dataclass(eq=False, repr=False)
 class Diagnoses(UseCases):
     _applications: Applications
     _earlier_workers: EarlierWorkers
@@ -248,45 +247,40 @@ class Diagnoses(UseCases):
         for each in asked:
             alike.setdefault(queues_at((each.key, each.broker.options)), []).append(each)
         questions = {access: joined(asks) for access, asks in alike.items()}
-        found = {access: _LATE for access, each in questions.items() if each.queues != frozenset()}
+        late = {access: _LATE for access, each in questions.items() if each.queues != frozenset()}
 
-        def ask(access: object) -> None:
+        def ask(access: object) -> Diagnosis:
             facts = self._broker_facts.gather(questions[access], timeout_s=timeout_s)
-            found[access] = diagnose(replace(facts, task=task))
+            return diagnose(replace(facts, task=task))
 
-        for_all(list(found), ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
-        return found
+        return late | for_all(late, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
 
     def _ask(self, asked: Iterable[Asked], timeout_s: float, *, task: str = "") -> Diagnosis:
         by_key: dict[str, list[Asked]] = {}
         for each in asked:
             by_key.setdefault(each.key, []).append(each)
-        answers: dict[str, Diagnosis] = {}
 
-        def ask(key: str) -> None:
+        def ask(key: str) -> Diagnosis:
             alike = by_key[key]
             queues = [each.queues for each in alike if each.queues is not None]
-            broker = alike[0].broker
-            try:
-                received = self._leaders.ask(
-                    broker,
-                    self.diagnosis_here,
-                    key=key,
-                    queues=tuple(sorted(frozenset().union(*queues))) if queues else None,
-                    instances=tuple({name for each in alike for name in each.instances}),
-                    task=task,
-                    timeout_s=timeout_s,
-                )
-                answers[key] = as_received(received)
-            except CymeError as exc:
-                gap = f"the state of {broker.masked_url}: {exc.detail}"
-                answers[key] = Diagnosis(unknown=(gap,), is_whole=False)
+            return self._leaders.ask(
+                alike[0].broker,
+                self.diagnosis_here,
+                key=key,
+                queues=tuple(sorted(frozenset().union(*queues))) if queues else None,
+                instances=tuple({name for each in alike for name in each.instances}),
+                task=task,
+                timeout_s=timeout_s,
+            )
 
-        for_all(by_key, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
-        late = (by_key[key][0].broker.masked_url for key in by_key.keys() - answers.keys())
-        gaps = tuple(f"the state of {url} (no answer in time)" for url in late)
-        rest = Diagnosis(unknown=gaps, is_whole=not gaps)
-        return together([*(answers[key] for key in by_key if key in answers), rest])
+        answers = for_all(by_key, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
+        gaps = []
+        for key in (each for each in by_key if each not in answers):
+            url, error = by_key[key][0].broker.masked_url, answers.errors.get(key)
+            why = " (no answer in time)" if error is None else f": {error.detail}"
+            gaps.append(f"the state of {url}{why}")
+        rest = Diagnosis(unknown=tuple(gaps), is_whole=not gaps)
+        return together([*(as_received(answers[key]) for key in by_key if key in answers), rest])
 
     # --- resolving the subject ------------------------------------------------------------------
 

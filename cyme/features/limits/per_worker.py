@@ -45,7 +45,6 @@ class TaskType:
     silent: int = 0  # after a change: the workers that were asked and did not confirm it
 
 
-@dataclass(eq=False, repr=False)
 class TaskLimits(UseCases):
     _applications: Applications
     _brokers: Brokers

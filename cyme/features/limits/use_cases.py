@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from math import inf
 from typing import Any, Final
 
@@ -14,7 +15,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import BrokerRefused, CymeError, NotFound, Remedy, TooLarge
 from cyme.features.limits.rules import KIND, LIMITS_PER_APP_MAX, changed_limit, limits_in
-from cyme.greenlets.gather import for_all
+from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
@@ -56,7 +57,6 @@ class _Reading:
         return now - self.at < (SETTLED_FRESH_S if is_settled else fresh_s)
 
 
-@dataclass(eq=False, repr=False)
 class AppLimits(UseCases):
     _limit_reader: LimitReader
 
@@ -179,25 +179,10 @@ class AppLimits(UseCases):
         """Return the apps that have, or had, a limit."""
         return [each.name for each in self._records.apps() if self.all(each.name, removed=True)]
 
-    def usages(
-        self, apps: Sequence[str], *, timeout_s: float, refusals: dict[str, str] | None = None
-    ) -> dict[str, Sequence[LimitUsage]]:
-        """Return the figures of several apps; an app whose broker does not answer is left out.
-
-        Args:
-            refusals: Gets the reason for each app whose broker does not permit limits.
-        """
-        found = {}
-
-        def read(app: str) -> None:
-            try:
-                found[app] = self.usage(app, timeout_s=timeout_s)
-            except CymeError as exc:
-                if refusals is not None and isinstance(exc, BrokerRefused):
-                    refusals[app] = exc.detail
-
-        for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
-        return found
+    def usages(self, apps: Sequence[str], timeout_s: float) -> Results[str, Sequence[LimitUsage]]:
+        """Return the figures of several apps, and the errors of their brokers."""
+        read = partial(self.usage, timeout_s=timeout_s)
+        return for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
 
     @remote(writes=False)
     def limit_usage_here(self, app: str, *, timeout_s: float) -> tuple[LimitUsage, ...]:

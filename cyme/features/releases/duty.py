@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, CymeError, Unavailable
+from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
 from cyme.features.releases.facts import ReleaseChecks, enabled, without_secrets
 from cyme.features.releases.rules.rollout import Fleet, is_loaded, next_step, stranded
 from cyme.features.releases.rules.task_comparison import (
@@ -81,7 +81,6 @@ class _Memory:
     compared: tuple[Release | None, float, Comparison] = (None, 0.0, Comparison())
 
 
-@dataclass(eq=False, repr=False)
 class ReleaseDriver(UseCases):
     _release_checks: ReleaseChecks
     _release_writer: ReleaseWriter
@@ -230,12 +229,13 @@ class ReleaseDriver(UseCases):
         )
         if reports.failed_with(Conflict):  # those branches know a later step
             self._catch_up(app.name)
+        older = reports.failed_with(NotSupported)
         return Fleet(
             driver=self._records.branch_id,
             instances=instances,
             reports=dict(reports),
-            silent=frozenset(present - reports.keys() - reports.too_old),
-            older=reports.too_old,
+            silent=frozenset(present - reports.keys() - older),
+            older=older,
         )
 
     # --- tasks ----------------------------------------------------------------------------------

@@ -81,7 +81,6 @@ class _Work:
     trials: dict[str, tuple[float, float | None]] = field(default_factory=dict)
 
 
-@dataclass(eq=False, repr=False)
 class ReleaseChecks(UseCases):
     _applications: Applications
     _task_reports: TaskReports

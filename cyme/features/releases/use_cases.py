@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge, allow_change
@@ -27,7 +27,6 @@ from cyme.peers.remote import remote
 LOCATIONS_S = 3.0
 
 
-@dataclass(eq=False, repr=False)
 class Releases(UseCases):
     """Starts releases. ``ReleaseDriver`` takes their further steps."""
 

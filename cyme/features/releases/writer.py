@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cyme.application.launch import effective_spec, pool_of
 from cyme.controller.statuses import InstanceStatuses
@@ -20,7 +20,6 @@ KEPT_MAX = 50
 _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 
-@dataclass(eq=False, repr=False)
 class ReleaseWriter(UseCases):
     _statuses: InstanceStatuses
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cache, partial
 from itertools import chain
 from typing import Any, Final
@@ -66,7 +66,6 @@ def _in_doubt(uuids: Sequence[str]) -> str:
     )
 
 
-@dataclass(eq=False, repr=False)
 class TaskRetries(UseCases):
     _task_reports: TaskReports
     _telemetry: TaskMonitor

@@ -94,7 +94,6 @@ class _AppState:
             probe[1].close()
 
 
-@dataclass(eq=False, repr=False)
 class Scaler(UseCases):
     _applications: Applications
     _instances: Instances

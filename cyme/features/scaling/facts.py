@@ -71,7 +71,6 @@ class Question:
     queues: frozenset[str] = frozenset()
 
 
-@dataclass(eq=False, repr=False)
 class ScalingFacts(UseCases):
     """Looks at one app again and again."""
 

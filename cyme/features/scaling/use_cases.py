@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -30,7 +30,6 @@ from cyme.store.scaling import mark_of, mark_record, scaling_of
 SCALER: Final = Caller(Role.ADMIN, "the scaler")
 
 
-@dataclass(eq=False, repr=False)
 class Scalings(UseCases):
     _branches: Branches
     _instances: Instances

@@ -15,7 +15,6 @@ import logging
 from collections import OrderedDict
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 import gevent
@@ -63,7 +62,6 @@ NOTED_MAX: Final = 10_000
 NOTE_S: Final = 5.0
 
 
-@dataclass(eq=False, repr=False)
 class ApplicationRuns(UseCases):
     _applications: Applications
     _gateway: TaskGateway

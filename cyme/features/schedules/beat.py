@@ -60,7 +60,6 @@ class TakenOver:
     missed: float | None = None
 
 
-@dataclass(eq=False, repr=False)
 class BeatSchedules(UseCases):
     _applications: Applications
     _schedules: Schedules

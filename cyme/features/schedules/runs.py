@@ -63,7 +63,6 @@ class PastRun:
     task: TaskSighting | None  # None if no branch knows the task, or not any more
 
 
-@dataclass(eq=False, repr=False)
 class ScheduleRuns(UseCases):
     _running_tasks: RunningTasks
     _task_reports: TaskReports

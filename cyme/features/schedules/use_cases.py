@@ -9,7 +9,7 @@ the application's own code takes part in sending, the application sends each run
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final
 from uuid import uuid4
 
@@ -48,7 +48,6 @@ PREPARE_S: Final = 30.0
 NOTE_S: Final = 1.0
 
 
-@dataclass(eq=False, repr=False)
 class Schedules(UseCases):
     _application_runs: ApplicationRuns
     _applications: Applications

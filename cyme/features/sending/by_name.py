@@ -5,7 +5,7 @@ from __future__ import annotations
 import difflib
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 from uuid import uuid4
 
@@ -36,7 +36,6 @@ def id_of(sending: Sending, task: str) -> str:
     return sending.id
 
 
-@dataclass(eq=False, repr=False)
 class TaskSending(UseCases):
     _applications: Applications
     _telemetry: TaskMonitor

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Collection
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 import gevent
@@ -46,7 +46,6 @@ LOAD_S: Final = 30.0
 KEPT_AFTER_S: Final = 5.0
 
 
-@dataclass(eq=False, repr=False)
 class Tasks(UseCases):
     """Queues URLs and reads outcomes. This needs only an app's broker and queue declarations."""
 

@@ -7,7 +7,7 @@ import zmq
 
 from cyme.cluster.sockets import dealers
 from cyme.cluster.sockets.curve import Keys
-from cyme.peers.peers import ASKED_AT_A_TIME
+from cyme.greenlets.gather import AT_ONCE
 from tests.cluster.sockets.ground import (
     SECRET,
     free_ports,
@@ -43,7 +43,7 @@ def test_the_least_recently_used_connection_gives_way(branches, monkeypatch):
 
 def test_all_branches_answer_that_are_asked_at_once(branches):
     caller = branches()
-    others = [branches() for _ in range(ASKED_AT_A_TIME)]
+    others = [branches() for _ in range(AT_ONCE)]
     words = [[b"ping", b"%d" % number] for number, _ in enumerate(others)]
     for other, statement in zip(others, words, strict=True):
         caller.links.send(other.links.calls_at, statement)

@@ -25,13 +25,7 @@ from enum import StrEnum
 from hashlib import sha256
 from typing import Final
 
-from cyme.models.alerts import (
-    Alert,
-    AlertKey,
-    AlertKind,
-    Condition,
-    gravest_first,
-)
+from cyme.models.alerts import Alert, AlertKey, AlertKind, Condition, gravest_first
 
 #: Maximum number of alerts that a branch tracks. Further conditions are not reported.
 ALERTS_MAX: Final = 10_000

@@ -9,7 +9,7 @@ import time
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 import gevent
@@ -106,7 +106,6 @@ _BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_
 _DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
 
 
-@dataclass(eq=False, repr=False)
 class BrokerFactFinder(UseCases):
     _events: Events
     _cluster_facts: ClusterFactFinder
@@ -268,21 +267,17 @@ class BrokerFactFinder(UseCases):
         for each in running:
             if (url := self._backend_of(each)) is not None:
                 users.setdefault(url, []).append(each)
-        found: list[BackendFault] = []
 
-        def check(url: str) -> None:
-            first = users[url][0]
-            with suppress(CymeError):  # its branch is unreachable, or runs an older Cyme
-                fault = self._owners.ask(
-                    first, self.backend_fault_here, instance=first.name, timeout_s=2 * BACKEND_S
-                )
-                for app in sorted({each.app for each in users[url]}) if fault else ():
-                    names = tuple(each.name for each in users[url] if each.app == app)
-                    found.append(
-                        BackendFault(url=masked(url), fault=fault, app=app, instances=names)
-                    )
+        def check(url: str) -> str:
+            first, call = users[url][0], self.backend_fault_here
+            return self._owners.ask(first, call, instance=first.name, timeout_s=2 * BACKEND_S)
 
-        for_all(users, check, at_once_max=AT_A_TIME, timeout_s=BACKEND_S + 0.3)
+        faults = for_all(users, check, at_once_max=AT_A_TIME, timeout_s=BACKEND_S + 0.3)
+        found = []
+        for url, fault in faults.items():
+            for app in sorted({each.app for each in users[url]}) if fault else ():
+                names = tuple(each.name for each in users[url] if each.app == app)
+                found.append(BackendFault(url=masked(url), fault=fault, app=app, instances=names))
         return tuple(found)
 
     @remote(writes=False)
@@ -387,23 +382,16 @@ class BrokerFactFinder(UseCases):
             if len(known) > STACKS_KEPT_MAX:
                 known.popitem(last=False)
 
-        for_all(unread[:STACKS_MAX], read, at_once_max=STACKS_MAX, timeout_s=timeout_s)
+        for_all(unread[:STACKS_MAX], read, timeout_s=timeout_s)
         return frozenset(uuid for uuid in suspects if uuid in known and known[uuid][1])
 
     def _with_histories(
         self, workers: Sequence[WorkerFacts], names: Collection[str], *, timeout_s: float
     ) -> list[WorkerFacts]:
         """Return the workers, with the recent history of the instances in ``names``."""
-        found: dict[str, WorkerFacts] = {}
-
-        def ask(worker: WorkerFacts) -> None:
-            try:
-                found[worker.instance] = self._with_history(worker)
-            except CymeError:
-                return  # the diagnosis only lacks some evidence
-
-        wanted = [each for each in workers if each.instance in names]
-        for_all(wanted[:HISTORIES_MAX], ask, at_once_max=HISTORIES_MAX, timeout_s=timeout_s)
+        by_name = {each.instance: each for each in workers}
+        wanted = [name for name in by_name if name in names][:HISTORIES_MAX]
+        found = for_all(wanted, lambda name: self._with_history(by_name[name]), timeout_s=timeout_s)
         return [found.get(each.instance, each) for each in workers]
 
     def _with_history(self, worker: WorkerFacts) -> WorkerFacts:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Final
 
 from cyme.controller.results import FreshStatus
@@ -30,7 +29,6 @@ EVENTS_MAX: Final = 1_000
 EVENTS_S: Final = 0.8
 
 
-@dataclass(eq=False, repr=False)
 class ClusterFactFinder(UseCases):
     _statuses: InstanceStatuses
     _vitals: Vitals

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
+from cyme.errors import BrokerRefused
 from cyme.features.diagnosis.rules.limits import LimitFacts
 from cyme.features.limits.use_cases import AppLimits
 from cyme.models.limits import LimitUsage
@@ -17,7 +18,6 @@ from cyme.monitoring.tasks import TaskMonitor
 _WITHOUT_WORKER: Final = frozenset({InstanceState.STOPPED, InstanceState.DISABLED})
 
 
-@dataclass(eq=False, repr=False)
 class LimitFactFinder(UseCases):
     _limits: AppLimits
     _statuses: InstanceStatuses
@@ -28,8 +28,8 @@ class LimitFactFinder(UseCases):
     ) -> tuple[list[LimitFacts], list[str]]:
         """Return the limits that concern a subject, and the apps whose usage is not known."""
         apps = [each for each in self._limits.limited_apps() if app in {None, each}]
-        refusals: dict[str, str] = {}
-        usages = self._limits.usages(apps, timeout_s=timeout_s, refusals=refusals)
+        usages = self._limits.usages(apps, timeout_s)
+        refusals = {each: usages.errors[each].detail for each in usages.failed_with(BrokerRefused)}
         facts: list[LimitFacts] = []
         for name in apps:
             limits = {each.task: each for each in self._limits.all(name, removed=True)}

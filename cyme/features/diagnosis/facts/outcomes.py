@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import islice
 from typing import Final
 
@@ -33,7 +33,6 @@ KEPT_S: Final = 60.0
 SCHEDULES_MAX: Final = 100
 
 
-@dataclass(eq=False, repr=False)
 class OutcomeFactFinder(UseCases):
     _application_runs: ApplicationRuns
     _task_reports: TaskReports

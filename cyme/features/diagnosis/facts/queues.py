@@ -6,7 +6,7 @@ import json
 import time
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cache
 from typing import Final
 
@@ -44,7 +44,6 @@ _LATE: Final = "the broker did not answer in time"
 REMEMBERED_MAX: Final = 200
 
 
-@dataclass(eq=False, repr=False)
 class QueueFactFinder(UseCases):
     """Remembers each stray queue until it is empty.
 
