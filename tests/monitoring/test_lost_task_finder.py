@@ -75,10 +75,10 @@ def test_an_older_branch_is_asked_how_long_its_workers_have_run(town, monkeypatc
     other, node = elsewhere(town)
     listening = take(town, task_event("started", node=node))
 
-    def unknown(*_, **__):
+    def task_holders_here(*_, **__):
         raise NotSupported("no such call")
 
-    monkeypatch.setattr(LocalWorkers, "task_holders_here", unknown)
+    monkeypatch.setattr(LocalWorkers, "task_holders_here", task_holders_here)
     other.supervisor.running_s[node.partition("@")[0]] = 99.0
     assert polled(listening) == ["STARTED"]
     other.supervisor.running_s.clear()
