@@ -3,6 +3,8 @@
 ``pyproject.toml`` loads this plugin, so it runs before any conftest.py imports a module of Cyme.
 """
 
+import fcntl
+import gc
 import json
 import os
 import signal
@@ -13,10 +15,19 @@ import pytest
 
 from tests.patching import patch
 
+TESTS = Path(__file__).parent
 #: Playwright cannot drive a browser from a process that gevent has patched.
-BROWSER_TESTS = Path(__file__).parent / "browser"
+BROWSER_TESTS = TESTS / "browser"
 
-#: A test that uses one of these fixtures talks to a real server or starts a process.
+#: The tests in these folders start processes or talk to real servers.
+PROCESS_FOLDERS = tuple(
+    f"{TESTS / name}/"
+    for name in (
+        "brokers", "browser", "cluster/sockets", "inside", "interpreter", "parity",
+        "supervisor/celery_multi", "system", "tasks",
+    )
+)  # fmt: skip
+#: So does a test that uses one of these fixtures.
 PROCESS_FIXTURES = {"rabbitmq_url", "redis_url", "postgres_url", "mysql_url", "program", "stage"}
 #: The marker of a server shows the same where a test chooses its fixture by a parameter.
 PROCESS_MARKERS = {"rabbitmq", "redis", "postgres", "mysql"}
@@ -28,7 +39,6 @@ PROCESSOR_TIME_S = 300
 
 
 def pytest_addoption(parser):
-    parser.addini("process_paths", "paths whose tests get the marker processes", type="paths")
     parser.addoption("--outcomes", type=Path, help="write the counts of outcomes to this JSON file")
 
 
@@ -65,15 +75,33 @@ def uses_processes(item):
     return bool(
         markers & {"processes", *PROCESS_MARKERS}
         or PROCESS_FIXTURES.intersection(item.fixturenames)
-        or {item.path, *item.path.parents}.intersection(item.config.getini("process_paths"))
+        or str(item.path).startswith(PROCESS_FOLDERS)
     )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """Let one process rewrite the assertions of a file; the others then find its bytecode."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
+
+
+def pytest_collection_finish():
+    """Spare the garbage collector the modules and the tests, which stay until the end."""
+    gc.freeze()
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items):
-    """Start the files with slow tests first, so that no process is left working alone."""
-    slow = {item.path for item in items if item.get_closest_marker("slow")}
-    items.sort(key=lambda item: item.path not in slow)
+    """Start the long files first, so that no process is left working alone at the end."""
+    slow, waiting = (
+        {item.path for item in items if item.get_closest_marker(name)}
+        for name in ("slow", "processes")
+    )
+    items.sort(key=lambda item: (item.path not in slow, item.path not in waiting))
 
 
 @pytest.hookimpl(wrapper=True)

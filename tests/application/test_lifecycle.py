@@ -6,6 +6,8 @@ import pytest
 
 from tests.application.test_loader import applications, source
 
+pytestmark = pytest.mark.processes
+
 HEAD = """
 import functools, os
 from celery import Celery, bootsteps, signals

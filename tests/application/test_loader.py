@@ -15,6 +15,8 @@ from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.processes
+
 SHOP = """
 import sys
 from celery import Celery
@@ -92,6 +94,7 @@ def test_modules_are_imported_before_the_application_is_finalized(project):
     assert applications(project).load(source(project)).tasks == ("late", "pay")
 
 
+@pytest.mark.rare
 def test_a_task_class_may_import_the_models_of_django(project):
     (project / "site_settings.py").write_text('INSTALLED_APPS = ["django.contrib.contenttypes"]\n')
     (project / "base.py").write_text(
@@ -104,6 +107,7 @@ def test_a_task_class_may_import_the_models_of_django(project):
     assert applications(project).load(source(project)).tasks == ("pay",)
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("name", "path"),
     [
@@ -131,6 +135,7 @@ def test_settings_and_a_broker_that_cyme_was_told_are_told_apart(project):
     assert applications(project, inherited).load(source(project)).broker_url == "amqp://inherited"
 
 
+@pytest.mark.rare
 def test_a_module_that_loads_its_parts_late_is_left_alone(project):
     lazy = """
 class Lazy:
@@ -156,6 +161,7 @@ def test_a_link_to_another_release_is_a_change(project):
     assert found == [1, 2]
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("setting", "namespace"),
     [("CELERY_WORKER_SEND_TASK_EVENTS", "CELERY"), ("CELERY_SEND_EVENTS", None)],
@@ -199,6 +205,7 @@ Path("cache.json").read_text()
     assert (found, len(loads(project))) == ([1, 1, 2], 2)
 
 
+@pytest.mark.rare
 def test_what_changes_while_it_is_loaded_is_loaded_again(project):
     """As by a deployment that is under way."""
     (project / "limits.py").write_text("most = 4\n")
@@ -256,6 +263,7 @@ def test_is_known_after_a_restart_without_being_loaded(project):
     assert applications(project).known(source(project)) is None
 
 
+@pytest.mark.rare
 def test_the_answers_that_an_earlier_version_kept_are_known_and_not_current(project):
     said = applications(project).load(source(project))
     (kept,) = (project / "kept").glob("*.said")
@@ -267,6 +275,7 @@ def test_the_answers_that_an_earlier_version_kept_are_known_and_not_current(proj
     assert len(loads(project)) == 2
 
 
+@pytest.mark.rare
 def test_a_bounded_number_of_files_is_kept(project, monkeypatch):
     monkeypatch.setattr(loader, "FILES_MAX", 2)
     here = applications(project)
@@ -306,6 +315,7 @@ def test_what_keeps_it_from_loading_is_the_reason(project, code, reason):
     assert "hello" in output.read_text()
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("module", "reason"),
     [("celery.py", "No module named 'stripe'"), ("other.py", "has no attribute 'celery'")],
@@ -318,6 +328,7 @@ def test_an_import_error_that_celery_hides_is_the_reason(project, module, reason
         applications(project).load(source(project, celery_app="store"))
 
 
+@pytest.mark.rare
 def test_what_keeps_the_settings_of_django_from_loading_is_the_reason(project):
     """Celery would name a setting of its own."""
     (project / "project_settings.py").write_text('import os\nURL = os.environ["SHOP_BROKER"]\n')

@@ -23,6 +23,8 @@ from cyme.interpreter.programs import Interpreter
 from cyme.models.records import Broker
 from tests.rules import records
 
+pytestmark = pytest.mark.processes
+
 OWN, VARIABLE, PARAMETER = (f"redis://127.0.0.1:1/{number}" for number in range(3))
 
 #: Prints what its worker would run with, and ends before the worker connects.
@@ -133,6 +135,7 @@ def test_variables_win_over_the_settings(tmp_path, is_inherited):
     }
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("inherited", "parameters", "differences"),
     [

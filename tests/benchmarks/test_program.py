@@ -6,6 +6,8 @@ from benchmarks import __main__ as program
 from benchmarks.report import Report
 from benchmarks.run import BenchmarkFailed
 
+pytestmark = pytest.mark.processes
+
 
 def invoke(*arguments):
     return CliRunner().invoke(program.main, [str(argument) for argument in arguments])

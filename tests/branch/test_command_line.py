@@ -11,6 +11,8 @@ from cyme.settings import TABLE
 from tests.branch.running import NO_BROKER, environment, refused, run
 from tests.waiting import millisecond
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).parents[2]
 HELP_MS_MAX = 300
 HELP_TRIES = 3

@@ -12,6 +12,8 @@ from cyme.branch.daemon import detach, take_pid_file
 from cyme.errors import DirectoryLocked, SettingsError
 from tests.branch.running import environment
 
+pytestmark = pytest.mark.processes
+
 NOBODY = 65534
 
 needs_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can become somebody else")

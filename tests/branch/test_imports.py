@@ -5,9 +5,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import cyme
 from tests.branch.running import environment
 from tests.waiting import eventually
+
+pytestmark = pytest.mark.processes
 
 #: Each of these costs a start tens of milliseconds, or megabytes.
 HEAVY = {

@@ -28,6 +28,8 @@ from cyme.store.database.store import Database
 from cyme.supervisor.celery_multi.processes import Processes
 from cyme.supervisor.celery_multi.worker_files import remember
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def directory(tmp_path, monkeypatch):

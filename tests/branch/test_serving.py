@@ -20,6 +20,8 @@ from tests.certificates import self_signed
 from tests.system.copies import Copy
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.processes
+
 WORKER_TIMEOUT_S = 60.0
 STATE = ("--state-dir", "state")
 

@@ -14,6 +14,8 @@ from tests.branch.running import NO_BROKER, RUN_TIMEOUT_S, refused, run, start_r
 from tests.certificates import self_signed
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.processes
+
 NOBODY = 65534
 
 

@@ -2,8 +2,8 @@
 
 ``CYME_TEST_CHROMIUM`` names its program; without it Debian's is taken, or the first one on the
 path. ``CYME_TEST_AXE`` names the file ``axe.min.js`` of the npm package ``axe-core``, which looks
-for barriers. Where one of them is missing its tests are skipped, and fail where
-``CYME_TESTS_REQUIRE_SERVERS`` names ``chromium`` or ``axe``.
+for barriers. Without the browser all tests are skipped. Without axe they look for no barriers, and
+one skipped test reports that. ``CYME_TESTS_REQUIRE_SERVERS`` can require ``chromium`` and ``axe``.
 """
 
 import os
@@ -54,7 +54,10 @@ def axe_source():
     """Return the program that looks for barriers; skip the test, or fail it, where it is not."""
     named = os.environ.get("CYME_TEST_AXE", "")
     if not named or not Path(named).exists():
-        unavailable("axe", "no axe-core is here (CYME_TEST_AXE names its axe.min.js)")
+        unavailable(
+            "axe",
+            "no test looks for barriers: CYME_TEST_AXE names no axe.min.js",
+        )
     return Path(named).read_text(encoding="utf-8")
 
 
@@ -160,6 +163,9 @@ LOOK = """(options) => {
 
 def violations(page, source, rules=()):
     """Return the barriers of a page as it is, and whether it is wider than its window, in words."""
+    too_wide = [f"{px} px wider than the window" for px in [overflow_px(page)] if px]
+    if source is None:
+        return too_wide
     if not page.evaluate("'axe' in window"):
         page.evaluate(source)
     options = {"resultTypes": ["violations"], **({"runOnly": list(rules)} if rules else {})}
@@ -168,7 +174,7 @@ def violations(page, source, rules=()):
         f"{each['id']}: {each['help']}: {[node['target'] for node in each['nodes']][:4]}"
         for each in found["violations"]
     ]
-    return told + [f"{px} px wider than the window" for px in [overflow_px(page)] if px]
+    return told + too_wide
 
 
 def overflow_px(page):

@@ -1,5 +1,6 @@
 """Fixtures of the tests that use the page as people do: a browser, and real branches."""
 
+import os
 from contextlib import contextmanager
 
 import pytest
@@ -35,8 +36,8 @@ def browser():
 
 @pytest.fixture(scope="session")
 def axe():
-    """Return the program that looks for barriers."""
-    return axe_source()
+    """Return the program that looks for barriers, or None: the rest of a test runs without it."""
+    return axe_source() if "CYME_TEST_AXE" in os.environ else None
 
 
 @pytest.fixture(scope="session")

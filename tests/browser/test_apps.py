@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import dialog, log_in, no_dialog, press, told
@@ -59,6 +60,7 @@ def test_an_app_is_created_and_changed_once_the_change_was_shown(workshop, open_
     assert workshop.instance("store", "says")["pool"] == "solo"
 
 
+@pytest.mark.rare
 def test_it_is_shown_what_workers_run_with_and_who_says_so(workshop, open_page, tmp_path):
     code = tmp_path / "kiosk.py"
     code.write_text(
@@ -74,6 +76,7 @@ def test_it_is_shown_what_workers_run_with_and_who_says_so(workshop, open_page, 
     expect(shown).to_contain_text("no key")
 
 
+@pytest.mark.rare
 def test_an_app_goes_with_all_that_is_in_it(workshop, open_page):
     workshop.put("/mall/")
     workshop.put("/mall/queues/orders/")
@@ -92,6 +95,7 @@ def test_an_app_goes_with_all_that_is_in_it(workshop, open_page):
     assert "mall" not in str(workshop.get("/"))
 
 
+@pytest.mark.rare
 def test_the_review_knows_the_pool_of_each_instance(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     found = page.evaluate(
@@ -129,6 +133,7 @@ def test_a_change_names_the_workers_that_restart(workshop, open_page):
     expect(page.locator(".event-list")).to_contain_text("its settings changed", timeout=40_000)
 
 
+@pytest.mark.rare
 def test_the_list_of_apps_teaches_and_finds(workshop, open_page):
     workshop.put("/findable/", celery_app="proj.mail:app")
     workshop.put("/another/")

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS, dialog, press, told
@@ -29,6 +30,7 @@ FINISHING = """async () => {
 }"""
 
 
+@pytest.mark.rare
 def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path):
     (tmp_path / "slow.py").write_text(APPLICATION)
     workshop.put("/slow/", celery_app="slow", workdir=str(tmp_path))

@@ -46,6 +46,7 @@ def branch(start_branch, tmp_path):
     return branch
 
 
+@pytest.mark.rare
 @pytest.mark.timeout(240)
 def test_an_order_is_found_by_its_number(branch, open_page, axe):
     charge_all(branch, 90_001, 1, 1)

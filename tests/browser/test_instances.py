@@ -4,6 +4,7 @@ import json
 import re
 from statistics import median
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, WORKER_MS, dialog, no_dialog, press, queue_urls, told
@@ -21,6 +22,7 @@ def _state(page, word):
     expect(page.locator(".instance-state")).to_have_text(word, timeout=WORKER_MS)
 
 
+@pytest.mark.rare
 def test_an_instance_from_its_creation_to_its_end(workshop, open_page):
     workshop.put("/life/")
     workshop.put("/life/queues/first/")
@@ -92,6 +94,7 @@ def test_a_pin_is_removed_and_set(workshop, open_page):
     expect(page.get_by_role("region", name="Settings")).to_contain_text("solo")
 
 
+@pytest.mark.rare
 def test_news_of_queues_leave_alone_what_is_being_chosen(workshop, open_page):
     workshop.put("/choice/")
     for queue in ("first", "second", "third"):
@@ -107,6 +110,7 @@ def test_news_of_queues_leave_alone_what_is_being_chosen(workshop, open_page):
     expect(choice).to_have_value("third")
 
 
+@pytest.mark.rare
 def test_what_is_pressed_and_drawn_anew_leaves_the_focus_near(workshop, open_page):
     workshop.put("/near/")
     for queue in ("left", "right"):
@@ -235,6 +239,7 @@ def test_many_are_found_by_filters_and_told_at_once(workshop, open_page):
     expect(page).to_have_url(re.compile("/admin/instances$"))
 
 
+@pytest.mark.rare
 def test_the_list_is_walked_by_keys(workshop, open_page):
     for name in ("k1", "k2", "k3"):
         workshop.put(f"/keys/instances/{name}/", is_enabled=False)
@@ -252,6 +257,7 @@ def test_the_list_is_walked_by_keys(workshop, open_page):
     expect(page).to_have_url(re.compile("/admin/instances/k3$"))
 
 
+@pytest.mark.rare
 def test_details_and_forms_have_no_barrier(workshop, open_page, axe):
     workshop.put("/plain/")
     workshop.put("/plain/queues/orders/")
@@ -338,6 +344,7 @@ class Busy:
         return seconds * 1000
 
 
+@pytest.mark.rare
 def test_a_thousand_instances_are_there_within_a_second(workshop, open_page):
     workshop.put("/fleet/instances/f0003/", is_enabled=False)
     real = workshop.instance("fleet", "f0003")

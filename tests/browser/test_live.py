@@ -1,5 +1,6 @@
 """What the page knows of the cluster, from one stream and from lists."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, press
@@ -34,6 +35,7 @@ def test_a_list_that_comes_late_hides_nothing_newer(workshop, open_page):
     assert page.evaluate(TOLD)
 
 
+@pytest.mark.rare
 def test_what_changes_before_the_stream_is_there_is_known_all_the_same(workshop, open_page):
     def open_late(route):
         page.wait_for_function("fromPage('live').then((m) => m.live.instances.loaded)")
@@ -46,6 +48,7 @@ def test_what_changes_before_the_stream_is_there_is_known_all_the_same(workshop,
     expect(page.get_by_role("rowheader", name="early")).to_be_visible()
 
 
+@pytest.mark.rare
 def test_a_stream_that_is_back_is_not_taken_for_none(workshop, open_page):
     page = open_page(workshop, "/admin/about", alone=True)
     page.watch.allow("reply: GET .*/events/.*: 503")  # type: ignore[attr-defined]
@@ -65,6 +68,7 @@ def test_a_stream_that_is_back_is_not_taken_for_none(workshop, open_page):
     expect(state).to_have_text("Live")
 
 
+@pytest.mark.rare
 def test_trouble_with_a_list_is_told_and_goes_once_it_is_over(workshop, open_page):
     workshop.put("/calm/")
     page = open_page(workshop, "/admin/apps")
@@ -87,6 +91,7 @@ def test_trouble_with_a_list_is_told_and_goes_once_it_is_over(workshop, open_pag
     expect(trouble).to_have_count(0)
 
 
+@pytest.mark.rare
 def test_what_a_queue_could_not_tell_it_tells_by_its_next_figures(workshop, open_page):
     workshop.put("/mute/")
     workshop.put("/mute/queues/mute/")

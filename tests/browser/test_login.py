@@ -3,12 +3,15 @@
 import re
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO
 from tests.browser.chromium import violations
 from tests.browser.conftest import wait_live
 from tests.system.branches import Branch
+
+pytestmark = pytest.mark.rare
 
 StartBranch = Callable[..., Branch]
 

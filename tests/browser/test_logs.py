@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, dialog, press, queue_urls
@@ -91,6 +92,7 @@ _DEAF = """() => {
 }"""
 
 
+@pytest.mark.rare
 def test_logs_of_several_instances_come_in_the_order_of_their_writing(workshop, open_page, axe):
     workshop.put("/duet/")
     for name in ("alto", "tenor"):
@@ -131,6 +133,7 @@ def test_logs_of_several_instances_come_in_the_order_of_their_writing(workshop, 
     expect(page).to_have_url(re.compile(r"instance=alto$"))
 
 
+@pytest.mark.rare
 def test_a_pattern_that_takes_too_long_is_given_up_and_the_page_lives_on(workshop, open_page):
     workshop.put("/sleepy/")
     workshop.put("/sleepy/instances/sloth/", pool="threads")
@@ -149,6 +152,7 @@ def test_a_pattern_that_takes_too_long_is_given_up_and_the_page_lives_on(worksho
     expect(page.locator(".log-line mark")).to_have_count(1)
 
 
+@pytest.mark.rare
 def test_a_log_that_cannot_be_shown_says_why(workshop, open_page):
     page = open_page(workshop, "/admin/logs?instance=nobody", phone=True)
     expect(page.get_by_text("The log of nobody cannot be shown")).to_be_visible()
@@ -183,6 +187,7 @@ _FLOOD = """async () => {
 }"""
 
 
+@pytest.mark.rare
 def test_no_more_lines_are_kept_than_a_page_can_bear(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     found = page.evaluate(_FLOOD)
@@ -192,6 +197,7 @@ def test_no_more_lines_are_kept_than_a_page_can_bear(workshop, open_page):
     assert "late" in found["first"]
 
 
+@pytest.mark.rare
 def test_the_command_for_too_many_logs_follows_the_same_instances(workshop, open_page):
     names = [f"crowd{number}" for number in range(9)]
     for name in names:

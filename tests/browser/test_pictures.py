@@ -103,6 +103,7 @@ def take(page, path):
     assert size == (page.viewport_size["width"], page.viewport_size["height"])
 
 
+@pytest.mark.rare
 @pytest.mark.timeout(300)  # a busy machine takes its time to start workers
 def test_the_documentation_has_its_pictures(start_branch, open_page, target):
     options = ("--restarts-max", "2")

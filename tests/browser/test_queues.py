@@ -2,11 +2,13 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import dialog, press, queue_urls, told
 
 
+@pytest.mark.rare
 def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     workshop.put("/post/")
     workshop.put("/post/instances/reader/", is_enabled=False)

@@ -1,5 +1,6 @@
 """Releases on the screen of an app and on the charts, and restarts one after the other."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS, dialog, log_in, press
@@ -34,6 +35,7 @@ def test_a_release_shows_its_values_and_the_way_back(workshop, open_page, axe):
     expect(page.locator(".chart-flag")).to_have_count(2)
 
 
+@pytest.mark.rare
 def test_several_instances_restart_one_after_the_other(workshop, open_page):
     for name in ("turn1", "turn2"):
         workshop.put(f"/turning/instances/{name}/")

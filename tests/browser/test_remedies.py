@@ -24,6 +24,7 @@ def test_every_action_of_a_remedy_has_a_button(workshop, open_page):
     assert without.evaluate("(f, all) => f(all)", [*map(str, Action), "later"]) == ["later"]
 
 
+@pytest.mark.rare
 def test_the_remedy_of_a_paused_queue_is_one_press(workshop, open_page, axe):
     workshop.put("/halt/")
     workshop.put("/halt/queues/halted/")
@@ -46,6 +47,7 @@ def test_the_remedy_of_a_paused_queue_is_one_press(workshop, open_page, axe):
     eventually(lambda: workshop.member("/halt/queues/halted/stats/", "depth") == 0, 20)
 
 
+@pytest.mark.rare
 @pytest.mark.timeout(180)
 def test_a_queue_gets_one_more_worker_and_loses_it_again(workshop, open_page):
     workshop.put("/rush/")
@@ -81,6 +83,7 @@ def report():
 """
 
 
+@pytest.mark.rare
 @pytest.mark.timeout(180)
 def test_a_queue_that_is_only_routed_to_has_no_worker_until_it_gets_one(
     workshop, open_page, tmp_path

@@ -3,6 +3,7 @@
 import re
 import signal
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, dialog
@@ -44,6 +45,7 @@ def test_every_screen_has_its_address_and_no_barrier(cluster, open_page, axe):
     assert {path: words for path, words in found.items() if words} == {}
 
 
+@pytest.mark.rare
 def test_names_that_break_nowhere_stay_inside_the_window(workshop, open_page):
     app, queue, name = "W" * 60, "Q" * 60, "M" * 60
     workshop.put(f"/{app}/")
@@ -90,6 +92,7 @@ def cut_px(page):
     return found
 
 
+@pytest.mark.rare
 def test_keys_lead_everywhere(cluster, open_page):
     page = open_page(cluster[0])
     page.keyboard.press("g")
@@ -129,6 +132,7 @@ def test_the_palette_finds_screens_and_things(cluster, open_page):
     expect(page).to_have_url(re.compile(r"/admin/tasks\?q=zzzz$"))
 
 
+@pytest.mark.rare
 def test_the_palette_finds_what_can_be_done_and_asks_before_it_ends_a_worker(cluster, open_page):
     page = open_page(cluster[0])
     expect(page.locator(".tiles")).to_contain_text("2 of 2")
@@ -160,6 +164,7 @@ def test_the_palette_finds_what_can_be_done_and_asks_before_it_ends_a_worker(clu
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
+@pytest.mark.rare
 def test_the_menu_of_who_is_there_goes_when_something_else_is_pressed(cluster, open_page):
     page = open_page(cluster[0])
     menu = page.get_by_role("button", name="Log in with a token")
@@ -174,6 +179,7 @@ def test_the_menu_of_who_is_there_goes_when_something_else_is_pressed(cluster, o
     expect(menu).to_be_hidden()
 
 
+@pytest.mark.rare
 def test_the_chosen_colours_are_kept(cluster, open_page):
     page = open_page(cluster[0])
     body = page.locator("body")
@@ -187,6 +193,7 @@ def test_the_chosen_colours_are_kept(cluster, open_page):
     expect(body).to_have_css("background-color", light)
 
 
+@pytest.mark.rare
 def test_going_back_brings_the_screen_before(cluster, open_page):
     page = open_page(cluster[0], "/admin/branches")
     page.set_viewport_size({"width": 600, "height": 400})
@@ -204,6 +211,7 @@ def test_going_back_brings_the_screen_before(cluster, open_page):
     expect(page.locator("h1")).to_have_text("branch2")
 
 
+@pytest.mark.rare
 def test_the_first_tab_skips_to_the_screen(cluster, open_page):
     page = open_page(cluster[0])
     page.keyboard.press("Tab")
@@ -212,6 +220,7 @@ def test_the_first_tab_skips_to_the_screen(cluster, open_page):
     expect(page.locator("#main")).to_be_focused()
 
 
+@pytest.mark.rare
 def test_a_phone_has_the_screens_in_a_drawer(cluster, open_page):
     page = open_page(cluster[0], phone=True)
     links = page.get_by_role("navigation", name="Screens")
@@ -223,6 +232,7 @@ def test_a_phone_has_the_screens_in_a_drawer(cluster, open_page):
     expect(links).not_to_be_visible()
 
 
+@pytest.mark.rare
 def test_a_screen_that_fails_leaves_the_others_alone(cluster, open_page):
     page = open_page(cluster[0])
     page.watch.allow("screens/about|The screen about failed|Failed to fetch dynamically")  # type: ignore[attr-defined]
@@ -244,6 +254,7 @@ def test_a_screen_that_fails_leaves_the_others_alone(cluster, open_page):
     expect(page.locator("h1")).to_have_text("Overview")
 
 
+@pytest.mark.rare
 def test_the_page_lives_through_what_becomes_of_its_branch(start_branch, open_page):
     branch = start_branch()  # type: ignore[operator]
     page = open_page(branch, "/admin/tasks?create=url", alone=True)

@@ -1,10 +1,13 @@
 """Many tabs of one browser, which allows six connections to a branch."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import queue_urls
 from tests.browser.conftest import wait_live
 from tests.waiting import eventually
+
+pytestmark = pytest.mark.rare
 
 TABS = 8
 

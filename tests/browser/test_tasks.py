@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 from urllib.parse import parse_qs, urlsplit
 from uuid import UUID
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, WORKER_MS, dialog, press, queue_urls
@@ -29,6 +30,7 @@ def state(page, word):
     expect(page.locator(".task-state")).to_have_text(word, timeout=WORKER_MS)
 
 
+@pytest.mark.rare
 def test_a_url_is_queued_and_followed_to_its_result(workshop, open_page, target, axe):
     workshop.put("/web/")
     workshop.put("/web/queues/calls/")
@@ -73,6 +75,7 @@ def test_a_url_is_queued_and_followed_to_its_result(workshop, open_page, target,
     expect(page.get_by_role("link", name="caller")).to_be_visible()
 
 
+@pytest.mark.rare
 def test_what_a_form_has_wrong_is_told_at_its_place(workshop, open_page):
     workshop.put("/wrong/")
     workshop.put("/wrong/queues/line/")
@@ -98,6 +101,7 @@ def test_a_task_is_followed_from_the_queue_to_its_end(workshop, open_page):
     expect(page.locator(".task-result")).to_contain_text("pong")
 
 
+@pytest.mark.rare
 def test_trouble_is_told_and_goes_away_when_it_is_over(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     page.watch.allow("request: |reply: GET .*/cluster/tasks/.*: 503")  # type: ignore[attr-defined]
@@ -118,6 +122,7 @@ def test_trouble_is_told_and_goes_away_when_it_is_over(workshop, open_page):
     expect(page.locator(".failed")).to_have_count(0)
 
 
+@pytest.mark.rare
 def test_the_list_of_tasks_is_held_still_while_it_is_paused(workshop, open_page):
     page = open_page(workshop, alone=True)
     page.clock.install()
@@ -143,6 +148,7 @@ def test_no_more_failed_tasks_run_again_than_are_of_the_chosen_time(workshop, op
     assert timedelta(hours=6) <= age < timedelta(hours=7)
 
 
+@pytest.mark.rare
 def test_the_list_of_tasks_keeps_to_the_chosen_time(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     asked = "**/cluster/tasks/?*"
@@ -160,6 +166,7 @@ def test_the_list_of_tasks_keeps_to_the_chosen_time(workshop, open_page):
     assert "since" not in parse_qs(urlsplit(request.value.url).query)
 
 
+@pytest.mark.rare
 def test_why_a_task_failed_is_told_where_its_result_is_kept_elsewhere(workshop, open_page):
     uuid = "faa20e2c-4c04-4350-9588-9a990725f2cc"
     seen = {"uuid": uuid, "name": "shop.sell", "app": "shop", "instance": "seller", "queue": None,

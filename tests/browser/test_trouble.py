@@ -8,6 +8,8 @@ from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS, dialog, press, queue_urls
 
+pytestmark = pytest.mark.rare
+
 #: The page has looked again by then.
 PAGE_LOOKS_MS = 2_500
 

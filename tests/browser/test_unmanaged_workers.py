@@ -9,6 +9,8 @@ from tests.browser.chromium import violations
 from tests.system.by_hand import started_by_hand
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.rare
+
 
 @pytest.mark.redis
 def test_a_worker_started_by_hand_is_shown_with_its_problems(

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, log_in, told
@@ -49,6 +50,7 @@ def test_a_viewer_learns_why_nothing_can_be_changed(workshop, open_page):
     assert workshop.instance("seen", "seen")["is_enabled"] is False
 
 
+@pytest.mark.rare
 def test_a_viewer_follows_a_task_whose_result_is_not_shown(workshop, open_page):
     workshop.put("/hidden/")
     uuid = "d2c1a0e4-6b1f-4a86-9a55-6a3f5a0b1c2d"

@@ -40,6 +40,7 @@ def test_shows_the_response_and_keeps_the_directory_that_it_is_given(tmp_path):
     assert _processes_of(tmp_path) == []
 
 
+@pytest.mark.rare
 def test_ctrl_c_on_a_terminal_ends_everything_and_leaves_nothing(tmp_path):
     in_temporary = {**os.environ, "TMPDIR": str(tmp_path)}
     ours, theirs = pty.openpty()

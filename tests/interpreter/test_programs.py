@@ -89,6 +89,7 @@ def test_a_load_that_times_out_leaves_no_process(place, use, monkeypatch):
     eventually(lambda: not place.processes())
 
 
+@pytest.mark.rare
 @each_user
 def test_a_branch_that_stops_during_a_load_leaves_no_process(place, use):
     place.write(HANGS)
@@ -100,6 +101,7 @@ def test_a_branch_that_stops_during_a_load_leaves_no_process(place, use):
     using.kill()
 
 
+@pytest.mark.rare
 @each_user
 def test_a_branch_that_is_killed_during_a_load_leaves_no_process(place, use):
     place.write(HANGS)

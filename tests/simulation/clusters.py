@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.testing.simulation.machines import Phase
 from cyme.testing.simulation.network import Weather
@@ -20,6 +22,12 @@ APP = ("app", "shop")
 PATIENT = OwnershipPolicy()
 
 TOGETHER: tuple[Rule, ...] = (everybody_acts, views_are_equal, members_are_what_they_are)
+
+
+def with_seeds(usual, rare):
+    """Parametrize a test with ``seeds``: the first ``usual`` ones, and up to ``rare`` rarely."""
+    parts = [range(usual), pytest.param(range(usual, rare), marks=pytest.mark.rare)]
+    return pytest.mark.parametrize("seeds", parts, ids=["first", "more"])
 
 
 def formed(branches, *, seed=SEED, **given):

@@ -12,6 +12,7 @@ from cyme.testing.__main__ import main
 from cyme.testing.simulation import releases as simulated
 from cyme.testing.simulation.release_scenario import violation_of
 from cyme.testing.simulation.run import simulate
+from tests.simulation.clusters import with_seeds
 
 SEEDS = range(60)
 
@@ -44,6 +45,7 @@ def passes_everything(release, fleet):
     return rollout.next_step(release, replace(fleet, tasks=replace(fleet.tasks, fault="")))
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("module", "name", "mistake", "rule"),
     [
@@ -64,8 +66,9 @@ def test_a_mistake_in_the_rules_is_found(monkeypatch, module, name, mistake, rul
 MANY_SEEDS = range(2000)
 
 
-def test_the_laws_of_releases_hold_for_many_seeds():
-    assert [(seed, broken) for seed in MANY_SEEDS if (broken := violation_of(seed))] == []
+@with_seeds(300, rare=len(MANY_SEEDS))
+def test_the_laws_of_releases_hold_for_many_seeds(seeds):
+    assert [(seed, broken) for seed in seeds if (broken := violation_of(seed))] == []
 
 
 def test_a_seed_of_the_fast_scenario_repeats_itself_and_the_seeds_reach_every_state():
@@ -85,6 +88,7 @@ def writes_with_a_fresh_stamp(app, spec, writer):
     return next_version(app, writer.stamp, writer.now, spec=spec)
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("module", "name", "mistake", "rule"),
     [

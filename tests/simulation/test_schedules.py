@@ -4,10 +4,12 @@ import pytest
 
 from cyme.testing.simulation.schedules import Simulation
 from cyme.testing.simulation.watch import Violation
+from tests.simulation.clusters import with_seeds
 
 
-def test_every_run_is_sent_once_and_in_time_whatever_becomes_of_branches():
-    assert sum(Simulation(seed).run() for seed in range(300)) > 5000
+@with_seeds(60, rare=300)
+def test_every_run_is_sent_once_and_in_time_whatever_becomes_of_branches(seeds):
+    assert sum(Simulation(seed).run() for seed in seeds) > 17 * len(seeds)
 
 
 def test_a_broker_that_takes_runs_of_anybody_lets_some_come_twice():

@@ -3,9 +3,8 @@
 import pytest
 
 from cyme.testing.simulation.run import simulate
+from tests.simulation.clusters import with_seeds
 
-SEEDS = 300
-SEEDS_PER_TEST = 50
 SOAKED_SEEDS = 10_000
 SOAKED_SEEDS_PER_TEST = 500
 
@@ -20,9 +19,9 @@ def told(verdict):
     return f"{verdict.command}\n{verdict.violation}\n{latest}"
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_PER_TEST))
-def test_small_clusters_keep_every_rule(first):
-    assert_no_rule_is_broken(range(first, first + SEEDS_PER_TEST))
+@with_seeds(30, rare=300)
+def test_small_clusters_keep_every_rule(seeds):
+    assert_no_rule_is_broken(seeds)
 
 
 @pytest.mark.soak

@@ -161,6 +161,7 @@ def test_tells_what_workers_answer_and_refuse(control, workers):
         control.stats(NOBODY, timeout_s=0.3)
 
 
+@pytest.mark.rare
 def test_ends_workers_that_are_told_to(url, control, workers, tmp_path):
     multi, told = CeleryMulti(tmp_path, Interpreter(tmp_path, os.environ)), launch(url, pool="solo")
     process = multi.start(told)

@@ -18,6 +18,7 @@ def test_two_names_of_a_broker_are_one_place_and_a_silent_one_is_left_out(url, p
     assert words[direct] == words[proxied]
 
 
+@pytest.mark.rare
 @pytest.mark.rabbitmq
 def test_two_virtual_hosts_of_rabbitmq_are_two_places(rabbitmq_url):
     with servers.rabbitmq() as other:

@@ -105,6 +105,7 @@ def test_tells_what_json_has_no_form_for_as_text(shop, keep, load):
     assert "ResultUnreadable" in str(found["a"].result)
 
 
+@pytest.mark.rare
 def test_a_program_that_has_ended_is_started_again(shop, keep):
     keep(RESULTS)
     assert outcomes(shop, "done")
@@ -125,6 +126,7 @@ def test_says_why_no_result_can_be_read(load, backend, note):
         assert note in outcome.note
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("program", "why"),
     [
@@ -163,6 +165,7 @@ while not os.path.exists("go"):
     assert (shop._process, (tmp_path / "loads").read_text()) == (first, "once ")
 
 
+@pytest.mark.rare
 def test_an_application_that_loads_for_ever_is_given_up(load, monkeypatch):
     monkeypatch.setattr(application, "ANSWER_S", 0.5)
     monkeypatch.setattr(application, "LOAD_S_MAX", 0.2)

@@ -191,6 +191,7 @@ def test_tables_of_django_are_read_where_they_have_changed_and_told_of_runs(load
     assert (entries["once"].is_enabled, entries["tick"].since) == (False, 1e9)
 
 
+@pytest.mark.rare
 def test_what_changes_in_the_code_is_written_into_the_tables_of_django_as_by_beat(load, django):
     django(ROWS)
     sender = load(DJANGO + APPLICATION, BROKER="memory://")
@@ -206,6 +207,7 @@ def test_what_changes_in_the_code_is_written_into_the_tables_of_django_as_by_bea
     assert (often.every_s, often.priority, often.is_enabled) == (120, None, False)
 
 
+@pytest.mark.rare
 def test_tables_with_times_without_a_zone_are_read_by_the_clock_of_django(load, django):
     local = "USE_TZ = DJANGO_CELERY_BEAT_TZ_AWARE = False\nTIME_ZONE = 'Asia/Tokyo'\n"
     rows = ROWS.replace("datetime.now(UTC)", "datetime.now()").replace(", tzinfo=UTC", "")
@@ -231,6 +233,7 @@ connection.cursor().execute("update django_celery_beat_crontabschedule set timez
 """
 
 
+@pytest.mark.rare
 def test_a_wrong_row_is_named_and_left_as_it_is_and_the_others_are_read(load, django, tmp_path):
     def tables():
         with closing(sqlite3.connect(tmp_path / "beat.sqlite")) as database:
@@ -287,6 +290,7 @@ def test_a_scheduler_with_entries_of_its_own_is_named(load, setting, why):
     assert entries["often"].every_s == 60
 
 
+@pytest.mark.rare
 def test_tables_are_not_read_where_the_settings_of_django_name_redbeat(load, django):
     django(ROWS, SETTINGS + "CELERY_BEAT_SCHEDULER = 'redbeat.RedBeatScheduler'")
     configured = (

@@ -140,6 +140,7 @@ def test_a_forked_worker_is_like_a_cold_one(shop, ground):
     assert ground.multi.observe(workers["w3"]).state is ProcessState.ALIVE
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])
 def test_a_pool_patches_before_the_application_is_imported(shop, pool):
     shop.write("import time; time.sleep(0.01); PRICE = 1" if pool == "gevent" else "PRICE = 1")
@@ -168,6 +169,7 @@ def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
     eventually(lambda: [lives(pid) for pid in shop.servers()] == [False] * 3 + [True], WAIT_S)
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("code", "why"),
     [
@@ -194,6 +196,7 @@ def test_a_refusal_names_its_cause(shop, code, why):
     assert why.format(place=shop.place) in shop.why_cold(env={"PASSWORD": "open sesame"})
 
 
+@pytest.mark.rare
 def test_a_refusal_is_remembered_until_the_code_changes(shop):
     shop.write("import os; ends = os.pipe()")
     assert "opens a pipe" in shop.why_cold("w1") == shop.why_cold("w2")
@@ -203,6 +206,7 @@ def test_a_refusal_is_remembered_until_the_code_changes(shop):
     assert shop.why_cold("w1", version=CodeVersion(files=(("prices.py", 2),))) == ""
 
 
+@pytest.mark.rare
 def test_a_server_that_died_or_hangs_is_replaced(shop, monkeypatch):
     worker = shop.start("w")
     os.kill(shop.servers()[0], signal.SIGKILL)
@@ -214,6 +218,7 @@ def test_a_server_that_died_or_hangs_is_replaced(shop, monkeypatch):
     assert is_alive(worker)
 
 
+@pytest.mark.rare
 def test_a_load_that_hangs_has_a_deadline(shop):
     shop.write("import time; time.sleep(999)")
     assert "did not load the application within 1 s" in shop.why_cold(timeout_s=1)
@@ -227,6 +232,7 @@ def test_starts_share_one_server_which_ends_by_itself(shop, monkeypatch):
     eventually(lambda: not lives(server), WAIT_S)
 
 
+@pytest.mark.rare
 def test_a_script_that_stays_the_parent_prevents_a_fork(shop, tmp_path):
     script = tmp_path / "bin" / "python"
     script.parent.mkdir()
