@@ -12,7 +12,7 @@ from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, WorkerListParameters, WorkerParameters
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.queues import QueueReply, queue_reply
-from cyme.api.replies import Ok, in_turns, reply
+from cyme.api.replies import Ok, cooperatively, reply
 from cyme.api.workers import AppReply, app_changes, app_reply
 from cyme.application.settings import Origin
 from cyme.models.application import Application
@@ -68,7 +68,7 @@ class AppsResource(Resource):
     def list_apps(self, req: ApiRequest) -> Sequence[str | AppReply]:
         if not req.given["details"]:
             return self._service.apps.names()
-        return [self._shown(req, app) for app in in_turns(self._service.apps.all())]
+        return [self._shown(req, app) for app in cooperatively(self._service.apps.all())]
 
     @operation("Show an app", "GET /{app}", statuses=(200, 304))
     def show_app(self, req: ApiRequest, app: str) -> AppReply:
@@ -102,13 +102,13 @@ class AppsResource(Resource):
     def show_application(self, req: ApiRequest, app: str) -> ApplicationReply:
         """Show the settings of an app's Celery application, and reload it if it changed."""
         in_use = self._service.applications.get(app, timeout_s=CALL_TIMEOUT_S)
-        said = in_use.application or Application()
+        application = in_use.application or Application()
         return reply(
             ApplicationReply,
-            said,
-            celery=said.celery or None,
+            application,
+            celery=application.celery or None,
             settings=in_use.settings,
-            queues=[queue_reply(QueueReply, each) for each in said.queues],
+            queues=[queue_reply(QueueReply, each) for each in application.queues],
             restart_order=in_use.restarts.order,
             restart_order_reason=in_use.restarts.reason,
             doubts=in_use.doubts,

@@ -20,7 +20,7 @@ from cyme.api.inputs import (
     whole,
 )
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import in_turns, path_of, reply
+from cyme.api.replies import cooperatively, path_of, reply
 from cyme.api.workers import BrokerReply, app_changes, spec_shown
 from cyme.models import releases
 from cyme.models.access import Clearance
@@ -77,9 +77,9 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     """A release: what it changes, who started it, and its progress.
 
     ``updated`` counts the app's instances that the release has reached. ``passed`` is true once
-    the first worker has passed. ``way_back`` says what going back restores, and ``can_go_back``
-    whether a rollback would take back this release now. ``driver`` is the branch that wrote its
-    latest step.
+    the first worker has passed. ``way_back`` describes what going back restores, and
+    ``can_go_back`` whether a rollback would take back this release now. ``driver`` is the branch
+    that wrote its latest step.
     """
 
     number: int
@@ -117,10 +117,10 @@ class ReleasesResource(Resource):
         since = moment_meant(req.given.get("since"), self._service.parts.clock.wall()) or 0.0
         apps, use_cases = req.given.get("app"), self._service.releases
         names = [name for name in self._service.apps.names() if not apps or name in apps]
-        found = [each for name in in_turns(names) for each in use_cases.all(name)]
+        found = [each for name in cooperatively(names) for each in use_cases.all(name)]
         latest = sorted(found, key=lambda each: -each.created_at)[:LISTED_MAX]
         wanted = [each for each in latest if each.created_at >= since]
-        return [self._shown(req, each.app, [each])[0] for each in in_turns(wanted)]
+        return [self._shown(req, each.app, [each])[0] for each in cooperatively(wanted)]
 
     @operation("Show a release", "GET /{app}/releases/{number}")
     def show_release(self, req: ApiRequest, app: str, number: str) -> ReleaseReply:
@@ -134,7 +134,7 @@ class ReleasesResource(Resource):
         headers=CONDITIONS,
     )
     def deploy(self, req: ApiRequest, app: str) -> ReleaseReply:
-        """Start a release. Without settings it restarts the workers for new code in their place."""
+        """Start a release. Without settings it restarts the workers for new code in place."""
         given = dict(req.given)
         part, watch_s = given.pop("at_a_time", None), given.pop("watch", None)
         options = RolloutOptions(

@@ -24,6 +24,7 @@ from cyme.cluster.sockets.links import ZmqLinks
 from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, TooLarge
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
+from cyme.peers.peers import Peers
 from cyme.settings import Settings, shared_dir
 
 #: The timeout for joining at the start, in seconds. It exceeds the node's own limit.
@@ -51,7 +52,7 @@ class ClusterSetup:
         memory = ClusterMemory(base.directory)
         # One native thread serializes the writes, and keeps the disk from blocking the hub.
         writing = ThreadPool(1)
-        self._name, self._place = settings.cluster, base.place
+        self._name, self._files = settings.cluster, base.files
         self._on_halt, self._has_joined = on_halt, False
         self.links = ZmqLinks(
             settings.bind.host,
@@ -81,6 +82,7 @@ class ClusterSetup:
             clock=base.clock,
             keep_drained=lambda drained: writing.apply(memory.keep_drained, (drained,)),
         )
+        self.peers = Peers(self.members, base.branch_id)
 
     def wait_joined(self) -> None:
         """Wait until the branch has joined, or no other branch has answered in time.
@@ -95,7 +97,7 @@ class ClusterSetup:
     def _halt(self, why: str) -> None:
         """End the branch. If it never joined, the next start may choose another id."""
         if not self._has_joined:
-            self._place.forget_new_id()
+            self._files.forget_new_id()
         self._on_halt(why)
 
     def stretch(self) -> float:
@@ -105,8 +107,8 @@ class ClusterSetup:
     def described(self) -> str:
         """Return the cluster's name, size and address, for the banner."""
         others = self.members.alive() - 1
-        told = {0: "no other branch yet", 1: "1 other branch"}.get(others, f"{others} others")
-        return f"{self._name}, {told} (at {self.links.calls_at})"
+        peers = {0: "no other branch yet", 1: "1 other branch"}.get(others, f"{others} others")
+        return f"{self._name}, {peers} (at {self.links.calls_at})"
 
 
 def check(settings: Settings) -> None:

@@ -13,7 +13,7 @@ import gevent
 from gevent.lock import Semaphore
 
 from cyme.application.known import LoadedApplications, SpecInUse
-from cyme.application.launch import WorkerDefaults, broker_of, source_of, told_spec
+from cyme.application.launch import WorkerDefaults, broker_of, explicit_spec, source_of
 from cyme.application.released import wanted_spec
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
@@ -34,7 +34,7 @@ TURN_TIMEOUT_S = 60.0
 
 
 @dataclass(slots=True, eq=False)
-class _Turns:
+class _Polls:
     """The checks that share the polls of one broker. A poll costs the same for one worker or many.
 
     Attributes:
@@ -62,7 +62,7 @@ class LivenessCheck:
         defaults: WorkerDefaults,
         default_broker: Broker,
         applications: LoadedApplications | None = None,
-        spec_in_use: SpecInUse = told_spec,
+        spec_in_use: SpecInUse = explicit_spec,
         wait_after_revived_s: float = Policy().wait_after_broker_revived_s,
     ) -> None:
         self._brokers = brokers
@@ -72,7 +72,7 @@ class LivenessCheck:
         self._default_broker = default_broker
         self._applications, self._spec_in_use = applications, spec_in_use
         self._wait_after_revived_s = wait_after_revived_s
-        self._turns: dict[Broker, _Turns] = {}
+        self._polls: dict[Broker, _Polls] = {}
 
     def examine(self, instance: Instance) -> tuple[Verdict, str]:
         """Return whether this branch may run an instance, and if not, the reason.
@@ -89,7 +89,7 @@ class LivenessCheck:
             if last_good == wanted or self._why_unfit(last_good):
                 return Verdict.UNFIT, why
         in_use = replace(instance, spec=self._spec_in_use(instance, app))
-        broker = broker_of(in_use, None, self._default_broker, self._records.said)
+        broker = broker_of(in_use, None, self._default_broker, self._records.find_application)
         try:
             control = self._brokers.control(broker)
         except Overloaded as exc:
@@ -128,26 +128,26 @@ class LivenessCheck:
 
     def _answers(self, broker: Broker, control: Control, node: str) -> bool:
         """Return whether a worker answers. The holder of the lock polls for all waiting checks."""
-        turns = self._turns.setdefault(broker, _Turns())
-        turns.waiting.add(node)
+        polls = self._polls.setdefault(broker, _Polls())
+        polls.waiting.add(node)
         try:
             gevent.sleep(0)  # let concurrent checks join this poll
-            if not turns.lock.acquire(timeout=TURN_TIMEOUT_S):
+            if not polls.lock.acquire(timeout=TURN_TIMEOUT_S):
                 raise DeadlineExceeded("The broker was too busy to answer in time.")
             try:
-                if node not in turns.answers:
-                    asked = frozenset({node, *turns.waiting})
+                if node not in polls.answers:
+                    asked = frozenset({node, *polls.waiting})
                     answering = _answering(control, asked)
-                    turns.answers |= {each: each in answering for each in asked}
-                    turns.waiting -= asked
-                return turns.answers[node]
+                    polls.answers |= {each: each in answering for each in asked}
+                    polls.waiting -= asked
+                return polls.answers[node]
             finally:
-                turns.lock.release()
+                polls.lock.release()
         finally:
-            turns.waiting.discard(node)
-            turns.answers.pop(node, None)  # the next check must poll again
-            if not turns.waiting and not turns.answers:
-                self._turns.pop(broker, None)
+            polls.waiting.discard(node)
+            polls.answers.pop(node, None)  # the next check must poll again
+            if not polls.waiting and not polls.answers:
+                self._polls.pop(broker, None)
 
 
 def _answering(control: Control, nodes: frozenset[str]) -> frozenset[str]:

@@ -4,7 +4,7 @@ Laws:
 
 * The body is sent byte for byte as the application wrote it.
 * The values that differ between runs are in the headers: the id, the due time and the expiry.
-* If the application's code takes part in sending, the message has a plan that says so. The
+* If the application's code takes part in sending, the message has a plan that states this. The
   application then sends each run. Only branches that do not know plans use the stored message.
 """
 
@@ -29,8 +29,8 @@ SCHEDULE_HEADER: Final = "cyme_schedule"
 #: The header with the seconds from sending until a worker may start the task. It is a header and
 #: not a field of the message, so that branches of earlier versions can still read the message.
 COUNTDOWN_HEADER: Final = "cyme_countdown"
-#: The header that contains a ``Plan`` as JSON. Branches of earlier versions would drop a new field
-#: of a schedule, but they pass its message on unchanged.
+#: The header that contains a ``SendingPlan`` as JSON. Branches of earlier versions would drop a new
+#: field of a schedule, but they pass its message on unchanged.
 PLAN_HEADER: Final = "cyme_plan"
 
 #: The AMQP property for how long a message may wait in its queue: milliseconds, as text.
@@ -41,7 +41,7 @@ _ROW_HEADER: Final = "periodic_task_name"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class SendingPlan:
     """How the runs of a schedule are sent, as its application's code and settings demand."""
 
     #: Describes the application's code that takes part in sending. If it is empty, a branch sends
@@ -58,7 +58,7 @@ class Plan:
     deadline_s: float | None = None
 
 
-NO_PLAN: Final = Plan()
+NO_PLAN: Final = SendingPlan()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,8 +118,8 @@ class PreparedTask:
 
     def as_text(self) -> str:
         """Return the message as JSON; ``prepared_task_of`` reads it."""
-        told = {each.name: getattr(self, each.name) for each in fields(self)}
-        return json.dumps({**told, "body": b64encode(self.body).decode()})
+        data = {each.name: getattr(self, each.name) for each in fields(self)}
+        return json.dumps({**data, "body": b64encode(self.body).decode()})
 
 
 def countdown_of(text: str | None) -> float:
@@ -162,17 +162,17 @@ def has_plan(text: str | None) -> bool:
 
 
 @lru_cache(maxsize=16_384)
-def plan_of(text: str | None) -> Plan:
+def plan_of(text: str | None) -> SendingPlan:
     """Return the plan of a stored message; ``NO_PLAN`` if an earlier version wrote it."""
     headers = (fields_of(text) or {}).get("headers", {})
     if PLAN_HEADER not in headers:
         return NO_PLAN
-    known = {each.name for each in fields(Plan)}  # a later version may write more
+    known = {each.name for each in fields(SendingPlan)}  # a later version may write more
     written = json.loads(headers[PLAN_HEADER])
-    return Plan(**{name: each for name, each in written.items() if name in known})
+    return SendingPlan(**{name: each for name, each in written.items() if name in known})
 
 
-def with_plan(text: str, plan: Plan) -> str:
+def with_plan(text: str, plan: SendingPlan) -> str:
     message = json.loads(text)
     message["headers"][PLAN_HEADER] = json.dumps(asdict(plan), sort_keys=True)
     return json.dumps(message)
@@ -210,7 +210,7 @@ class AppCode:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunRequest:
-    """A run that its application must send. ``entry`` and ``options`` are as in ``Plan``."""
+    """A run that its application must send. ``entry`` and ``options`` are as in ``SendingPlan``."""
 
     task: TaskRequest
     headers: str  # the run's own headers, as JSON
@@ -263,12 +263,12 @@ class BeatSchedule:
     entries: tuple[BeatEntry, ...] | None  # None if the caller already knew this version
 
 
-def beat_schedule_of(told: Mapping[str, Any]) -> BeatSchedule:
+def beat_schedule_of(data: Mapping[str, Any]) -> BeatSchedule:
     """Convert the report of an application's interpreter about its beat schedule."""
-    entries = told["entries"]
+    entries = data["entries"]
     return BeatSchedule(
-        source=told["source"],
-        version=told["version"],
+        source=data["source"],
+        version=data["version"],
         entries=None if entries is None else tuple(BeatEntry(**each) for each in entries),
     )
 

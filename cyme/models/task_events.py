@@ -167,7 +167,7 @@ def moment_of(claimed: float, now: float) -> float:
     return claimed if abs(claimed - now) <= SKEW_S_MAX else now
 
 
-def url_told(url: str) -> str:
+def shown_url(url: str) -> str:
     """Return a URL without its query, fragment, user and password; empty if it is invalid."""
     try:
         parts = urlsplit(url)
@@ -178,15 +178,16 @@ def url_told(url: str) -> str:
 
 
 def url_in(kwargs: str) -> str:
-    """Return the URL in the ``repr`` of a queued URL's arguments, cleaned by ``url_told``."""
+    """Return the URL in the ``repr`` of a queued URL's arguments, cleaned by ``shown_url``."""
     found = _QUEUED_URL.search(kwargs)
-    return url_told(found[2]) if found else ""
+    return shown_url(found[2]) if found else ""
 
 
 def frames_of(traceback: str) -> str:
     """Return the latest frames of a traceback, without the exception that it ends with.
 
-    Tasks that fail at the same place have the same frames, regardless of the exception's message.
+    Tasks that fail at the same location have the same frames, regardless of the exception's
+    message.
     """
     lines = traceback.rstrip().split("\n")
     while lines and not lines[-1].startswith(" "):
@@ -195,11 +196,11 @@ def frames_of(traceback: str) -> str:
 
 
 @lru_cache(maxsize=256)
-def place_in(traceback: str) -> str:
+def location_in(traceback: str) -> str:
     """Return the innermost call in the application's code, as ``tasks.py:42 in charge``.
 
     Calls in libraries are skipped unless there are no others. The directory is left out, because it
-    differs between machines and releases. A traceback without calls has no place.
+    differs between machines and releases. A traceback without calls has no location.
     """
     calls = _CALL.findall(traceback)
     own = [call for call in calls if not _LIBRARY.search(call[0])]

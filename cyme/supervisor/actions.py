@@ -30,7 +30,6 @@ from cyme.supervisor.rules import decide, stopping
 from cyme.supervisor.rules.restart_policy import is_asked, why_not_forked
 from cyme.supervisor.rules.running import start_limit_s
 from cyme.supervisor.rules.state import (
-    Action,
     AddConsumer,
     Autoscale,
     CancelConsumer,
@@ -47,6 +46,7 @@ from cyme.supervisor.rules.state import (
     Signal,
     Situation,
     Start,
+    WorkerAction,
 )
 from cyme.timers import timer_s
 
@@ -65,7 +65,7 @@ ACTIONS_MAX = 200
 
 
 class _Withheld(Exception):
-    """No action on the instance is allowed now; the message says why."""
+    """No action on the instance is allowed now; the message explains why."""
 
 
 class ActionRunner:
@@ -85,7 +85,9 @@ class ActionRunner:
         self._pool.join(timeout=timeout_s)
         self._pool.kill(timeout=timeout_s)
 
-    def perform(self, managed: ManagedInstance, actions: Sequence[Action], before: Memory) -> None:
+    def perform(
+        self, managed: ManagedInstance, actions: Sequence[WorkerAction], before: Memory
+    ) -> None:
         """Start the actions that the rules decided from the memory ``before``.
 
         It returns at once, unless ``ACTIONS_MAX`` are under way.
@@ -162,7 +164,7 @@ class ActionRunner:
     def _kill_leftovers(self, managed: ManagedInstance) -> None:
         if killed := self._workers.kill_leftovers(managed.name):
             why = f"ended {killed} processes that its worker left behind"
-            self._instances.tell("instance.swept", why, managed)
+            self._instances.record_event("instance.swept", why, managed)
 
     def _start(self, managed: ManagedInstance) -> None:
         """Start the worker, and report any failure to the rules."""
@@ -195,7 +197,9 @@ class ActionRunner:
             memory = decide.started(managed.memory, process, managed.unscaled, now)
             self._accept(managed, Decision(memory))
             if why_cold:
-                self._instances.tell("instance.cold-start", f"{COLD_START}: {why_cold}", managed)
+                self._instances.record_event(
+                    "instance.cold-start", f"{COLD_START}: {why_cold}", managed
+                )
             elif managed.launch is not None and managed.launch.preload:
                 managed.forked = process
                 self._instances.touch_pending()
@@ -351,8 +355,8 @@ class ActionRunner:
             try:
                 control.check_queue(queue, timeout_s=CONTROL_TIMEOUT_S)
             except BrokerRefused as exc:
-                told = self._instances.records.queue(managed.app, name)
-                if managed.application is not None and (told is None or told.is_plain):
+                record = self._instances.records.queue(managed.app, name)
+                if managed.application is not None and (record is None or record.is_plain):
                     self._accept(managed, decide.queue_differs(managed.memory, name, exc.detail))
                 else:
                     self._refuse(managed, name, exc)

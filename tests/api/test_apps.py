@@ -191,7 +191,7 @@ def test_what_was_read_can_be_sent_back_and_overwrites_no_secret(branch):
 def test_shows_the_broker_that_the_application_names_and_does_not_pin_it(branch):
     branch.closed.put("/foo/", json={"celery_app": "shop"}, headers=ADMIN)
     before = branch.closed.get("/foo/", headers=OPERATOR)
-    branch.records.said = lambda _: Application(broker_url="redis://:s3cret@shop/3")
+    branch.records.find_application = lambda _: Application(broker_url="redis://:s3cret@shop/3")
     shown = branch.closed.get("/foo/", headers=OPERATOR)
     assert shown.json["broker"]["url"] == "redis://:********@shop/3"
     assert shown.json["told"] == ["celery_app"]
@@ -206,8 +206,8 @@ def test_shows_the_broker_that_the_application_names_and_does_not_pin_it(branch)
 
 def test_shows_what_the_workers_of_an_app_run_with(branch):
     mails = Declaration(name="mails", exchange="post", exchange_type="direct", routing_key="m")
-    said = Application(celery="5.7.0", queues=(mails,), tasks=("shop.add",))
-    branch.records.said = lambda _: said
+    application = Application(celery="5.7.0", queues=(mails,), tasks=("shop.add",))
+    branch.records.find_application = lambda _: application
     branch.closed.put("/foo/", json={"celery_app": "shop"}, headers=ADMIN)
     shown = branch.closed.get("/foo/application/", headers=VIEWER).json
     assert (shown["celery"], shown["tasks"], shown["error"]) == ("5.7.0", ["shop.add"], "")
@@ -226,7 +226,7 @@ def test_labels_are_taken_as_text_or_json_and_shown_as_an_object(client):
     assert (wrong.status_code, "zone=a,disk=ssd" in wrong.json["detail"]) == (400, True)
 
 
-def test_tells_nothing_of_an_error_nobody_foresaw_but_its_id(branch, caplog):
+def test_reveals_nothing_of_an_error_nobody_foresaw_but_its_id(branch, caplog):
     def broken(_records):
         raise IndexError("within")
 

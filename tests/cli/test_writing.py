@@ -224,8 +224,8 @@ def test_waits_until_a_drained_branch_has_no_worker(cli, branch, monkeypatch):
         branch.supervisor.left = branch.supervisor.left[5:]
 
     monkeypatch.setattr(waiting, "time", SimpleNamespace(sleep=sleep, monotonic=time.monotonic))
-    said = cli("drain branch1 --wait").err.splitlines()
-    assert said[-3:] == [
+    printed = cli("drain branch1 --wait").err.splitlines()
+    assert printed[-3:] == [
         "The branch branch1 still has workers of w0, w1, w2, w3, w4 and 2 more.",
         "The branch branch1 still has workers of w5, w6.",
         "The branch branch1 is empty: no worker is left on it.",
@@ -262,7 +262,7 @@ def test_tokens_are_made_listed_and_revoked(cli, branch):
         assert "Did you mean" not in cli("get token grafana", code=3).err
 
 
-def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_told(
+def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
     cli, branch, monkeypatch
 ):
     def away(*_):

@@ -11,7 +11,7 @@ from cyme.models.status import InstanceState
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, MemoryStore
 from cyme.testing.clock import WALL_S
-from tests.cluster.said import PROFILE
+from tests.cluster.samples import PROFILE
 from tests.rules import records
 
 INSTANCE = records.instance()
@@ -25,7 +25,7 @@ def members(
 ):
     """The branches, of which the instance's owner told that it runs, and is in a state now."""
     clock = FakeClock()
-    told = SimpleNamespace(
+    view = SimpleNamespace(
         branch=INSTANCE.owner,
         epoch=INSTANCE.epoch,
         state=was,
@@ -39,7 +39,7 @@ def members(
         deleted=lambda: deleted,
         heard_at=lambda _: 0.0 if state is None else clock.monotonic(),
         state_since=lambda _: clock.monotonic() - 60.0,
-        status_update=lambda _: told,
+        status_update=lambda _: view,
         profile=PROFILE,
     )
     node = SimpleNamespace(
@@ -55,7 +55,7 @@ def members(
 
 
 @pytest.mark.parametrize("is_pinned", [False, True], ids=["free", "pinned"])
-def test_of_what_is_pinned_to_a_failed_branch_it_is_told_that_no_other_runs_it(is_pinned):
+def test_of_what_is_pinned_to_a_failed_branch_it_is_reported_that_no_other_runs_it(is_pinned):
     status, _ = members(BranchState.FAILED).status(replace(INSTANCE, pinned=is_pinned))
     assert status.state is InstanceState.UNKNOWN
     assert "has failed; it was running before that" in status.reason
@@ -75,13 +75,13 @@ def test_what_was_stopped_on_a_branch_that_failed_is_stopped():
     assert status.reason == f"it answers; its branch {INSTANCE.owner!r} has failed"
 
 
-def test_of_a_branch_that_nobody_knows_that_is_told():
+def test_of_a_branch_that_nobody_knows_that_is_reported():
     status, age_s = members(None).status(INSTANCE)
     assert status.reason.startswith(f"its branch {INSTANCE.owner!r} is unknown")
     assert age_s == 0.0, "no longer than this branch runs"
 
 
-def test_of_a_branch_that_was_deleted_it_is_told_what_to_do_with_what_is_pinned_to_it():
+def test_of_a_branch_that_was_deleted_it_is_explained_what_to_do_with_what_is_pinned_to_it():
     branches = members(None, deleted=[INSTANCE.owner])
     status, _ = branches.status(INSTANCE)
     assert status.reason.startswith(f"its branch {INSTANCE.owner!r} was deleted")

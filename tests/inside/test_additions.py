@@ -13,10 +13,11 @@ from celery.worker.request import Request
 
 from cyme.inside import worker as package
 from cyme.inside.worker import additions
-from cyme.inside.worker.additions import ALL, MARK, Addition, lack_of, needed_names
+from cyme.inside.worker.additions import ALL, MARKER, Addition, lack_of, needed_names
 from cyme.worker_protocol.additions import ADDITIONS, DISABLED, DISABLED_VARIABLE, MISSING_KEY
 from tests.brokers.tasks.ground import CHECKOUT, Worker, celery_app, queue, running, unique
 from tests.inside import later_celery
+from tests.system.marks import rare
 from tests.waiting import eventually
 
 NEEDED = sorted({name for each in ALL for _, name in needed_names(each)})
@@ -107,7 +108,7 @@ def test_only_the_hooks_assign_to_the_classes_and_modules_of_celery():
 
 def missing_after_start(monkeypatch, *added):
     """Install some additions, and return the worker and its report."""
-    monkeypatch.setenv(MARK, "1")
+    monkeypatch.setenv(MARKER, "1")
     monkeypatch.setattr(additions, "ALL", added)
     worker = SimpleNamespace(app=celery.Celery(set_as_current=False), consumer_cls=object)
     additions.on_worker_init(worker)
@@ -141,7 +142,7 @@ def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.redis
-@pytest.mark.parametrize("name", NEEDED)
+@pytest.mark.parametrize("name", [NEEDED[0], *map(rare, NEEDED[1:])])
 def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_path):
     (tmp_path / "shop.py").write_text(APPLICATION)
     limit = '"app": "shop", "task": "note", "at_once": 1, "period_s": 0'

@@ -24,15 +24,15 @@ SHOP = Application(
 )  # fmt: skip
 
 
-def told(application, **spec):
+def shown_settings(application, **spec):
     """Return each setting of an app, and who says so."""
     app = records.app(**{"broker": None, "celery_app": "shop", **spec})
     found = settings_in_use(app, application, DEFAULT)
     return {each.name: (each.value, each.origin.value) for each in found}
 
 
-def test_what_the_application_says_holds_and_is_shown_as_its_word():
-    found = told(SHOP)
+def test_what_the_application_sets_applies_and_is_shown_as_its_word():
+    found = shown_settings(SHOP)
     assert found["broker_url"] == ("redis://:********@own:6379/1", "application")
     assert found["result_backend"] == ("redis://:********@own:6379/2", "application")
     assert found["worker_concurrency"] == ("3", "application")
@@ -49,8 +49,8 @@ def test_what_the_application_says_holds_and_is_shown_as_its_word():
     assert found["broker_connection_max_retries"] == ("null", "default")
 
 
-def test_what_cyme_was_told_counts_first():
-    found = told(
+def test_what_is_set_in_cyme_counts_first():
+    found = shown_settings(
         SHOP,
         broker=Broker("amqp://u:hush@h//"),
         result_backend="redis://:hush@h/1",
@@ -69,11 +69,11 @@ def test_what_cyme_was_told_counts_first():
     assert not [value for value, _ in found.values() if "hush" in (value or "")]
 
 
-def test_what_nobody_says_is_the_default():
-    found = told(None, celery_app=None)
+def test_what_nobody_sets_is_the_default():
+    found = shown_settings(None, celery_app=None)
     assert {origin for _, origin in found.values()} == {Origin.DEFAULT.value}
     assert found["broker_url"][0] == DEFAULT.masked_url
-    quiet = told(Application())
+    quiet = shown_settings(Application())
     assert quiet["worker_prefetch_multiplier"] == (None, "default")
     assert quiet["broker_transport_options"] == (None, "default")
     assert quiet["result_backend"] == (None, "default")

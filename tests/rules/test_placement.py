@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from cyme.errors import Conflict, NotFound, TooLarge
 from cyme.models.labels import Labels
 from cyme.models.placement import (
-    LACKING_TOLD_MAX,
+    LACKING_SHOWN_MAX,
     Candidate,
     Needs,
     PlannedMove,
@@ -35,8 +35,8 @@ def _candidate(name, instances=0, instances_max=10, labels=(), *, drained=False)
 
 def _on(name, **resources):
     """Return a branch that tells what its machine has."""
-    told = Resources(**{"processors": 4, **resources})
-    return replace(_candidate(name, told.instances), resources=told)
+    reported = Resources(**{"processors": 4, **resources})
+    return replace(_candidate(name, reported.instances), resources=reported)
 
 
 def _instance(name, owner, labels=None, *, pinned=False):
@@ -103,7 +103,7 @@ def test_where_branches_are_as_good_all_are_chosen():
     assert chosen(_on("b1"), _on("b2"), _on("b3")) == {"b1", "b2", "b3"}
 
 
-def test_instances_that_follow_each_other_spread_before_any_branch_tells_of_them():
+def test_instances_that_follow_each_other_spread_before_any_branch_reports_them():
     branches = {name: _on(name, processors=4, load=1) for name in ("b1", "b2")}
     for number in range(10):
         taker = place(list(branches.values()), wanted=None, seed=str(number))
@@ -144,7 +144,7 @@ def test_an_instance_goes_only_where_all_its_labels_are():
         (None, BOTH, "branch has the labels disk=ssd,zone=a together"),
     ],
 )
-def test_says_which_labels_are_missing(wanted, labels, why):
+def test_lists_which_labels_are_missing(wanted, labels, why):
     candidates = [_candidate("b1", labels=ZONE_A), _candidate("b2", labels=(*SSD, *ZONE_B))]
     with pytest.raises(Conflict, match=why):
         place(candidates, wanted=wanted, labels=labels, seed="x")
@@ -251,7 +251,7 @@ def test_nothing_moves_to_where_it_cannot_run():
         None,
         "no other branch can run it (b2: it has no interpreter 'python')",
     )
-    several = [replace(lacking, branch=BranchId(f"b{n}")) for n in range(2, 4 + LACKING_TOLD_MAX)]
+    several = [replace(lacking, branch=BranchId(f"b{n}")) for n in range(2, 4 + LACKING_SHOWN_MAX)]
     assert evacuate(instances, several)[0].reason.endswith("; and 2 more)")
     assert {move.target for move in evacuate(instances, [*several, _candidate("b9")])} == {"b9"}
 
@@ -350,7 +350,7 @@ def test_who_suits_few_branches_chooses_first():
         ({"pinned": True}, [_candidate("b2")], "it is pinned to branch 'b1'"),
     ],
 )
-def test_says_why_an_instance_can_go_nowhere(given, others, why):
+def test_explains_why_an_instance_can_go_nowhere(given, others, why):
     (move,) = evacuate([_instance("w", "b1", **given)], [_candidate("b1", 1), *others])
     assert (move.target, move.reason) == (None, why)
 

@@ -17,9 +17,8 @@ from typing import TYPE_CHECKING, Final
 from cyme.api.auth import Authenticator
 from cyme.api.metering.table import METRICS, OTHER, MetricKind
 from cyme.api.metrics import Meter
-from cyme.api.replies import in_turns
+from cyme.api.replies import cooperatively
 from cyme.api.streaming.broadcaster import Broadcaster
-from cyme.branch.use_cases import Controller
 from cyme.brokers.keys import broker_key
 from cyme.build import build_version
 from cyme.greenlets.late_import import late_import
@@ -32,6 +31,7 @@ from cyme.models.task_events import CONCLUDED, TaskEventKind
 from cyme.monitoring.measures import BranchMeasures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals
+from cyme.service.service import Service
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric as Family
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 #: Yield to other greenlets after this many samples. Any sender of task events can increase the
 #: number of samples.
-SAMPLES_A_TURN: Final = 500
+SAMPLES_PER_BATCH: Final = 500
 
 #: Maximum numbers of instances, queues and workers that are reported by name.
 INSTANCES_MAX: Final = 1_000
@@ -55,7 +55,7 @@ TASK_ROWS_MAX: Final = 2_000
 #: A worker that is silent for this many seconds is no longer reported, as in celery-exporter: it is
 #: gone, and must not keep an alert firing. A worker of the cluster that is down because it was
 #: stopped, moved or deleted is dropped at once.
-WORKER_TOLD_S: Final = 600.0
+WORKER_SHOWN_S: Final = 600.0
 
 #: These counters start at 0 as soon as a worker reports any event of a task. A counter that began
 #: at its first failure would hide that failure from ``rate()``, and a ratio with a missing series
@@ -75,7 +75,7 @@ class _Samples(list["Sample"]):
     """Samples whose iteration yields to other greenlets. A histogram's are iterated twice."""
 
     def __iter__(self) -> Iterator[Sample]:
-        return in_turns(super().__iter__(), SAMPLES_A_TURN)
+        return cooperatively(super().__iter__(), SAMPLES_PER_BATCH)
 
 
 class MetricsCollector:
@@ -83,7 +83,7 @@ class MetricsCollector:
 
     def __init__(
         self,
-        service: Controller,
+        service: Service,
         meter: Meter,
         authenticator: Authenticator,
         streams: Broadcaster,
@@ -105,13 +105,13 @@ class MetricsCollector:
             self._of_http(),
             _of_cluster(figures, measures),
             _of_database(measures),
-            _of_queues(figures.queues, self._service.parts.records.place_of),
+            _of_queues(figures.queues, self._service.parts.records.namespace_of),
             _of_scaling(self._service),
             _of_limits(self._service),
             _of_schedules(measures),
             _of_tasks(ledgers, listening, self._service.events.now(), self._service),
         ):
-            for family in in_turns(families, 1):
+            for family in cooperatively(families, 1):
                 family.samples = _Samples(family.samples)
                 yield family
 
@@ -138,12 +138,12 @@ def _of_branch(figures: BranchFigures, measures: BranchMeasures) -> Iterator[Fam
         ("cyme_instance_cpu_cores", "cpu"),
         ("cyme_instance_memory_bytes", "memory_bytes"),
     ):
-        told: dict[tuple[object, ...], float] = defaultdict(float)
+        totals: dict[tuple[object, ...], float] = defaultdict(float)
         for number, (app, each) in enumerate(figures.workers):
             key = (app, each.name) if number < INSTANCES_MAX else (OTHER, OTHER)
             if (value := getattr(each, figure)) is not None:
-                told[key] += value
-        yield _family(metric, told.items())
+                totals[key] += value
+        yield _family(metric, totals.items())
     yield _values("cyme_alerts", AlertKind, figures.alerts)
     yield _single("cyme_restarts_total", measures.restarts)
     yield _histogram("cyme_supervisor_pass_seconds", [((), measures.reconciles)])
@@ -172,24 +172,26 @@ def _of_database(measures: BranchMeasures) -> Iterator[Family]:
     yield _single("cyme_database_busy_seconds_total", database.busy_s)
 
 
-def _of_queues(queues: Sequence[QueueVitals], place_of: Callable[[str], str]) -> Iterator[Family]:
+def _of_queues(
+    queues: Sequence[QueueVitals], namespace_of: Callable[[str], str]
+) -> Iterator[Family]:
     known = [row for row in queues if row.depth is not None]
-    keys = {url: place_of(broker_key(Broker(url))) for url in {row.broker for row in known}}
+    keys = {url: namespace_of(broker_key(Broker(url))) for url in {row.broker for row in known}}
     # A queue that several apps declare is one queue, even if they log in differently.
-    by_place = {(row.name, keys[row.broker]): row for row in known}
+    by_labels = {(row.name, keys[row.broker]): row for row in known}
     lengths: Counter[tuple[object, ...]] = Counter()
     consumers: Counter[tuple[object, ...]] = Counter()
     reserved: Counter[tuple[object, ...]] = Counter()
     looks: dict[tuple[object, ...], float] = {}
     ages: dict[tuple[object, ...], float] = {}
-    for number, (known_place, row) in enumerate(by_place.items()):
-        place = known_place if number < QUEUES_MAX else (OTHER, OTHER)
-        lengths[place] += row.depth or 0
-        reserved[place] += row.reserved or 0
-        looks[place] = max(row.age_s or 0.0, looks.get(place, 0.0))
-        consumers[place] += row.consumers or 0
+    for number, (own_labels, row) in enumerate(by_labels.items()):
+        labels = own_labels if number < QUEUES_MAX else (OTHER, OTHER)
+        lengths[labels] += row.depth or 0
+        reserved[labels] += row.reserved or 0
+        looks[labels] = max(row.age_s or 0.0, looks.get(labels, 0.0))
+        consumers[labels] += row.consumers or 0
         if row.oldest_s is not None:
-            ages[place] = max(row.oldest_s, ages.get(place, 0.0))
+            ages[labels] = max(row.oldest_s, ages.get(labels, 0.0))
     yield _family("celery_queue_length", lengths.items())
     yield _family("cyme_queue_reserved", reserved.items())
     yield _family("cyme_queue_waiting", [(at, lengths[at] + reserved[at]) for at in lengths])
@@ -198,29 +200,33 @@ def _of_queues(queues: Sequence[QueueVitals], place_of: Callable[[str], str]) ->
     yield _family("cyme_queue_oldest_seconds", ages.items())
 
 
-def _of_scaling(service: Controller) -> Iterator[Family]:
+def _of_scaling(service: Service) -> Iterator[Family]:
     apps = {(app,): each.groups for app, each in service.scaler.statuses_here() if each.groups}
     for metric, figure in (
         ("cyme_scaling_workers", "workers"),
         ("cyme_scaling_workers_wanted", "wanted"),
         ("cyme_scaling_workers_needed", "needed"),
     ):
-        sums = [(app, sum(getattr(each, figure) for each in its)) for app, its in apps.items()]
+        sums = [
+            (app, sum(getattr(each, figure) for each in members)) for app, members in apps.items()
+        ]
         yield _family(metric, sums)
     waits = {
-        app: [each.wait_s for each in its if each.wait_s is not None] for app, its in apps.items()
+        app: [each.wait_s for each in members if each.wait_s is not None]
+        for app, members in apps.items()
     }
     yield _family(
-        "cyme_scaling_wait_seconds", [(app, max(its)) for app, its in waits.items() if its]
+        "cyme_scaling_wait_seconds",
+        [(app, max(waits_s)) for app, waits_s in waits.items() if waits_s],
     )
 
 
-def _of_limits(service: Controller) -> Iterator[Family]:
+def _of_limits(service: Service) -> Iterator[Family]:
     """Yield the limits of the apps whose broker this branch leads, so each is reported once."""
     limits = service.limits
     apps = [app for app in limits.limited_apps() if service.leads_events_of(service.find.app(app))]
     usages = limits.usages(apps, timeout_s=LIMITS_S)
-    rows = [((app, each.task), each) for app, its in usages.items() for each in its]
+    rows = [((app, each.task), each) for app, of_app in usages.items() for each in of_app]
     yield _family("cyme_limit_in_use", [(at, each.in_use) for at, each in rows])
     yield _family("cyme_limit_waiting", [(at, each.waiting_count) for at, each in rows])
     yield _family("cyme_limit_ready", [(at, each.ready) for at, each in rows])
@@ -244,14 +250,14 @@ def _of_schedules(measures: BranchMeasures) -> Iterator[Family]:
 
 
 def _of_tasks(
-    ledgers: Mapping[str, TaskLedger], listening: Collection[str], now: float, service: Controller
+    ledgers: Mapping[str, TaskLedger], listening: Collection[str], now: float, service: Service
 ) -> Iterator[Family]:
     counts = [row for ledger in ledgers.values() for row in ledger.counts()]
     together = len(counts) > TASK_ROWS_MAX
     rows: dict[TaskEventKind, Counter[tuple[object, ...]]] = {
         kind: Counter() for kind in _TASK_EVENTS
     }
-    for row in in_turns(counts, SAMPLES_A_TURN):
+    for row in cooperatively(counts, SAMPLES_PER_BATCH):
         worker = OTHER if together else row.worker
         rows[row.kind][row.name, row.queue, worker, row.exception] += row.count
         if row.kind is not TaskEventKind.SENT:
@@ -266,7 +272,7 @@ def _of_tasks(
     yield _histogram("celery_task_queue_wait_time", waits)
     # Only the branch that currently listens to a broker reports its workers.
     heard = [each for key in listening if key in ledgers for each in ledgers[key].workers(now)]
-    workers = [each for each in heard if now - each.seen_at <= WORKER_TOLD_S][:WORKERS_MAX]
+    workers = [each for each in heard if now - each.seen_at <= WORKER_SHOWN_S][:WORKERS_MAX]
     up = {
         each.node: each.is_up
         for each in workers
@@ -274,7 +280,7 @@ def _of_tasks(
     }
     # A worker that answers its branch is up too. Otherwise a new event leader would report no
     # worker until its next heartbeat, for up to a minute.
-    for node in in_turns(service.vitals.nodes_running(listening), SAMPLES_A_TURN):
+    for node in cooperatively(service.vitals.nodes_running(listening), SAMPLES_PER_BATCH):
         if node in up or len(up) < WORKERS_MAX:
             up[node] = True
     yield _family("celery_worker_up", [((node,), is_up) for node, is_up in up.items()])

@@ -7,7 +7,7 @@ Laws:
 * A row is rebuilt only if its record or status has changed, so checking a thousand unchanged
   instances is cheap.
 * A client receives every change from the moment that it subscribes.
-* A client that declines the vitals gets a tick in their place. A stream is not compressed, so the
+* A client that declines the vitals gets a tick instead. A stream is not compressed, so the
   page fetches the vitals at each tick.
 """
 
@@ -22,17 +22,17 @@ from gevent.lock import BoundedSemaphore
 
 from cyme.api.branches import branch_reply
 from cyme.api.queues import ListedQueueReply, queue_reply
-from cyme.api.replies import in_turns, reply
+from cyme.api.replies import cooperatively, reply
 from cyme.api.streaming.frames import named_frame
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workers import app_reply, instance_reply
-from cyme.branch.use_cases import Controller
 from cyme.controller.results import FreshStatus
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.stream_client import StreamClient
 from cyme.models.access import Clearance
 from cyme.models.branches import BranchInfo
 from cyme.models.records import Instance, Queue
+from cyme.service.service import Service
 
 #: Interval between comparisons of the rows, in seconds.
 ROWS_S = 1.0
@@ -50,7 +50,7 @@ _Row = tuple[str, str, object, Callable[[Clearance], object]]
 class RowCaster:
     """Sends changed rows to clients."""
 
-    def __init__(self, service: Controller) -> None:
+    def __init__(self, service: Service) -> None:
         self._service = service
         #: The inputs of each row at the last comparison; empty before the first.
         self._seen: dict[str, dict[tuple[str, str], object]] = {}
@@ -118,15 +118,15 @@ class RowCaster:
             self._send_vitals()
 
     def _send_vitals(self) -> None:
-        for client in in_turns(list(self._ticked)):
+        for client in cooperatively(list(self._ticked)):
             client.push(_TICK)
         if len(self._lookers) > len(self._ticked):
             frame = named_frame("vitals", reply(ClusterVitalsReply, self._service.vitals.cluster()))
-            for client in in_turns(self._lookers.keys() - self._ticked):
+            for client in cooperatively(self._lookers.keys() - self._ticked):
                 client.push(frame)
 
     def _send(self, frames: bytes, kind: Clearance, count: int) -> None:
-        for client, clearance in in_turns(list(self._lookers.items())):
+        for client, clearance in cooperatively(list(self._lookers.items())):
             if clearance is kind:
                 client.push(frames, count)
 
@@ -143,7 +143,7 @@ class RowCaster:
         ):
             before = self._seen.get(what, {})
             now = self._seen[what] = {}
-            for app, name, made_of, show in in_turns(rows):
+            for app, name, made_of, show in cooperatively(rows):
                 now[app, name] = made_of
                 if before.get((app, name)) != made_of:
                     yield {kind: named_frame(what, show(kind)) for kind in kinds}

@@ -55,13 +55,13 @@ def import_(
             raise BadUsage(f"{target} exists, and the command would write it. --force allows that.")
     if file and env_file and absolute(file) == absolute(env_file):
         raise BadUsage("--file and --env-file must be two files.")
-    places = {"workdir": workdir, "python": python}
+    paths_given = {"workdir": workdir, "python": python}
     try:
         imported = import_files(
             [Path(each) for each in paths],
             environment.whole(),
             app=session.given.app,
-            given={name: absolute(path) for name, path in places.items() if path},
+            given={name: absolute(path) for name, path in paths_given.items() if path},
         )
     except Unreadable as exc:
         raise BadUsage(f"{exc.detail}.") from exc
@@ -88,15 +88,15 @@ def _report_notes(session: Session, imported: Imported) -> None:
         for note in notes:
             origins.setdefault(note, []).append(origin)
     sections: dict[tuple[str, ...], list[str]] = {}
-    for note, its in origins.items():
-        sections.setdefault(tuple(its), []).append(note)
+    for note, sources in origins.items():
+        sections.setdefault(tuple(sources), []).append(note)
     for names, notes in sections.items():
         prefix = names[0].rpartition(": ")[0] + ": "
         shown = [names[0], *(each.removeprefix(prefix) for each in names[1:_ORIGINS_MAX])]
         more = len(names) - len(shown)
         session.warn(", ".join(shown) + (f" and {more} more" if more else ""))
         for note in notes:
-            session.say(f"  - {note}")
+            session.info(f"  - {note}")
 
 
 def _report_variables(session: Session, imported: Imported, env_file: str | None) -> None:
@@ -110,7 +110,7 @@ def _report_variables(session: Session, imported: Imported, env_file: str | None
 def _report_steps(session: Session, imported: Imported, file: str, env_file: str | None) -> None:
     apps = imported.fleet.apps
     count = sum(len(app.instances) for app in apps.values())
-    session.say(f"Imported: {count} worker{'s' * (count != 1)} of {', '.join(apps)}. Next:")
+    session.info(f"Imported: {count} worker{'s' * (count != 1)} of {', '.join(apps)}. Next:")
     variables = ["--env-file", env_file] if env_file else []
     steps: list[tuple[str, Sequence[str]]] = [
         (
@@ -122,6 +122,6 @@ def _report_steps(session: Session, imported: Imported, file: str, env_file: str
     if any(app.follows_beat for app in apps.values()):
         steps.insert(0, ("Stop beat, or its tasks are sent twice:", imported.stop_beats))
     for number, (title, lines) in enumerate(steps, 1):
-        session.say(f"{number}. {title if lines else title.removesuffix(':') + '.'}")
+        session.info(f"{number}. {title if lines else title.removesuffix(':') + '.'}")
         for line in lines:
-            session.say(f"     {line}")
+            session.info(f"     {line}")

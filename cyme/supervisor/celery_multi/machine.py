@@ -11,9 +11,9 @@ from pathlib import Path
 
 import psutil
 
-from cyme.application import places
+from cyme.application import locations
 from cyme.models.records import WorkerSpec
-from cyme.models.releases import CodePlace
+from cyme.models.releases import CodeLocation
 
 #: The files in which a container sees how much memory it may use, and does use: of version 2 of
 #: control groups, and of version 1.
@@ -59,11 +59,11 @@ class LocalMachine:
             return f"the branch's user may not enter its working directory {workdir!r}"
         return ""
 
-    def place_of(self, spec: WorkerSpec) -> CodePlace:
-        return places.place_of(spec.workdir, spec.python)
+    def place_of(self, spec: WorkerSpec) -> CodeLocation:
+        return locations.location_of(spec.workdir, spec.python)
 
-    def place_of_worker(self, pid: int) -> CodePlace | None:
-        return places.place_of_worker(pid)
+    def place_of_worker(self, pid: int) -> CodeLocation | None:
+        return locations.location_of_worker(pid)
 
 
 def _left_in_container() -> Iterator[int]:

@@ -50,7 +50,7 @@ from cyme.supervisor.rules.stopping import begin_stop, leaving, returning, stopp
 _SIGKILL: Final = 9
 
 #: A worker may apply a command this many seconds after it has confirmed it.
-HEEDING_S = 1.0
+COMMAND_DELAY_S = 1.0
 
 #: A worker that dies within this many seconds after a queue was added probably died of it.
 BAD_QUEUE_WINDOW_S = 10.0
@@ -64,7 +64,7 @@ LOADS = "its application is still loading; if it hangs, fix the code and restart
 
 
 def adopted(
-    process: Process, desired: DesiredState, now: float, told: Collection[str] = ()
+    process: Process, desired: DesiredState, now: float, declared: Collection[str] = ()
 ) -> Memory:
     """Return the memory of a worker that an earlier run of the branch left running."""
     return Memory(
@@ -75,7 +75,7 @@ def adopted(
         starts=1,
         restarts_seen=desired.restarts_asked,
         # Its actual declarations are unknown, so assume that they are the desired ones.
-        told={queue: desired.queues.get(queue, "") for queue in told},
+        declared={queue: desired.queues.get(queue, "") for queue in declared},
     )
 
 
@@ -92,15 +92,15 @@ def preloaded(memory: Memory, waited_s: float) -> Memory:
 
 
 def started(memory: Memory, process: Process, desired: DesiredState, now: float) -> Memory:
-    return memory.turned(
+    return memory.in_state(
         InstanceState.STARTING,
         now,
         "its worker has started and has not answered yet",
         process=process,
         starts=memory.starts + 1,
         limits=desired.limits,
-        told=memory.allowed(desired.queues),
-        told_at=now,
+        declared=memory.allowed(desired.queues),
+        commanded_at=now,
         added=None,
     )
 
@@ -151,7 +151,9 @@ def queue_fits(memory: Memory, queue: str) -> Memory:
 
 def commanded(memory: Memory, now: float, *, is_sure: bool = True) -> Memory:
     """Return the memory after queue or limit commands, which may have failed."""
-    return replace(memory, told_at=now + HEEDING_S, queues=memory.queues if is_sure else None)
+    return replace(
+        memory, commanded_at=now + COMMAND_DELAY_S, queues=memory.queues if is_sure else None
+    )
 
 
 def withheld(before: Memory, memory: Memory) -> Memory:
@@ -162,7 +164,7 @@ def withheld(before: Memory, memory: Memory) -> Memory:
     """
     return replace(
         before,
-        told_at=memory.told_at,
+        commanded_at=memory.commanded_at,
         queues=memory.queues,
         order=memory.order,
         quarantined=memory.quarantined,
@@ -175,12 +177,12 @@ def withheld(before: Memory, memory: Memory) -> Memory:
 def decide(case: Situation, memory: Memory) -> Decision:
     """Decide what to do about one instance."""
     asked_at = case.observed.asked_at
-    if asked_at is not None and asked_at <= memory.told_at:
+    if asked_at is not None and asked_at <= memory.commanded_at:
         case = replace(case, observed=replace(case.observed, asked_at=None, report=None))
     if case.observed.fenced:
-        return _told(memory, _fenced(case, memory))
+        return _with_state_event(memory, _fenced(case, memory))
     earlier = leaving(case, memory) if memory.leaving else Decision(memory)
-    decision = _told(memory, _unfenced(case, earlier.memory))
+    decision = _with_state_event(memory, _unfenced(case, earlier.memory))
     return Decision(
         decision.memory,
         (*earlier.actions, *decision.actions),
@@ -201,7 +203,7 @@ def _fenced(case: Situation, memory: Memory) -> Decision:
         # The state records for later decisions how far the worker had come.
         if memory.state not in (InstanceState.STARTING, InstanceState.UNKNOWN):
             reason = f"its process is gone and is not restarted yet: {why}"
-            memory = memory.turned(InstanceState.UNKNOWN, case.now, reason)
+            memory = memory.in_state(InstanceState.UNKNOWN, case.now, reason)
         return Decision(memory)
     if case.observed.broker_up is not True:
         return Decision(without_broker(case, memory))
@@ -214,7 +216,7 @@ def _fenced(case: Situation, memory: Memory) -> Decision:
     return Decision(forgiven)
 
 
-def _told(before: Memory, decision: Decision) -> Decision:
+def _with_state_event(before: Memory, decision: Decision) -> Decision:
     """Add an event for a change of state, if the decision has no events."""
     after = decision.memory
     if decision.events or after.state is before.state:
@@ -276,7 +278,7 @@ def _stopped(case: Situation, memory: Memory, *, has_ended: bool = False) -> Dec
     if memory.leaving:
         return _waiting_for_leaving(case, memory)
     if memory.state is not InstanceState.STOPPED or memory.reason != why_not:
-        memory = memory.turned(
+        memory = memory.in_state(
             InstanceState.STOPPED, case.now, why_not, record=CLEAN, answered_since=None
         )
     if removed:
@@ -290,7 +292,7 @@ def _waiting_for_leaving(case: Situation, memory: Memory) -> Decision:
     reason = f"{why_not}; {workers} tasks"
     if memory.state is InstanceState.STOPPING and memory.reason == reason:
         return Decision(memory)
-    waiting = memory.turned(InstanceState.STOPPING, case.now, reason, cause=why_not)
+    waiting = memory.in_state(InstanceState.STOPPING, case.now, reason, cause=why_not)
     return Decision(waiting, events=(PendingEvent("instance.stopping", reason),))
 
 
@@ -305,9 +307,9 @@ def _absent(case: Situation, memory: Memory) -> Decision:
         case.observed
     ):
         since = memory.since if memory.state is InstanceState.PENDING else case.now
-        return Decision(memory.turned(InstanceState.PENDING, since, why, cause=memory.why_start))
+        return Decision(memory.in_state(InstanceState.PENDING, since, why, cause=memory.why_start))
     kind = "instance.restarting" if memory.starts else "instance.starting"
-    starting = memory.turned(InstanceState.STARTING, case.now, "its worker is starting")
+    starting = memory.in_state(InstanceState.STARTING, case.now, "its worker is starting")
     return Decision(starting, (Start(),), (PendingEvent(kind, memory.why_start),))
 
 
@@ -343,7 +345,7 @@ def _forgiven(case: Situation, memory: Memory) -> Memory:
     changed = is_held_back and case.desired.settings != memory.failed_with
     if not asked and not changed:
         return memory
-    return memory.turned(
+    return memory.in_state(
         InstanceState.PENDING,
         case.now,
         "a restart was requested" if asked else "it was changed",

@@ -40,7 +40,7 @@ TWO = RunningTasks(2, 45.0)
 ASKED = replace(DESIRED, restarts_asked=1)
 
 
-def told(reason):
+def reported(reason):
     return (PendingEvent("instance.stopping", reason),)
 
 
@@ -59,7 +59,7 @@ def stopping_for(desired, tasks=None, *, before=DESIRED, policy=PATIENT):
 
 def test_stops_gracefully_then_by_force_then_kills():
     walk = stopping_for(UNWANTED, policy=POLICY)
-    assert walk.last.events == told("it is not enabled; its tasks have 60 s to finish")
+    assert walk.last.events == reported("it is not enabled; its tasks have 60 s to finish")
     for now, signal, why in (
         (60, "QUIT", "it has not ended within 60 s: QUIT, which drops its running tasks"),
         (70, "KILL", "it has not ended within 70 s: KILL"),
@@ -67,7 +67,7 @@ def test_stops_gracefully_then_by_force_then_kills():
     ):
         assert walk.see(sees(), at=now - 1) == ()
         assert walk.see(sees(), at=now) == (Signal(signal),)
-        assert (walk.last.events, walk.reason) == (told(why), why)
+        assert (walk.last.events, walk.reason) == (reported(why), why)
     assert walk.see(sees(KILLED), at=81) == (KillLeftovers(),)
     assert (walk.state, walk.reason) == (InstanceState.STOPPED, "it is not enabled")
 
@@ -106,7 +106,7 @@ def test_a_worker_that_dies_as_it_becomes_unwanted_is_not_a_failure():
         (wants(t="v2"), "the declaration of queue 't' changed; restarting it"),
     ],
 )
-def test_a_restart_says_why_at_each_of_its_steps_however_long_its_stop_took(desired, why):
+def test_a_restart_explains_why_at_each_of_its_steps_however_long_its_stop_took(desired, why):
     walk = stopping_for(desired, before=wants(t="v1"), policy=POLICY)
     assert walk.reason == f"{why}; its tasks have 60 s to finish"
     walk.see(sees(), at=60)
@@ -144,7 +144,7 @@ def test_tasks_have_all_the_time_that_they_take():
     assert walk.reason == "it is not enabled; it finishes its tasks first"
     walk.take(stopping.counted(walk.memory, TWO))
     assert walk.reason.endswith("finishes its 2 tasks first, the longest has run for 45 s")
-    assert walk.last.events == told(walk.reason)
+    assert walk.last.events == reported(walk.reason)
     assert walk.see(sees(), at=100 * HOUR) == ()
     assert walk.see(sees(KILLED)) == (KillLeftovers(),)
 
@@ -170,7 +170,7 @@ def test_tasks_can_be_cut_while_they_are_waited_for():
     assert walk.see(sees(), at=HOUR + 40) == (Signal("KILL"),)
 
 
-def test_one_task_is_told_of_as_one():
+def test_one_task_is_reported_as_one():
     one = RunningTasks(1, 3.0)
     assert stopping_for(ASKED, one).reason.endswith("its task first, which has run for 3 s")
     walk = stopping_for(ASKED, one, policy=POLICY)

@@ -1,10 +1,10 @@
 /* One queue: its figures, consumers and declaration. */
 
-import { diagnosisView } from "../../diagnosis.js";
+import { diagnosisView } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { count, oldestWait, rate, waitingText } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
-import { limitedTasks } from "../../limited-tasks.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
+import { limitedTasks } from "../../apps/limited-tasks.js";
 import {
   button,
   code,
@@ -19,11 +19,11 @@ import {
   select,
   stateBadge,
 } from "../../parts.js";
-import { declareQueue, purgeQueue, removeQueue } from "../../queue-actions.js";
-import { scalingBadge, workerStepper } from "../../scaling.js";
+import { declareQueue, purgeQueue, removeQueue } from "../../tasks/queue-actions.js";
+import { scalingBadge, workerStepper } from "../../instances/scaling.js";
 import { toast } from "../../toast.js";
-import { queueUrl } from "../../url-form.js";
-import { loaded, waiting } from "../../waiting.js";
+import { queueUrl } from "../../tasks/url-form.js";
+import { loaded, waiting } from "../../widgets/waiting.js";
 
 const LOOK_MS = 5_000;
 
@@ -260,12 +260,12 @@ class QueueScreen {
       rows.filter((row) => !row.queues.includes(this.name)),
     ];
     const led = others.filter((row) => row.celery_app && !row.queues.length).map((row) => row.name);
-    const mark = [
+    const signature = [
       led,
       mine.map((row) => [row.name, row.state, row.reason, row.scaling]),
       others.map((row) => row.name),
     ];
-    refill(this.panels.consumers, mark, () => [
+    refill(this.panels.consumers, signature, () => [
       mine.length
         ? h(
             "ul",

@@ -1,0 +1,58 @@
+/* The effective settings of an app, each with its source: Cyme, the Celery application or a default.
+
+   applicationView(context, name)   -> a node that loads its data and has a reload button */
+
+import { fill, h } from "../dom.js";
+import { moment } from "../format.js";
+import { breakable, button, facts, failed, notice } from "../parts.js";
+import { waiting } from "../widgets/waiting.js";
+
+const ORIGINS = { told: "set here", application: "application", default: "default" };
+
+export function applicationView({ api, signal }, name) {
+  const node = h("div");
+  const load = async () => {
+    fill(node, waiting());
+    try {
+      const application = await api.get(api.path(name, "application"), { signal });
+      fill(node, view(application, load));
+    } catch (error) {
+      if (!signal?.aborted) fill(node, failed(error, load));
+    }
+  };
+  void load();
+  return node;
+}
+
+function view(application, load) {
+  const again = button("Read again", { icon: "restart", small: true, run: load });
+  const isRepeated = application.load_failures.some(({ error }) => error === application.error);
+  return [
+    application.error && !isRepeated
+      ? notice({ kind: "error", title: "The application cannot be loaded", body: application.error })
+      : null,
+    application.load_failures.map(({ since, summary }) =>
+      notice({ kind: "error", title: `The application has failed to load since ${moment(since)}`, body: summary }),
+    ),
+    application.doubts.map((doubt) => notice({ kind: "warn", body: doubt })),
+    facts([
+      ...application.settings
+        .filter(({ value }) => value !== null)
+        .map(({ name, value, origin }) => [
+          breakable(name),
+          h(
+            "span",
+            { class: "setting-value" },
+            breakable(value),
+            h("span", { class: "row-note" }, ` ${ORIGINS[origin]}`),
+          ),
+        ]),
+      ["Restart order", `${application.restart_order}: ${application.restart_order_reason}`],
+      application.celery && ["Celery", application.celery],
+      application.consumed.length > 0 && ["Default queues", application.consumed.join(", ")],
+      application.worker_options.length > 0 && ["Application's worker options", application.worker_options.join(", ")],
+      application.tasks.length > 0 && ["Tasks", h("span", { class: "setting-value" }, application.tasks.join(", "))],
+    ]),
+    h("p", { class: "row-more" }, again),
+  ];
+}
