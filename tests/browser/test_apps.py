@@ -110,6 +110,7 @@ def test_the_review_knows_the_pool_of_each_instance(workshop, open_page):
     assert (found["adjusting"], found["restarting"]) == (["prefork"], ["threads"])
 
 
+@pytest.mark.rare
 def test_a_change_names_the_workers_that_restart(workshop, open_page):
     workshop.put("/redo/")
     workshop.put("/redo/instances/redone/")

@@ -191,6 +191,7 @@ def test_a_change_is_shown_before_it_is_made_and_never_over_another(workshop, op
     assert workshop.instance("edit", "editor")["own"] == ["is_enabled"]
 
 
+@pytest.mark.rare
 def test_many_are_found_by_filters_and_told_at_once(workshop, open_page):
     for number in range(12):
         labels = {"zone": "a"} if number % 2 else {}

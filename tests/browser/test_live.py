@@ -110,6 +110,7 @@ def test_what_a_queue_could_not_tell_it_tells_by_its_next_figures(workshop, open
     expect(page.locator(".failed")).to_have_count(0)
 
 
+@pytest.mark.rare
 def test_the_chart_shows_the_first_tasks_of_a_cluster_at_once(workshop, open_page):
     page = open_page(workshop)
     page.evaluate(

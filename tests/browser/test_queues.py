@@ -65,6 +65,7 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     assert workshop.get("/post/queues/") == ["taken"]
 
 
+@pytest.mark.rare
 def test_a_purge_that_would_take_more_than_was_shown_is_refused(workshop, open_page):
     workshop.put("/surge/")
     workshop.put("/surge/queues/hour/")

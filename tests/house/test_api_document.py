@@ -1,7 +1,6 @@
 """The description of the API is one that other programs can read."""
 
 import pytest
-from openapi_spec_validator import OpenAPIV31SpecValidator
 
 from tests.api.branch import FakeBranch
 
@@ -9,6 +8,8 @@ from tests.api.branch import FakeBranch
 @pytest.mark.slow
 @pytest.mark.rare
 def test_the_description_is_valid_openapi():
+    from openapi_spec_validator import OpenAPIV31SpecValidator  # noqa: PLC0415 - slow to import
+
     branch = FakeBranch()
     document = branch.client.get("/openapi.json").json
     branch.stop()
