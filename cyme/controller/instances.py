@@ -5,7 +5,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from cyme.application.released import next_spec
@@ -17,27 +17,13 @@ from cyme.controller.proposals import Judge, queues_after
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import (
-    Conflict,
-    CymeError,
-    DeadlineExceeded,
-    NotOwner,
-    WorkerStartFailed,
-)
+from cyme.errors import Conflict, CymeError, DeadlineExceeded, NotOwner, WorkerStartFailed
 from cyme.greenlets.background_pool import BackgroundPool
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import spec_with, what_changed
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes
-from cyme.models.records import (
-    App,
-    AppName,
-    BranchId,
-    Instance,
-    InstanceName,
-    Queue,
-    WorkerSpec,
-)
+from cyme.models.records import App, AppName, BranchId, Instance, InstanceName, Queue, WorkerSpec
 from cyme.models.status import NO_SUCCESSOR
 from cyme.peers.remote import remote
 
@@ -50,7 +36,6 @@ LOAD_PART = 0.7
 LOADED_S = 660.0
 
 
-@dataclass(eq=False, repr=False)
 class Instances(UseCases):
     """Instances: Celery workers, each run by the branch that owns it."""
 
@@ -303,14 +288,14 @@ class Instances(UseCases):
             )
         restart, action = partial(self._supervisor.restart, name), "restart requested"
         if self._supervisor.status(name).pids:
-            told = next_spec(self._records, instance)
+            spec = next_spec(self._records, instance)
             if name in self._loading:  # that load may hang on code that has since been fixed
-                self._applications.break_off(told)
+                self._applications.break_off(spec)
             try:
-                self._applications.load_here(told, LOAD_PART * timeout_s)
+                self._applications.load_here(spec, LOAD_PART * timeout_s)
             except DeadlineExceeded:
                 action += ", which waits until its application is loaded,"
-                later = partial(self._restart_once_loaded, instance, told)
+                later = partial(self._restart_once_loaded, instance, spec)
                 restart = partial(self._background.run, later)
                 self._loading.add(name)
             except WorkerStartFailed as exc:
@@ -320,9 +305,9 @@ class Instances(UseCases):
         self._writes.record("instance.restart-asked", caller, action, app=app, instance=name)
         restart()
 
-    def _restart_once_loaded(self, instance: Instance, told: WorkerSpec) -> None:
+    def _restart_once_loaded(self, instance: Instance, spec: WorkerSpec) -> None:
         try:
-            self._applications.load_here(told, LOADED_S)
+            self._applications.load_here(spec, LOADED_S)
         except CymeError as exc:
             why = f"its worker is not restarted and keeps running unchanged: {exc.detail}"
             self._journal.record("instance.withheld", why, app=instance.app, instance=instance.name)

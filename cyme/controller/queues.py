@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge
@@ -22,7 +21,6 @@ QUEUES_PER_APP_MAX = 10_000
 QUEUES_PAUSED_MAX = 1_000
 
 
-@dataclass(eq=False, repr=False)
 class Queues(UseCases):
     """An app declares queues, and its instances refer to them by name."""
 
@@ -45,7 +43,7 @@ class Queues(UseCases):
         self._applications.learn_queue(app, name)
         return self._find.queue(app, name)
 
-    def told(self, app: str, name: str) -> Queue:
+    def explicit(self, app: str, name: str) -> Queue:
         """Return Cyme's own declaration of a queue, ignoring the app's application."""
         queue = self._records.queue(self._find.app(app).name, name)
         if queue is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from math import inf
 from typing import Any, Final
 
@@ -14,7 +15,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import BrokerRefused, CymeError, NotFound, Remedy, TooLarge
 from cyme.features.limits.rules import KIND, LIMITS_PER_APP_MAX, changed_limit, limits_in
-from cyme.greenlets.gather import for_all
+from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
@@ -56,7 +57,6 @@ class _Reading:
         return now - self.at < (SETTLED_FRESH_S if is_settled else fresh_s)
 
 
-@dataclass(eq=False, repr=False)
 class AppLimits(UseCases):
     _limit_reader: LimitReader
 
@@ -97,7 +97,7 @@ class AppLimits(UseCases):
         """Create a limit, or change some of its fields."""
         require(caller, Role.OPERATOR, "change limits")
         deadline = self._deadlines.after(timeout_s)
-        self._check_permissions(app, self.proposal(app, task, changes), timeout_s)
+        self._check_broker(app, self.proposal(app, task, changes), timeout_s)
         with self._writes.holding(KIND, app, task, deadline):
             record, before = self._find.app(app), self._policy(app, task)
             check_match(KIND, before, if_match)
@@ -110,9 +110,11 @@ class AppLimits(UseCases):
         self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
         return Written(policy, created=before is None, changed=True)
 
-    def _check_permissions(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
+    def _check_broker(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
         """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
         broker, timeout_s = self._find.broker_of(self._find.app(app)), min(CHECK_S, timeout_s / 2)
+        if not broker.kind.has_limits:
+            raise broker.kind.refusal("Limits")
         try:
             ask = self.check_limit_here
             self._leaders.ask(broker, ask, timeout_s=timeout_s, app=app, task=limit.task)
@@ -142,7 +144,7 @@ class AppLimits(UseCases):
 
     def warning(self, app: str, task: str) -> str:
         """Return why a limit may have no effect; empty if no reason is known."""
-        application = self._records.find_application(self._find.app(app).spec)
+        application = self._records.application(self._find.app(app).spec)
         if application is not None and application.tasks and task not in application.tasks:
             return f"The application of {app} has no task named {task!r}."
         if application is not None and task in application.own_strategies:
@@ -154,10 +156,11 @@ class AppLimits(UseCases):
 
     def cost_warning(self, app: str, limit: TaskLimit) -> str:
         """Return why a limit is costly on the app's broker; empty if it is not."""
-        if not (limit.rate and limit.per and self._find.broker_of(self._find.app(app)).is_amqp):
+        kind = self._find.broker_of(self._find.app(app)).kind
+        if not (limit.rate and limit.per and kind.has_costly_rates):
             return ""
         return (
-            f"On RabbitMQ, a rate for each {limit.per} needs two durable queues for each value, "
+            f"On {kind.name}, a rate for each {limit.per} needs two durable queues for each value, "
             "and one of them stays for the rate's period. For more than some hundred values, "
             "limit the tasks at once instead, or use Redis as the broker."
         )
@@ -176,25 +179,10 @@ class AppLimits(UseCases):
         """Return the apps that have, or had, a limit."""
         return [each.name for each in self._records.apps() if self.all(each.name, removed=True)]
 
-    def usages(
-        self, apps: Sequence[str], *, timeout_s: float, refusals: dict[str, str] | None = None
-    ) -> dict[str, Sequence[LimitUsage]]:
-        """Return the figures of several apps; an app whose broker does not answer is left out.
-
-        Args:
-            refusals: Gets the reason for each app whose broker does not permit limits.
-        """
-        found = {}
-
-        def read(app: str) -> None:
-            try:
-                found[app] = self.usage(app, timeout_s=timeout_s)
-            except CymeError as exc:
-                if refusals is not None and isinstance(exc, BrokerRefused):
-                    refusals[app] = exc.detail
-
-        for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
-        return found
+    def usages(self, apps: Sequence[str], timeout_s: float) -> Results[str, Sequence[LimitUsage]]:
+        """Return the figures of several apps, and the errors of their brokers."""
+        read = partial(self.usage, timeout_s=timeout_s)
+        return for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
 
     @remote(writes=False)
     def limit_usage_here(self, app: str, *, timeout_s: float) -> tuple[LimitUsage, ...]:

@@ -13,6 +13,7 @@ from cyme.features.diagnosis.rules.inputs import (
     UnrunTask,
     WorkerFacts,
 )
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 
@@ -32,7 +33,7 @@ def scheduled(in_s, uuid="t3", name="mail", **facts):
     return HeldTask(uuid=uuid, name=name, holding=Holding.SCHEDULED, eta=NOW + in_s, **facts)
 
 
-def worker(name="w1", *tasks, queues=("orders",), answers=True, said=None, **facts):
+def worker(name="w1", *tasks, queues=("orders",), answers=True, has=None, **facts):
     """A worker that runs and answers, with the tasks that it holds."""
     answer = WorkerAnswer(
         queues=queues,
@@ -50,7 +51,7 @@ def worker(name="w1", *tasks, queues=("orders",), answers=True, said=None, **fac
         state_s=HOUR_S,
         **{
             "slots": 1,
-            "answer": replace(answer, **(said or {})) if answers else None,
+            "answer": replace(answer, **(has or {})) if answers else None,
             "seen": () if answers else tasks,
         }
         | facts,
@@ -61,13 +62,13 @@ def down(state, name="w1", **facts):
     return worker(name, answers=False, state=state, reason="so it is", **facts)
 
 
-def facts(*workers, depth=5, driver="amqp", tasks=(), usual_s=None, queue=None, **more):
+def facts(*workers, depth=5, kind=RABBITMQ, tasks=(), usual_s=None, queue=None, **more):
     consumers = sum("orders" in each.queues and each.runs for each in workers)
-    known = {"consumers": consumers if driver == "amqp" else None, **(queue or {})}
+    known = {"consumers": consumers if kind.counts_consumers else None, **(queue or {})}
     return Facts(
         now=NOW,
         broker="amqp://mq//",
-        driver=driver,
+        kind=kind,
         queues=(QueueFacts(name="orders", app="shop", depth=depth, **known),),
         workers=workers,
         tasks=tasks,
@@ -120,7 +121,7 @@ STUCK = {
         "cyme create queue letters -a shop && cyme create consumer w2 letters",
     ),
     "somebody paused the queue": (
-        facts(worker(said={"queues": ("dq.w1",)}), queue={"is_paused": True, "consumers": 0}),
+        facts(worker(has={"queues": ("dq.w1",)}), queue={"is_paused": True, "consumers": 0}),
         Cause.QUEUE_PAUSED, "orders is paused.", "cyme resume orders -a shop",
     ),
     "somebody consumes from a name with a slip": (
@@ -128,7 +129,7 @@ STUCK = {
         Cause.NO_CONSUMER, "w1 consumes from order.", "cyme create consumer w1 orders",
     ),
     "a worker runs without the consumer that it is to have": (
-        facts(worker(said={"queues": ("mails",)}), queue={"consumers": 0}),
+        facts(worker(has={"queues": ("mails",)}), queue={"consumers": 0}),
         Cause.NO_CONSUMER, "w1 is running, but does not consume from orders", "cyme restart w1",
     ),
     "the only slot is busy": (
@@ -189,7 +190,7 @@ STUCK = {
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
     "a worker takes nothing, though its tasks have rate limits": (
-        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}), driver="redis"),
+        facts(worker("w1", has={"rate_limits": {"mail": "1/m"}}), kind=REDIS),
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
     "no worker knows the task": (
@@ -206,18 +207,18 @@ STUCK = {
         Cause.CONSUMER_TIMEOUT, "redelivers tasks that w1", "rabbitmqctl",
     ),
     "a task outlasts the visibility_timeout of Redis": (
-        facts(worker("w1", active(2 * HOUR_S)), depth=0, driver="redis"),
+        facts(worker("w1", active(2 * HOUR_S)), depth=0, kind=REDIS),
         Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 60 min", "cyme describe app shop",
     ),
     "a countdown outlasts it": (
         facts(
-            worker("w1", scheduled(60.0), said={"visibility_timeout_s": 5.0}),
-            depth=0, driver="redis",
+            worker("w1", scheduled(60.0), has={"visibility_timeout_s": 5.0}),
+            depth=0, kind=REDIS,
         ),
         Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 5 s", "cyme describe app shop",
     ),
     "two workers have the same task": (
-        facts(worker("w1", active(60.0)), worker("w2", active(5.0)), depth=0, driver="redis"),
+        facts(worker("w1", active(60.0)), worker("w2", active(5.0)), depth=0, kind=REDIS),
         Cause.VISIBILITY_TIMEOUT, "delivers mail again while w1 still has it",
         "cyme describe app shop",
     ),
@@ -227,12 +228,12 @@ STUCK = {
         "cyme scale shop 4 --like w1",
     ),
     "a rate limit fills a worker": (
-        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, seen=(reserved(),), took_s=60.0)),
+        facts(worker("w1", has={"rate_limits": {"mail": "1/m"}}, seen=(reserved(),), took_s=60.0)),
         Cause.PREFETCH_FULL, "The rate limit of mail (1/m) slows down w1.",
         "cyme scale shop 4 --like w1",
     ),
     "a rate limit may fill a worker whose events do not come": (
-        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, is_heard=False)),
+        facts(worker("w1", has={"rate_limits": {"mail": "1/m"}}, is_heard=False)),
         Cause.PREFETCH_FULL, "The rate limit of mail", "cyme scale shop 4 --like w1",
     ),
     "a task crashes each worker that runs it": (
@@ -241,7 +242,7 @@ STUCK = {
     ),
     "a worker was killed, and Redis keeps its tasks": (
         facts(
-            worker(), depth=0, driver="redis", stranded=(troubled(queue="orders", at_s=720.0),)
+            worker(), depth=0, kind=REDIS, stranded=(troubled(queue="orders", at_s=720.0),)
         ),
         Cause.TASKS_STRANDED, (
             "w1 ended with 1 task of orders unacknowledged; Redis delivers them again"
@@ -341,7 +342,7 @@ WELL = {
     "a message has just come to an idle worker": facts(worker("w1", took_s=0.1)),
     "it was empty a moment ago": facts(worker("w1"), queue={"depth_before": 0}),
     "its worker is just told to consume from it": facts(
-        worker(said={"queues": ("mails",)}, changed_s=2.0), queue={"consumers": 0}
+        worker(has={"queues": ("mails",)}, changed_s=2.0), queue={"consumers": 0}
     ),
     "workers that Cyme does not manage consume from it": facts(queue={"consumers": 2}),
     "others do, while ours is stopped": facts(
@@ -354,7 +355,7 @@ WELL = {
         worker("w1", active(1.0), reserved()), worker("w2"), depth=0
     ),
     "a task that was acknowledged runs for hours": facts(
-        worker("w1", active(2 * HOUR_S, is_acknowledged=True)), depth=0, driver="redis"
+        worker("w1", active(2 * HOUR_S, is_acknowledged=True)), depth=0, kind=REDIS
     ),
     "tasks of another queue came back": facts(
         worker(), depth=0, tasks=(troubled(deliveries=9, queue="mails"),)
@@ -364,7 +365,7 @@ WELL = {
     ),
     "a task that waited at a killed worker runs at another one": facts(
         worker("w1", active(60.0), answers=False), worker("w2", active(9.0)),
-        depth=0, driver="redis", tasks=(troubled(uuid="t1", deliveries=2),),
+        depth=0, kind=REDIS, tasks=(troubled(uuid="t1", deliveries=2),),
     ),
     "a task came back once": facts(worker(failures=1), tasks=(troubled(deliveries=2),), depth=0),
     "a task was not known an hour ago": facts(
@@ -379,7 +380,7 @@ def test_a_queue_that_is_not_stuck_has_no_cause(name):
 
 
 def test_what_is_concluded_is_no_fact_and_comes_after_what_was_seen():
-    found = diagnose(facts(driver="redis"))
+    found = diagnose(facts(kind=REDIS))
     assert not found.findings[0].is_certain
     assert "No managed worker consumes" in found.findings[0].reason
     assert "unmanaged workers consume from orders" in found.unknown[0]
@@ -400,13 +401,13 @@ def test_what_is_concluded_is_no_fact_and_comes_after_what_was_seen():
         (0, "orders is empty, 195 tasks done in the last minute."),
     ],
 )
-def test_a_queue_that_drains_is_told_with_how_long_that_takes(depth, state):
+def test_a_queue_that_drains_is_reported_with_how_long_that_takes(depth, state):
     queue = QueueFacts(name="orders", depth=depth, done_lately=195, out_rate=3.0, in_rate=1.0)
     assert diagnose(replace(facts(worker("w1")), queues=(queue,))).state == state
 
 
-def test_it_is_told_what_was_ruled_out_how_things_are_and_what_is_not_known():
-    told = diagnose(
+def test_it_lists_what_was_ruled_out_how_things_are_and_what_is_not_known():
+    diagnosed = diagnose(
         replace(
             facts(worker("w1"), worker("w2"), depth=0),
             queues=(
@@ -417,11 +418,11 @@ def test_it_is_told_what_was_ruled_out_how_things_are_and_what_is_not_known():
             gaps=("the state of w3",),
         )
     )
-    assert "w1 and w2 run" in told.ruled_out
-    assert "the broker answers and accepts messages" in told.ruled_out
-    assert told.state == "3 messages in orders, 12 tasks done in the last minute."
-    assert "the state of w3" in told.unknown
-    assert told.unknown[-2:] == (
+    assert "w1 and w2 run" in diagnosed.ruled_out
+    assert "the broker answers and accepts messages" in diagnosed.ruled_out
+    assert diagnosed.state == "3 messages in orders, 12 tasks done in the last minute."
+    assert "the state of w3" in diagnosed.unknown
+    assert diagnosed.unknown[-2:] == (
         "how many messages wait in mails: it does not exist on the broker yet",
         "how many messages wait in q0, q1, q2, q3, q4 and 4 more: there are too many",
     )
@@ -472,13 +473,13 @@ def test_the_answer_is_one_sentence():
     assert "could not find out" in together([well, Diagnosis(is_whole=False)]).summary
 
 
-def test_nothing_is_told_twice():
+def test_nothing_is_reported_twice():
     part = diagnose(facts(down(InstanceState.STOPPED)))
     assert together([part, part]).findings == part.findings
     assert together([]) == Diagnosis()
 
 
-def test_a_worker_that_hangs_is_told_once_for_all_its_queues():
+def test_a_worker_that_hangs_is_reported_once_for_all_its_queues():
     hangs = worker(answers=False, is_silent=True, slots=20, queues=("mails", "orders"))
     known = facts(hangs)
     also = replace(known.queues[0], name="mails", depth=0)

@@ -9,7 +9,7 @@ import time
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 import gevent
@@ -106,7 +106,6 @@ _BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_
 _DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
 
 
-@dataclass(eq=False, repr=False)
 class BrokerFactFinder(UseCases):
     _events: Events
     _cluster_facts: ClusterFactFinder
@@ -195,7 +194,7 @@ class BrokerFactFinder(UseCases):
         workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
         apps = {app for names in asked.there.queues.values() for app in names}
         records = filter(None, map(self._records.app, apps))
-        applications = filter(None, (self._records.find_application(each.spec) for each in records))
+        applications = filter(None, (self._records.application(each.spec) for each in records))
         names = {name for each in applications for name in each.tasks}
         unmanaged = [
             each
@@ -205,7 +204,7 @@ class BrokerFactFinder(UseCases):
         return Facts(
             now=now,
             broker=asked.broker.masked_url,
-            driver=_driver(asked.broker),
+            kind=asked.broker.kind,
             rabbitmq_version=inspection.rabbitmq_version,
             queues=tuple(_with_done(each, workers, seen, now) for each in queues),
             instances=asked.instances,
@@ -244,13 +243,7 @@ class BrokerFactFinder(UseCases):
     def _without_broker(self, broker: Broker, failure: str) -> Facts:
         url, now = broker.masked_url, self._clock.wall()
         since = next((each.since for each in self._alerts() if each.subject == url), now)
-        return Facts(
-            now=now,
-            broker=url,
-            driver=_driver(broker),
-            failure=failure,
-            failure_s=now - since,
-        )
+        return Facts(now=now, broker=url, kind=broker.kind, failure=failure, failure_s=now - since)
 
     def _unwatched(self, asked: Asked) -> tuple[str, ...]:
         """Return the gaps in the facts if the broker's event leader is another, silent branch."""
@@ -274,21 +267,17 @@ class BrokerFactFinder(UseCases):
         for each in running:
             if (url := self._backend_of(each)) is not None:
                 users.setdefault(url, []).append(each)
-        found: list[BackendFault] = []
 
-        def check(url: str) -> None:
-            first = users[url][0]
-            with suppress(CymeError):  # its branch is unreachable, or runs an older Cyme
-                fault = self._owners.ask(
-                    first, self.backend_fault_here, instance=first.name, timeout_s=2 * BACKEND_S
-                )
-                for app in sorted({each.app for each in users[url]}) if fault else ():
-                    names = tuple(each.name for each in users[url] if each.app == app)
-                    found.append(
-                        BackendFault(url=masked(url), fault=fault, app=app, instances=names)
-                    )
+        def check(url: str) -> str:
+            first, call = users[url][0], self.backend_fault_here
+            return self._owners.ask(first, call, instance=first.name, timeout_s=2 * BACKEND_S)
 
-        for_all(users, check, at_once_max=AT_A_TIME, timeout_s=BACKEND_S + 0.3)
+        faults = for_all(users, check, at_once_max=AT_A_TIME, timeout_s=BACKEND_S + 0.3)
+        found = []
+        for url, fault in faults.items():
+            for app in sorted({each.app for each in users[url]}) if fault else ():
+                names = tuple(each.name for each in users[url] if each.app == app)
+                found.append(BackendFault(url=masked(url), fault=fault, app=app, instances=names))
         return tuple(found)
 
     @remote(writes=False)
@@ -305,7 +294,7 @@ class BrokerFactFinder(UseCases):
 
     def _application_of(self, instance: Instance) -> Application | None:
         app = self._records.app(instance.app)
-        return self._records.find_application(wanted_spec(self._records, instance, app))
+        return self._records.application(wanted_spec(self._records, instance, app))
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)
@@ -329,14 +318,14 @@ class BrokerFactFinder(UseCases):
         for each in instances:
             nodes.setdefault(self._find.broker_of(each), []).append(each.node)
         asking = {
-            broker: gevent.spawn(self._inspections.inspect, broker, its, timeout_s=INSPECT_S)
-            for broker, its in (nodes or {asked.broker: []}).items()
+            broker: gevent.spawn(self._inspections.inspect, broker, names, timeout_s=INSPECT_S)
+            for broker, names in (nodes or {asked.broker: []}).items()
         }
         parts: dict[Broker, Inspection] = {broker: each.get() for broker, each in asking.items()}
         for broker, part in parts.items():
             if part.failure:
                 return part, broker
-        workers = {node: its for part in parts.values() for node, its in part.workers.items()}
+        workers = {node: answer for part in parts.values() for node, answer in part.workers.items()}
         return replace(next(iter(parts.values())), workers=workers), None
 
     def _worker(
@@ -393,23 +382,16 @@ class BrokerFactFinder(UseCases):
             if len(known) > STACKS_KEPT_MAX:
                 known.popitem(last=False)
 
-        for_all(unread[:STACKS_MAX], read, at_once_max=STACKS_MAX, timeout_s=timeout_s)
+        for_all(unread[:STACKS_MAX], read, timeout_s=timeout_s)
         return frozenset(uuid for uuid in suspects if uuid in known and known[uuid][1])
 
     def _with_histories(
         self, workers: Sequence[WorkerFacts], names: Collection[str], *, timeout_s: float
     ) -> list[WorkerFacts]:
         """Return the workers, with the recent history of the instances in ``names``."""
-        found: dict[str, WorkerFacts] = {}
-
-        def ask(worker: WorkerFacts) -> None:
-            try:
-                found[worker.instance] = self._with_history(worker)
-            except CymeError:
-                return  # the diagnosis only lacks some evidence
-
-        wanted = [each for each in workers if each.instance in names]
-        for_all(wanted[:HISTORIES_MAX], ask, at_once_max=HISTORIES_MAX, timeout_s=timeout_s)
+        by_name = {each.instance: each for each in workers}
+        wanted = [name for name in by_name if name in names][:HISTORIES_MAX]
+        found = for_all(wanted, lambda name: self._with_history(by_name[name]), timeout_s=timeout_s)
         return [found.get(each.instance, each) for each in workers]
 
     def _with_history(self, worker: WorkerFacts) -> WorkerFacts:
@@ -449,7 +431,8 @@ def _doubtful(
 ) -> frozenset[str]:
     """Return the instances whose history may explain why a queue is stuck."""
     had_trouble = {each.instance for each in tasks}
-    filled = {each.name for each in queues if each.depth} if asked.broker.is_amqp else ()
+    may_time_out = asked.broker.kind.has_consumer_timeout
+    filled = {each.name for each in queues if each.depth and may_time_out}
     return frozenset(
         each.instance
         for each in workers
@@ -457,10 +440,6 @@ def _doubtful(
         or (each.runs and not each.queues.isdisjoint(filled))
         or (each.reserved and not each.active)
     )
-
-
-def _driver(broker: Broker) -> str:
-    return "amqp" if broker.is_amqp else "redis"
 
 
 def _with_done(
