@@ -217,7 +217,6 @@ def test_much_that_differs_is_sent_in_several_messages_of_whole_buckets(monkeypa
         assert sorted(message.summaries) == sorted(a.table.summaries(message.buckets))
 
 
-@pytest.mark.rare
 def test_a_bucket_that_is_too_large_is_sent_in_parts_that_hide_nothing_of_the_other(monkeypatch):
     monkeypatch.setattr(sync, "SUMMARIES_MAX", 20)
     mine, theirs = _apps(2000, prefix="m"), _apps(100, prefix="t")
