@@ -17,6 +17,13 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
 
 
+@pytest.fixture
+def rabbitmq_url():
+    """Yield a virtual host for one test, because tests declare the same queues in other ways."""
+    with servers.rabbitmq() as url:
+        yield url
+
+
 @pytest.fixture(params=BROKERS)
 def url(request):
     return request.getfixturevalue(f"{request.param}_url")
@@ -31,6 +38,9 @@ def hold(shop, **options):
     shop.send("holder", "holder", held=True, options=options)
     shop.until(lambda: "holder" in started(shop))
 
+
+#: A task must reach its line within this many seconds, also on a busy machine.
+EXPIRES_S = 8
 
 TWO_QUEUES = """
 media = Exchange("media", type="topic")
@@ -77,9 +87,9 @@ def test_a_rejected_task_is_a_dead_letter_under_its_routing_key(rabbitmq_url, tm
         shop.start("prefork")
         hold(shop, **sent_to("clip.low"))
         shop.send("bad", then="reject", tries=2, options=sent_to("clip.low"))
-        shop.send("late", options={**sent_to("clip.low"), "expires": 1})
+        shop.send("late", options={**sent_to("clip.low"), "expires": EXPIRES_S})
         shop.until(lambda: shop.usage() == (1, 2))
-        shop.stays(lambda: shop.usage() in {None, (1, 2)}, 1)
+        shop.stays(lambda: shop.usage() in {None, (1, 2)}, EXPIRES_S)
         shop.open("holder")
         letters = []
 
@@ -182,10 +192,7 @@ def forbidding(kind, request, directory):
         names = [".*" if may else r"^(?!cyme\.limit\.)"] * 3
         servers.rabbitmqctl("set_permissions", "-p", parts.path[1:], parts.username, *names)
 
-    try:
-        yield url, permit
-    finally:
-        permit(True)  # the other tests share this virtual host
+    yield url, permit
 
 
 @pytest.mark.rare

@@ -7,7 +7,7 @@ import pytest
 from celery import chain
 
 from cyme.inside.worker.limits.permits import GRACE_S
-from tests.inside.limited_shop import WAIT_S, opened
+from tests.inside.limited_shop import opened
 from tests.system.marks import BROKERS, RABBITMQ, REDIS
 from tests.waiting import eventually
 
@@ -54,11 +54,12 @@ def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_pat
         shop.set_limit(at_once=2)  # the task that runs counts under the new limit, too
         shop.until(lambda: shop.usage() == (2, 18) and len(shop.names("start")) >= 3)
         shop.stays(lambda: len(shop.names("start")) == 3, 0.5)
-        shop.set_limit(at_once=None, starts=4, period_s=1.0)
+        shop.set_limit(at_once=None, starts=4, period_s=3.0)
         shop.open("secret-a")
         shop.until(lambda: len(shop.names("start")) >= 12)
         starts = [each[2] for each in shop.notes("start")][3:12]
-        assert min(later - first for first, later in zip(starts, starts[4:], strict=False)) > 0.7
+        # A task notes its start some time after it got the permit, longer on a busy machine.
+        assert min(later - first for first, later in zip(starts, starts[4:], strict=False)) > 2.1
         shop.set_limit(starts=1, period_s=3600.0)
         shop.stays(lambda: len(shop.names("start")) < 21, 0.5)
         shop.set_limit()
@@ -80,7 +81,7 @@ def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path)
         os.killpg(holder, signal.SIGCONT)
         shop.proxy.cut()
         shop.stays(lambda: len(shop.notes("start")) == 1, GRACE_S + 1.5)
-        assert eventually(shop.usage, WAIT_S) == (1, 3)
+        shop.until(lambda: shop.usage() == (1, 3))
         os.kill(holder, signal.SIGKILL)
         shop.until(lambda: len(shop.notes("start")) == 2)
         shop.open()

@@ -193,7 +193,8 @@ def site(room, broker):
                 *("--cluster", room.name, "--broker", urlunsplit(parts._replace(netloc=netloc))),
                 *("--bind", f"127.0.0.1:{port}", "--advertise", "127.0.0.2"),
             )
-            branches.append(Branch(room / name, options, name))
+            # The test measures how late runs are, so the branches have real time.
+            branches.append(Branch(room / name, options, name, timer_factor=1.0))
             stack.callback(branches[-1].clean_up)
         runs = room / "runs"
         runs.touch()
