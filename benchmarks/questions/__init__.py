@@ -1,4 +1,4 @@
-"""The questions: functions that measure, each with the bars that its figures are held to."""
+"""The questions: functions that measure, each with the bars for its figures."""
 
 from collections.abc import Callable, Mapping
 
@@ -19,6 +19,7 @@ from benchmarks.run import Run
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     api.read: {"Cyme, reads/s beside bare falcon, reads/s": "median >= 0.7"},
     api.write: {},
+    branch.start: {},
     branch.footprint: {
         "resident with 0 instances, MB": "max <= 80",
         "resident with 20 instances, MB": "max <= 80",

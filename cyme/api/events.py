@@ -11,15 +11,15 @@ import falcon
 import msgspec
 from msgspec import Meta
 
-import cyme
 from cyme.api.auth import still_welcome
 from cyme.api.inputs import Flag, Name, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import in_turns, reply
+from cyme.api.replies import cooperatively, reply
 from cyme.api.streaming.broadcaster import Broadcaster, StreamListener
 from cyme.api.streaming.frames import EventReply, event_frame, hello_frame
-from cyme.branch.use_cases import Controller
-from cyme.events.event import Cursor, Event, EventFilter, Mark, mark_of
+from cyme.events.event import Cursor, Event, EventFilter, EventId, parse_event_id
+from cyme.service.service import Service
+from cyme.version import __version__
 
 MEDIA_TYPE = "text/event-stream"
 
@@ -70,7 +70,7 @@ class EventParameters(msgspec.Struct, kw_only=True):
 
 
 class EventsResource(Resource):
-    def __init__(self, service: Controller, streams: Broadcaster) -> None:
+    def __init__(self, service: Service, streams: Broadcaster) -> None:
         super().__init__(service)
         self._streams = streams
 
@@ -100,7 +100,7 @@ class EventsResource(Resource):
         if is_list or (falcon.MEDIA_JSON in accepts and MEDIA_TYPE not in accepts):
             limit = LISTED if given.get("limit") is None else given["limit"]
             past = self._service.feed.history(wanted, limit, timeout_s=HISTORY_TIMEOUT_S).events
-            return [reply(EventReply, each) for each in in_turns(past)]
+            return [reply(EventReply, each) for each in cooperatively(past)]
         req.resp.content_type = MEDIA_TYPE
         # Without this header, nginx would buffer the stream.
         req.resp.set_header("X-Accel-Buffering", "no")
@@ -129,7 +129,7 @@ class EventsResource(Resource):
                 release=held.pop_all().close,
             )
         first = hello_frame(
-            self._service.branches.branch_id, cyme.__version__, self._service.events.now()
+            self._service.branches.branch_id, __version__, self._service.events.now()
         )
         req.resp.stream = self._streams.offer(listener, first + b"".join(map(event_frame, past)))
 
@@ -138,27 +138,27 @@ class EventsResource(Resource):
     ) -> tuple[int, dict[str, Cursor] | None, Sequence[Event]]:
         """Return a stream's start in the feed, the cursors it has, and its first events."""
         feed = self._service.feed
-        mark = mark_of(req.env.get("HTTP_LAST_EVENT_ID", ""))
+        last_id = parse_event_id(req.env.get("HTTP_LAST_EVENT_ID", ""))
         position = feed.position
-        seen = feed.position_of(mark.branch, mark.cursor) if mark is not None else None
+        seen = feed.position_of(last_id.branch, last_id.cursor) if last_id is not None else None
         if seen is not None:
             return seen, None, ()
-        limit = _count_first(req.given, mark)
+        limit = _count_first(req.given, last_id)
         if not limit:
             return position, None, ()
-        since = wanted.since if mark is None else mark.at - OVERLAP_S
+        since = wanted.since if last_id is None else last_id.at - OVERLAP_S
         history = feed.history(replace(wanted, since=since), limit, timeout_s=HISTORY_TIMEOUT_S)
-        past = [each for each in history.events if mark is None or _is_after(each, mark)]
+        past = [each for each in history.events if last_id is None or _is_after(each, last_id)]
         return position, history.cursors, past
 
 
-def _count_first(given: Mapping[str, Any], mark: Mark | None) -> int:
+def _count_first(given: Mapping[str, Any], last_id: EventId | None) -> int:
     limit: int | None = given.get("limit")
-    if limit is not None and mark is None:
+    if limit is not None and last_id is None:
         return limit
-    return EVENTS_MAX if mark is not None or given.get("since") is not None else 0
+    return EVENTS_MAX if last_id is not None or given.get("since") is not None else 0
 
 
-def _is_after(event: Event, mark: Mark) -> bool:
-    """Return whether an event may be new to a client whose last event is ``mark``."""
-    return event.branch != mark.branch or event.cursor > mark.cursor
+def _is_after(event: Event, last_id: EventId) -> bool:
+    """Return whether an event may be new to a client whose last event is ``last_id``."""
+    return event.branch != last_id.branch or event.cursor > last_id.cursor

@@ -13,12 +13,12 @@ from cyme.api.auth import Authenticator
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok
 from cyme.api.sessions import check_csrf, is_secure
-from cyme.branch.use_cases import Controller
 from cyme.build import build_version
 from cyme.errors import InvalidRequest, NotAuthenticated
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.http.problems import Refusal
 from cyme.models.access import Caller
+from cyme.service.service import Service
 
 #: A failed login is answered after this delay, in seconds. If ``DELAYED_MAX`` are already delayed,
 #: it is answered at once.
@@ -27,8 +27,8 @@ DELAYED_MAX = 50
 
 #: Rate limit for the login and logout events of one token: the burst size, and events per second.
 #: It keeps one user from pushing the events of others out of the journal.
-_TOLD_AT_ONCE_MAX = 20
-_TOLD_PER_S = 1 / 60
+_EVENTS_AT_ONCE_MAX = 20
+_EVENTS_PER_S = 1 / 60
 _NAMES_MAX = 2_000
 
 _TOKEN_CHARS_MAX = 512
@@ -65,7 +65,7 @@ class LoginResource(Resource):
     reduces noise.
     """
 
-    def __init__(self, service: Controller, authenticator: Authenticator) -> None:
+    def __init__(self, service: Service, authenticator: Authenticator) -> None:
         super().__init__(service)
         self._authenticator = authenticator
         self._sessions = authenticator.sessions
@@ -88,7 +88,7 @@ class LoginResource(Resource):
             self._refuse(req.env)
         self._sessions.end(req.env)
         session, cookie = self._sessions.begin(token, secure=is_secure(req.env))
-        self._tell("session.began", caller, f"{caller.name} logged in to the page")
+        self._record_event("session.began", caller, f"{caller.name} logged in to the page")
         req.resp.append_header("Set-Cookie", cookie)
         return self._reply(caller, session.csrf)
 
@@ -98,18 +98,18 @@ class LoginResource(Resource):
         if found is not None:
             session, caller = found
             check_csrf(session, req.env)
-            self._tell("session.ended", caller, f"{caller.name} logged out of the page")
+            self._record_event("session.ended", caller, f"{caller.name} logged out of the page")
         req.resp.append_header("Set-Cookie", self._sessions.end(req.env))
         return Ok()
 
-    def _tell(self, kind: str, caller: Caller, reason: str) -> None:
+    def _record_event(self, kind: str, caller: Caller, reason: str) -> None:
         if len(self._rate_limits) >= _NAMES_MAX:
             self._rate_limits.clear()
         rate_limit = self._rate_limits.setdefault(
-            caller.name, RateLimit(_TOLD_AT_ONCE_MAX, _TOLD_PER_S)
+            caller.name, RateLimit(_EVENTS_AT_ONCE_MAX, _EVENTS_PER_S)
         )
         if rate_limit.take(time.monotonic()):
-            self._service.tell_session(kind, caller, reason)
+            self._service.parts.journal.record(kind, reason, by=caller.name, role=caller.role.label)
 
     def _reply(self, caller: Caller, csrf: str) -> SessionReply:
         return SessionReply(

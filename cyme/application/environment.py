@@ -20,16 +20,16 @@ from cyme.interpreter.programs import COMMAND
 from cyme.models.workers import Launch
 
 #: The variable that identifies a worker and its descendants.
-MARK = "CYME_WORKER"
+MARKER = "CYME_WORKER"
 
 #: The files of a worker. ``celery worker`` itself expands ``%`` in their paths, after ``Node`` did.
 _FILES = {"--pidfile": "worker.pid", "--logfile": "worker.log", "--statedb": "worker.state"}
 
 
-def command_line(launch: Launch, place: Path) -> list[str]:
-    """Return the command line of a worker that has its files in ``place``."""
+def command_line(launch: Launch, directory: Path) -> list[str]:
+    """Return the command line of a worker that has its files in ``directory``."""
     settings = [shlex.quote(f"{setting}={value}") for setting, value in launch.config]
-    files = {option: str(place / name).replace("%", "%%") for option, name in _FILES.items()}
+    files = {option: str(directory / name).replace("%", "%%") for option, name in _FILES.items()}
     node = _PlainNode(
         launch.node,
         cmd="-m celery worker",

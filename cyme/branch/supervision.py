@@ -34,7 +34,7 @@ from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
-from cyme.text.words import names_told
+from cyme.text.words import listed
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 LOGS_PERIOD_S = timer_s(2.0)
 
 #: The period of the log line that lists the workers still finishing their tasks, in seconds.
-WAITING_TOLD_S = 60.0
+WAITING_LOG_PERIOD_S = 60.0
 
 #: A starting worker spends about half of its time waiting for its broker and for the supervisor's
 #: next poll. So it takes more starts than processors to keep the processors busy.
@@ -57,7 +57,7 @@ def start_applications(base: Base) -> KnownApplications:
     file = LastGoodFile(directory / "last-good.json")
     known = KnownApplications(loader, sys.executable, base.clock, base.records, file)
     known.follow_records()
-    base.records.said = known
+    base.records.find_application = known
     base.lifetimes.run(CodeWatch(known, base.journal, base.clock))
     return known
 
@@ -93,9 +93,9 @@ def start_supervisor(
     lifetimes.at_end(partial(workers.stop, PART_STOP_TIMEOUT_S))
     lifetimes.run(PeriodicTask(tend_logs, period_s=LOGS_PERIOD_S, what="rotating the logs"))
     machine = LocalMachine()
-    turns = RestartTurns(cluster.members, base.clock, base.branch_id)
+    turns = RestartTurns(cluster.peers, base.clock)
     lifetimes.run(turns)
-    predecessors = Predecessors(cluster.members, base.branch_id)
+    predecessors = Predecessors(cluster.peers)
     lifetimes.run(predecessors)
     instances = ManagedInstances(
         records=records,
@@ -175,8 +175,8 @@ def _stop_workers(supervisor: Supervisor, settings: Settings) -> None:
     if settings.stop_timeout_s is not None:
         limit_s = settings.stop_timeout_s + settings.kill_timeout_s + PART_STOP_TIMEOUT_S
     deadline = time.monotonic() + limit_s
-    while not supervisor.stop_workers(min(WAITING_TOLD_S, deadline - time.monotonic())):
-        left = names_told(supervisor.running())
+    while not supervisor.stop_workers(min(WAITING_LOG_PERIOD_S, deadline - time.monotonic())):
+        left = listed(supervisor.running())
         if time.monotonic() >= deadline:
             logger.error("not all workers ended within %g s: %s", limit_s, left)
             return

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import gevent
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls
 from cyme.cluster.driver import Driver
 from cyme.cluster.protocol.actions import Settle
@@ -18,6 +17,7 @@ from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId, Instance
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.sync_items import StatusUpdate
+from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 
 
@@ -89,13 +89,13 @@ class ClusterMembers:
         heard_at = self._cluster.heard_at(owner) or self._started_at
         age_s = max(0.0, self._clock.monotonic() - heard_at)
         status_update = self._cluster.status_update(instance.name)
-        told = status_update is not None and (status_update.branch, status_update.epoch) == (
+        is_current = status_update is not None and (status_update.branch, status_update.epoch) == (
             owner,
             instance.epoch,
         )
         if state is None or state not in PRESENT:
-            return self._left_alone(instance, status_update if told else None), age_s
-        if status_update is None or not told:
+            return self._left_alone(instance, status_update if is_current else None), age_s
+        if status_update is None or not is_current:
             return _unknown(f"its branch {owner!r} has not reported it yet"), age_s
         status = InstanceStatus(
             state=status_update.state,

@@ -88,7 +88,7 @@ class Interpreter:
         if self._is_stopped:
             raise WorkerStartFailed("This branch is stopping.")
         cwd = self.directory(workdir)
-        check_place(python, cwd)
+        check_paths(python, cwd)
         try:
             child = spawn(
                 [python, str(COMMAND), *arguments],
@@ -177,12 +177,12 @@ def _inheritable(inherited: Mapping[str, str]) -> dict[str, str]:
             if not name.startswith(_BRANCH_PREFIX) and name not in _BRANCH_ONLY
         },
         # The package setproctitle, where the user has it, would overwrite the environment that
-        # the kernel shows, and with it the mark.
+        # the kernel shows, and with it the marker.
         "SPT_NOENV": "1",
     }
 
 
-def check_place(python: str, workdir: str) -> None:
+def check_paths(python: str, workdir: str) -> None:
     """Make sure that an interpreter and a working directory exist.
 
     Raises:

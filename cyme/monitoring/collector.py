@@ -21,13 +21,12 @@ from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import Application
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.records import PLAIN, BranchId, Broker, Record
 from cyme.models.task_events import TaskEvent, WorkerEvent
-from cyme.monitoring.leader import brokers_in_use
+from cyme.monitoring.leader import brokers_in_use, leader_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
-from cyme.peers.ranking import leader_of
+from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
 from cyme.text.masking import masked_text
 from cyme.timers import timer_s
@@ -160,7 +159,7 @@ class Collecting(PeriodicTask):
         *,
         listener_of: ListenerOf,
         records: RecordStore,
-        members: Members,
+        peers: Peers,
         clock: Clock,
         default_broker: Broker,
         followers: Sequence[TaskFollower],
@@ -176,7 +175,7 @@ class Collecting(PeriodicTask):
         )
         self._listener_of = listener_of
         self._records = records
-        self._members = members
+        self._peers = peers
         self._clock = clock
         self._default_broker = default_broker
         self._followers = followers
@@ -233,10 +232,8 @@ class Collecting(PeriodicTask):
 
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
-        key = self._records.place_of(key)
-        found = (self._members.info(branch) for branch in self._members.ids())
-        branches = [info for info in found if info is not None]
-        return leader_of(key, branches, self._owners.get(key, frozenset()))
+        key = self._records.namespace_of(key)
+        return leader_of(key, self._peers.infos(), self._owners.get(key, frozenset()))
 
     def _refresh(self) -> None:
         if self._is_outdated:
@@ -245,12 +242,16 @@ class Collecting(PeriodicTask):
                 self._records.apps(),
                 self._records.instances(),
                 self._default_broker,
-                self._records.said,
+                self._records.find_application,
             )
 
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
-        said = [self._records.said(app.spec) for app in self._records.apps() if app.spec.celery_app]
+        said = [
+            self._records.find_application(app.spec)
+            for app in self._records.apps()
+            if app.spec.celery_app
+        ]
         if list(map(id, said)) != list(map(id, self._said)):
             # An application was loaded, and may name another broker than the assumed one.
             self._said, self._is_outdated = said, True
@@ -282,7 +283,7 @@ class Collecting(PeriodicTask):
 
         On RabbitMQ, the URL also lists the other names, so that it works while a node is down.
         """
-        place_of = self._records.place_of
+        place_of = self._records.namespace_of
         others = [
             ((place_of(key), options), broker)
             for (key, options), broker in self._brokers.items()
@@ -336,7 +337,7 @@ class Collecting(PeriodicTask):
 
     def ledgers(self) -> Mapping[str, TaskLedger]:
         ledgers = {key: each.ledger for key, each in self._collected.items()}
-        return _Ledgers(ledgers, self._records.place_of)
+        return _Ledgers(ledgers, self._records.namespace_of)
 
     def listening(self) -> frozenset[str]:
         """Return the keys of the brokers that this branch listens to now."""
@@ -344,7 +345,7 @@ class Collecting(PeriodicTask):
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
-        if collected := self._collected.get(self._records.place_of(key)):
+        if collected := self._collected.get(self._records.namespace_of(key)):
             collected.take([event])
 
 

@@ -21,7 +21,7 @@ from dataclasses import replace
 
 from cyme.errors import DeadlineExceeded, InvalidRequest, TooLarge
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.application import Said, nothing_said
+from cyme.models.application import ApplicationLookup, no_application
 from cyme.models.clock import Clock
 from cyme.models.records import (
     EPOCH_STAMP,
@@ -60,10 +60,10 @@ HELD_MAX: Mapping[type[Record], int] = {
 #: A record's stamp may be this many seconds ahead of this branch's clock.
 CLOCK_AHEAD_S_MAX = 24 * 3600.0
 #: The least time between two log lines about dropped records, in seconds.
-DROPPED_TOLD_PERIOD_S = 60.0
+DROPPED_LOG_PERIOD_S = 60.0
 _DROPPED = "records of other branches are dropped"
 #: The timeout of background writes, including the wait for their turn, in seconds.
-_TURN_TIMEOUT_S = 30.0
+_BACKGROUND_TIMEOUT_S = 30.0
 
 #: Called with the records as they were applied, and whether they were written by this branch.
 #: It must not switch greenlets.
@@ -89,11 +89,12 @@ class RecordStore(RecordIndex):
         self._written = Changes(clock)
         self._being_written: set[Key] = set()
         self._learned: dict[Key, Record] = {}  # from other branches, not written here yet
-        self._log = RateLimitedLog(logger, clock, period_s=DROPPED_TOLD_PERIOD_S)
+        self._log = RateLimitedLog(logger, clock, period_s=DROPPED_LOG_PERIOD_S)
         self.loaded = False
-        self.said: Said = nothing_said  # the settings of the records' applications
-        #: Returns the same key for all keys of brokers that lead to one place.
-        self.place_of: Callable[[str], str] = str
+        #: Returns the settings of the records' applications.
+        self.find_application: ApplicationLookup = no_application
+        #: Returns the same key for all keys of brokers that lead to one namespace.
+        self.namespace_of: Callable[[str], str] = str
 
     def load(self) -> None:
         self.apply(self._store.load())
@@ -140,7 +141,7 @@ class RecordStore(RecordIndex):
             self._write([each for each in after if each != self.same(each)], deadline)
             after = self._merged(after)
             self._take_over(after)
-            self._tell(after, here=True)
+            self._notify(after, here=True)
         return after
 
     def merge(self, records: Sequence[Record], timeout_s: float) -> list[Record]:
@@ -165,7 +166,7 @@ class RecordStore(RecordIndex):
                 taken = [each for each in taken if self._is_written(each, deadline)]
             taken = self._merged(taken)
             self._take_over(taken)
-            self._tell(taken, here=False)
+            self._notify(taken, here=False)
         keys = {key_of(each) for each in taken}
         return [each for each in newer if key_of(each) not in keys]
 
@@ -176,7 +177,7 @@ class RecordStore(RecordIndex):
         """
         taken = self._acceptable(self._newer(records))
         self._take_over(taken)
-        self._tell(taken, here=False)
+        self._notify(taken, here=False)
         self._learned.update({key_of(each): each for each in taken})
 
     def keep_learned(self) -> None:
@@ -185,7 +186,7 @@ class RecordStore(RecordIndex):
         If that fails, the next call writes them.
         """
         learned = dict(self._learned)
-        deadline = self._clock.monotonic() + _TURN_TIMEOUT_S
+        deadline = self._clock.monotonic() + _BACKGROUND_TIMEOUT_S
         with self._writing(learned.values(), deadline):
             known = (self.same(record) for record in learned.values())
             self._write([record for record in known if record is not None], deadline)
@@ -202,7 +203,7 @@ class RecordStore(RecordIndex):
         old = [record for record in self.records() if _is_outdated(record, now)]
         if not old:
             return 0
-        with self._writing(old, self._clock.monotonic() + _TURN_TIMEOUT_S):
+        with self._writing(old, self._clock.monotonic() + _BACKGROUND_TIMEOUT_S):
             # Meanwhile one may have been created again.
             old = [record for record in old if record == self.same(record)]
             self._store.forget(old)
@@ -236,7 +237,7 @@ class RecordStore(RecordIndex):
             self._take_over(anew)
             # Other records may have been written meanwhile, with stamps that are still ahead.
             self._last_stamp = max((each.stamp for each in self.records()), default=stamp)
-            self._tell(anew, here=True)
+            self._notify(anew, here=True)
 
     @contextmanager
     def _writing(self, records: Iterable[Record], deadline: float) -> Iterator[None]:
@@ -322,7 +323,7 @@ class RecordStore(RecordIndex):
             raise DeadlineExceeded("There was no time left to write; nothing changed. Try again.")
         self._store.write(records, timeout_s=left_s)
 
-    def _tell(self, records: Sequence[Record], *, here: bool) -> None:
+    def _notify(self, records: Sequence[Record], *, here: bool) -> None:
         if records:
             for listener in self._listeners:
                 listener(records, here)

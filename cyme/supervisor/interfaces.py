@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from typing import Protocol
 
 from cyme.models.records import WorkerSpec
-from cyme.models.releases import CodePlace
+from cyme.models.releases import CodeLocation
 from cyme.models.stacks import Thread
 from cyme.models.worker_log import LogPiece, LogPosition
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessStatus
@@ -27,14 +27,14 @@ class Workers(Protocol):
     ) -> AbstractContextManager[str]:
         """Wait until a fork server has loaded the application; within the block, ``start`` forks.
 
-        The block's value says why the worker has to start cold, and is empty if it does not.
+        The block's value explains why the worker has to start cold, and is empty if it does not.
         """
 
     def start(self, launch: Launch, why_cold: str = "") -> Process:
         """Start a worker and return its identity; it may still fail to start.
 
         Raises:
-            WorkerStartFailed: The process could not be made; the message says why.
+            WorkerStartFailed: The process could not be made; the message explains why.
         """
 
     def obstacle(self, launch: Launch) -> str:
@@ -138,10 +138,10 @@ class Machine(Protocol):
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         """Return whether a worker runs beat; False unless the pid is that worker's, here."""
 
-    def place_of(self, spec: WorkerSpec) -> CodePlace:
+    def place_of(self, spec: WorkerSpec) -> CodeLocation:
         """Return the directories that a worker would run from if it started now."""
 
-    def place_of_worker(self, pid: int) -> CodePlace | None:
+    def place_of_worker(self, pid: int) -> CodeLocation | None:
         """Return the directories that a worker was started in; None if it is gone."""
 
     def lacks(self, python: str | None, workdir: str | None) -> str:

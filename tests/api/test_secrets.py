@@ -52,7 +52,7 @@ def test_the_error_of_a_task_does_not_show_the_secrets_of_its_app(branch, client
     failed = TaskEvent(
         TaskEventKind.FAILED, "t", "w1@branch1", branch.clock.wall(), exception=error
     )
-    branch.tell_tasks("shop", failed)
+    branch.send_task_events("shop", failed)
     assert client.get("/cluster/tasks/t/").json["exception"] == f"RuntimeError('{MASK} is refused')"
     task = branch.tasks.new_id()
     branch.tasks.outcomes[task] = TaskOutcome(
@@ -123,7 +123,7 @@ def test_a_mask_outside_a_url_is_never_stored(branch, client):
 
 
 @pytest.mark.parametrize("other", [{"hostname": "elsewhere"}, {"port": 1}, {"userid": "me"}])
-def test_a_password_does_not_follow_its_mask_to_another_place(client, other):
+def test_a_password_does_not_follow_its_mask_to_another_address(client, other):
     fields = client.get("/shop/").json["broker"] | {"url": None} | other
     for path in ("/shop/", W1, "/shop/instances/new/", "/blog/"):
         refused = client.put(path, json={"broker": fields})

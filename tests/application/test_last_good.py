@@ -66,8 +66,8 @@ class Branch:
         return self.records.app("shop")
 
     def set_app(self, **spec):
-        told = WorkerSpec(celery_app="shop", **spec)
-        self.records.commit([App(name="shop", spec=told, stamp=self.records.next_stamp())], 5)
+        explicit = WorkerSpec(celery_app="shop", **spec)
+        self.records.commit([App(name="shop", spec=explicit, stamp=self.records.next_stamp())], 5)
 
     def set_instance(self, name, *, owner="b1", deleted=False, **spec):
         before = self.records.instance_or_tombstone(name)
@@ -129,7 +129,7 @@ def test_a_link_that_a_release_avoids_has_the_answers_of_the_earlier_directory(b
     old, new, link = (tmp_path.resolve() / name for name in ("old", "new", "current"))
     old.mkdir(), new.mkdir(), link.symlink_to(new)
     branch.set_app(workdir=str(link))
-    moved = releases.Places(links=((str(new), str(old)),))
+    moved = releases.CodeLocations(links=((str(new), str(old)),))
     rejected = deploy(branch.app.spec, moved, app=branch.app, state=ReleaseState.FAILED)
     branch.records.merge([rejected], 5)
     branch.disk.releases[str(old)] = NEW

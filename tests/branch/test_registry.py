@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cyme.branch.registry import RunningBranch, register, running, start_mark, state_dir
+from cyme.branch.registry import RunningBranch, register, running, start_token, state_dir
 from tests.branch.running import environment
 
 
@@ -20,7 +20,7 @@ def branch(tmp_path):
         url="http://127.0.0.1:8001",
         directory=str(tmp_path / "b1"),
         pid=pid,
-        started=start_mark(pid),
+        started=start_token(pid),
         cluster="default",
     )
 
@@ -65,15 +65,15 @@ def test_what_a_crash_left_behind_counts_for_nothing(tmp_path, branch):
 
 
 def test_a_process_without_a_known_start_counts_while_its_pid_does(tmp_path, branch):
-    unmarked = replace(branch, started="")
-    register(tmp_path, unmarked)
-    assert running(tmp_path) == [unmarked]
+    without_token = replace(branch, started="")
+    register(tmp_path, without_token)
+    assert running(tmp_path) == [without_token]
 
 
 def test_branches_of_two_clusters_may_have_one_id(tmp_path, branch):
     sleeper = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     try:
-        other = replace(branch, pid=sleeper.pid, started=start_mark(sleeper.pid), cluster="other")
+        other = replace(branch, pid=sleeper.pid, started=start_token(sleeper.pid), cluster="other")
         register(tmp_path, other)
         unregister = register(tmp_path, branch)
         assert {each.cluster for each in running(tmp_path)} == {"default", "other"}
@@ -91,7 +91,7 @@ def test_a_branch_removes_no_file_that_is_another_s(tmp_path, branch):
     assert running(tmp_path) == [successor]
 
 
-def test_the_state_directory_is_where_the_environment_says(tmp_path, monkeypatch):
+def test_the_state_directory_is_where_the_environment_specifies(tmp_path, monkeypatch):
     assert state_dir({"CYME_STATE_DIR": f"{tmp_path}\r", "XDG_STATE_HOME": "/x"}) == tmp_path
     assert state_dir({"XDG_STATE_HOME": "/x"}) == Path("/x/cyme")
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -101,11 +101,11 @@ def test_the_state_directory_is_where_the_environment_says(tmp_path, monkeypatch
 def test_reading_the_registry_loads_nothing_heavy(home):
     heavy = {"gevent", "peewee", "celery", "falcon", "msgspec", "click"}
     code = f"import sys, cyme.branch.registry; print({heavy!r} & set(sys.modules))"
-    told = subprocess.run(
+    ran = subprocess.run(
         [sys.executable, "-c", code], env=environment(home), capture_output=True, text=True,
         check=True,
     )  # fmt: skip
-    assert told.stdout.strip() == "set()"
+    assert ran.stdout.strip() == "set()"
 
 
 def _fields(branch):

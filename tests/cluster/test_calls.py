@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.branch.use_cases import CALLS
+import cyme.branch.wiring  # noqa: F401 - it declares all remote calls
 from cyme.cluster.codec.calls import VALUE_BYTES_MAX, decode, decode_arguments, encode
 from cyme.cluster.codec.rows import DEPTH_MAX, ELEMENTS_MAX, MEMBERS_MAX
 from cyme.cluster.codec.wire import packed
@@ -33,6 +33,7 @@ from cyme.models.records import (
 )
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.tasks import TaskOutcome, TaskState
+from cyme.peers.remote import CALLS
 from tests.cluster import messages
 from tests.cluster.messages import durations, many, moments, names, texts, tuples_of
 from tests.rules import records
@@ -129,9 +130,15 @@ def test_every_call_can_be_made():
 def test_arguments_are_those_that_are_known_and_needed():
     types = {"name": str, "if_match": int | None}
     assert decode_arguments(encode({"name": "w1"}), types, {"name"}) == {"name": "w1"}
-    for told in ({"if_match": 1}, {"name": "w1", "force": True}, {"name": 1}, ["name"], {"$": 1}):
+    for arguments in (
+        {"if_match": 1},
+        {"name": "w1", "force": True},
+        {"name": 1},
+        ["name"],
+        {"$": 1},
+    ):
         with pytest.raises(ProtocolError):
-            decode_arguments(encode(told), types, {"name"})
+            decode_arguments(encode(arguments), types, {"name"})
     with pytest.raises(ProtocolError):
         decode_arguments(packed({"$Caller": {"name": "w1"}}), types, {"name"})
 
@@ -300,7 +307,7 @@ def test_any_bytes_are_a_value_or_a_protocol_error(data, type_):
         decode(data, type_)
 
 
-def test_no_fault_tells_of_the_content():
+def test_no_fault_reveals_the_content():
     broker = Broker(f"redis://:{SECRET}@127.0.0.1")
     spec = WorkerSpec(broker=broker, env=(("TOKEN", SECRET),), pool=5)
     for value, type_ in (

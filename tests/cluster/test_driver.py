@@ -8,7 +8,6 @@ import gevent
 import pytest
 from gevent.event import Event
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.clock_differences import AGE_S_MAX
 from cyme.cluster.codec import wire
 from cyme.cluster.codec.calls import decode_error, encode
@@ -23,6 +22,7 @@ from cyme.errors import Overloaded
 from cyme.events.log import Journal
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.branches import BranchVitals
+from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, MemoryStore
 from tests.rules.cluster import known
@@ -130,8 +130,8 @@ def test_a_flood_of_statements_about_branches_is_a_bounded_number_of_events(
     monkeypatch.setattr(driver, "_rate_limit", RateLimit(10, 1.0))
     with caplog.at_level(logging.INFO):
         for number in range(100):
-            told = (gossip_item("a", number, statement(f"fake{number}")),)
-            message = Gossip(sender=sender("a"), number=number, gossip_items=told)
+            gossiped = (gossip_item("a", number, statement(f"fake{number}")),)
+            message = Gossip(sender=sender("a"), number=number, gossip_items=gossiped)
             driver.on_published(wire.pack(message, cluster=TAG))
     assert len(journal.recent(1000)) == 10
     assert len(caplog.records) == 11
@@ -149,7 +149,7 @@ def test_a_machine_that_slept_acts_on_nothing_before_others_were_heard(driver, c
     ]
 
 
-def test_what_was_written_by_a_wrong_clock_is_told_anew_once_it_is_right(driver, clock, links):
+def test_what_was_written_by_a_wrong_clock_is_announced_anew_once_it_is_right(driver, clock, links):
     records, days_s = driver._records, 40 * 24 * 3600.0
     right_ms = int(clock.wall() * 1000)
 
@@ -183,7 +183,7 @@ def test_what_was_written_by_a_wrong_clock_is_told_anew_once_it_is_right(driver,
     assert driver.node.cluster.app("wrong") == records.app("wrong")
 
 
-def test_a_branch_that_does_not_tell_its_time_is_asked_for_it(driver, clock, links):
+def test_a_branch_that_does_not_report_its_time_is_asked_for_it(driver, clock, links):
     def answer(_endpoint, frames):
         message = wire.unpack(frames, cluster=TAG, published=False)
         if isinstance(message, Call) and message.method == "vitals_here":
@@ -206,7 +206,7 @@ def test_a_branch_that_does_not_tell_its_time_is_asked_for_it(driver, clock, lin
     assert records.app("wrong").stamp.time_ms <= 1000 * clock.wall()
 
 
-def test_who_moves_an_instance_is_told_why_it_did_not_come(driver):
+def test_who_moves_an_instance_learns_why_it_did_not_come(driver):
     deleted = replace(known.instance("w1"), deleted=True)
     assert driver.take(deleted, timeout_s=5.0) == "it was deleted"
 
@@ -216,7 +216,7 @@ def test_there_is_room_for_all_that_the_rules_write_at_once():
 
 
 @pytest.mark.parametrize("joins", [(), ("tcp://other:7700",)], ids=["nobody", "one"])
-def test_a_branch_that_the_user_named_and_that_does_not_answer_is_told(
+def test_a_branch_that_the_user_named_and_that_does_not_answer_is_reported(
     joins, driver, clock, caplog
 ):
     clock.advance(5.0)

@@ -53,7 +53,7 @@ from cyme.models.worker_settings import EXTRA_CONFIG_CHARS_MAX
 from cyme.models.worker_spec import WORKER_PARAMETERS
 from tests.cluster import messages
 from tests.cluster.messages import many
-from tests.cluster.said import (
+from tests.cluster.samples import (
     BEAT,
     CALL,
     PROFILE,
@@ -82,7 +82,7 @@ def test_what_is_sent_is_understood(message):
     assert read(message) == message
 
 
-def test_a_message_is_taken_only_in_the_way_it_is_said():
+def test_a_message_is_taken_only_in_the_way_it_is_meant_to_travel():
     with pytest.raises(ProtocolError, match="kind"):
         read(BEAT, published=False)
     with pytest.raises(ProtocolError, match="kind"):
@@ -238,10 +238,12 @@ def test_the_largest_record_that_the_api_takes_is_taken_and_synced(letter):
 
 @many
 @given(st.lists(messages.items, max_size=5))
-def test_items_take_no_more_than_their_sizes(told):
+def test_items_take_no_more_than_their_sizes(message):
     alone = sum(map(len, pack(items(), cluster=TAG)))
-    together = sum(map(len, pack(items(*told), cluster=TAG)))
-    assert together - alone <= sum(map(size_of, told)) + 1  # for the field of the oddly named ones
+    together = sum(map(len, pack(items(*message), cluster=TAG)))
+    assert (
+        together - alone <= sum(map(size_of, message)) + 1
+    )  # for the field of the oddly named ones
 
 
 def test_many_small_elements_count_for_more_than_their_bytes():
@@ -304,5 +306,5 @@ def test_what_no_branch_would_take_is_not_counted():
 
 
 def test_half_a_character_does_not_stop_a_message():
-    told = items(dataclasses.replace(STATUS_UPDATE, reason="caf\udce9"))
-    assert read(told) == items(dataclasses.replace(STATUS_UPDATE, reason="caf?"))
+    message = items(dataclasses.replace(STATUS_UPDATE, reason="caf\udce9"))
+    assert read(message) == items(dataclasses.replace(STATUS_UPDATE, reason="caf?"))

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cyme.errors import InvalidRequest
-from cyme.models.labels import LABELS_MAX, TEXT_CHARS_MAX, labels_told, read_labels
+from cyme.models.labels import LABELS_MAX, TEXT_CHARS_MAX, labels_text, read_labels
 
 _words = st.from_regex(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,62}", fullmatch=True)
 _labels = st.dictionaries(_words, _words, max_size=LABELS_MAX)
@@ -60,18 +60,18 @@ def test_there_may_be_none(value):
         ("a" * (TEXT_CHARS_MAX + 1), "has 4097 characters"),
     ],
 )
-def test_says_what_is_wrong(value, why):
+def test_explains_what_is_wrong(value, why):
     with pytest.raises(InvalidRequest, match=why) as caught:
         read_labels(value)
     assert [fault.parameter for fault in caught.value.faults] == ["labels"]
 
 
 @given(_labels)
-def test_what_is_told_can_be_read_again(labels):
+def test_what_is_reported_can_be_read_again(labels):
     kept = read_labels(labels)
     assert dict(kept) == labels
     assert list(kept) == sorted(kept)
-    assert read_labels(labels_told(kept)) == kept
+    assert read_labels(labels_text(kept)) == kept
     assert read_labels(json.dumps(labels)) == kept
 
 

@@ -46,14 +46,14 @@ def test_a_worker_runs_on_until_it_is_settled_whose_it_is(
     assert back.supervisor.standby() == ["w1"] * (not is_stopped)
 
 
-def test_a_worker_that_ended_meanwhile_is_not_said_to_be_new():
+def test_a_worker_that_ended_meanwhile_is_not_reported_to_be_new():
     first = World()
     running(first, "w1")
     first.workers.kill("w1")
     second = first.restarted()
     running(second, "w1")
-    told = second.said_of("w1")[0]
-    assert told == "instance.starting: its worker ended while this branch was not running"
+    event = second.events_of("w1")[0]
+    assert event == "instance.starting: its worker ended while this branch was not running"
 
 
 def test_the_worker_of_a_home_that_comes_back_is_prepared_without_a_restart(back):
@@ -146,7 +146,7 @@ def test_a_stranger_is_adopted_when_its_record_comes():
 
 
 @pytest.mark.parametrize("is_noted", [True, False])
-def test_a_branch_that_comes_back_cancels_only_what_a_worker_was_told_of(is_noted):
+def test_a_branch_that_comes_back_cancels_only_what_a_worker_was_given(is_noted):
     first = World()
     running(first, "w1")
     first.declare("q1")

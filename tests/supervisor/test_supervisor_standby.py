@@ -30,7 +30,7 @@ def test_a_standby_worker_whose_record_becomes_ours_goes_on_without_a_restart(wo
     assert len(world.prepared) == 1
 
 
-def test_what_became_of_a_preparation_is_said_once(world):
+def test_what_became_of_a_preparation_is_reported_once(world):
     prepared(world)
     world.workers.kill("w1")
     world.pass_time(60)
@@ -45,7 +45,7 @@ def test_an_abandoned_worker_is_stopped_gracefully_and_forgotten(world):
     assert world.workers.signalled == [("w1", "TERM")]
     assert world.workers.discarded == ["w1"]
     assert world.supervisor.standby() == []
-    assert "branch2" in str(world.said_of("w1")[-1])
+    assert "branch2" in str(world.events_of("w1")[-1])
     assert "instance.moved-away" not in world.kinds("w1")
 
 
@@ -58,7 +58,7 @@ def test_abandoning_what_is_ours_by_now_does_nothing(world):
     assert world.state("w1") is InstanceState.RUNNING
 
 
-def test_says_that_a_worker_cannot_run_when_it_fails_a_second_time(world):
+def test_reports_that_a_worker_cannot_run_when_it_fails_a_second_time(world):
     world.workers.refuses["w1"] = "there is no /opt/python on this machine"
     world.supervisor.prepare(world.foreign("w1"))
     world.pass_time(3)
@@ -105,7 +105,7 @@ def test_a_standby_worker_that_is_deleted_is_stopped(world):
 
 
 @pytest.mark.parametrize(
-    ("record", "app", "told"),
+    ("record", "app", "expected"),
     [
         ({"deleted": True, "version": 2}, {}, (False, "it was deleted")),
         (
@@ -117,7 +117,7 @@ def test_a_standby_worker_that_is_deleted_is_stopped(world):
         ({"spec": WorkerSpec(is_enabled=False), "stamp": APP.stamp.next(2, OTHER)}, {}, (True, "")),
     ],
 )
-def test_says_why_there_is_nothing_to_run(world, record, app, told):
+def test_explains_why_there_is_nothing_to_run(world, record, app, expected):
     wanted = replace(world.foreign("w1"), **record)
     if wanted.name == "w1":
         world.arrive(wanted)
@@ -125,12 +125,12 @@ def test_says_why_there_is_nothing_to_run(world, record, app, told):
     world.supervisor.prepare(wanted)
     world.pass_time(1)
     ((_, *came_to),) = world.prepared
-    assert came_to[0] is told[0]
-    assert told[1] in came_to[1]
+    assert came_to[0] is expected[0]
+    assert expected[1] in came_to[1]
     assert world.workers.launches == []
 
 
-def test_says_why_a_record_cannot_be_run(world):
+def test_explains_why_a_record_cannot_be_run(world):
     prepared(world, arguments="--no-such-option")
     ((_, is_running, why),) = world.prepared
     assert not is_running

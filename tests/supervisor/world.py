@@ -6,9 +6,7 @@ from dataclasses import replace
 import gevent
 
 from cyme.application.launch import WorkerDefaults
-from cyme.branch.use_cases import Controller
 from cyme.brokers.monitor import Brokers
-from cyme.controller.use_cases import ControllerParts
 from cyme.events.log import Journal
 from cyme.models.access import Caller, Role
 from cyme.models.application import Application
@@ -24,6 +22,8 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.status import InstanceState
+from cyme.peers.peers import Peers
+from cyme.service.service import Service
 from cyme.store.records import RecordStore
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.memory_monitor import MemoryMonitor
@@ -40,6 +40,7 @@ from cyme.testing import (
     FakeWorkers,
     MemoryStore,
 )
+from tests.controller.house import idle_parts
 
 BROKER = Broker("redis://:secret@127.0.0.1:6379/0")
 OTHER_BROKER = Broker("amqp://guest:guest@127.0.0.1:5672//")
@@ -77,7 +78,7 @@ class World:
         is_unfenced: Whether the branch may act.
         kept: Instances that the branch is about to own again.
         prepared: What was told of preparations: the instance, whether it runs, why.
-        told: The instances whose status was told, and that.
+        statuses: The instances whose status was told, and that.
         broken_off: The applications whose loading was given up.
         stretch: By how much full polls are rarer.
     """
@@ -88,7 +89,7 @@ class World:
         self.is_unfenced = is_unfenced
         self.kept = set()
         self.prepared = []
-        self.told = []
+        self.statuses = []
         self.broken_off = []
         self.stretch = 1.0
         self.clock = clock if clock is not None else FakeClock()
@@ -119,29 +120,31 @@ class World:
                 (instance.name, running, why)
             ),
         )
+        peers = Peers(members, BRANCH)
         self.supervisor = Supervisor(
             instances,
             brokers=self.brokers,
-            turns=RestartTurns(members, self.clock, BRANCH),
+            turns=RestartTurns(peers, self.clock),
             applications=self,
             policy=POLICY,
             parallel_starts=2,
-            on_status=lambda name, status: self.told.append((name, status)),
+            on_status=lambda name, status: self.statuses.append((name, status)),
         )
         self.memory_monitor = MemoryMonitor(instances)
-        parts = ControllerParts(
+        parts = idle_parts(
             records=self.records,
             supervisor=self.supervisor,
             brokers=self.brokers,
-            tasks=FakeTaskGateway(),
+            gateway=FakeTaskGateway(),
             event_listeners=FakeEventListeners().listener,
             journal=self.journal,
             members=members,
+            peers=peers,
             clock=self.clock,
             default_broker=BROKER,
             watching=FakeWatching(),
         )
-        self.service = Controller(parts)
+        self.service = Service(parts)
         self.supervisor.start()
         self.opened.append(self)
 
@@ -220,7 +223,7 @@ class World:
         )
         return self.record(name)
 
-    def said_of(self, name):
+    def events_of(self, name):
         """Return why, for every event of an instance."""
         return [f"{event.kind}: {event.reason}" for event in self.journal.of_instance(name)]
 

@@ -12,10 +12,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from cyme.api.replies import in_turns
+from cyme.api.replies import cooperatively
 from cyme.api.streaming.frames import HEARTBEAT, dropped_frame, event_frame
 from cyme.api.streaming.rows import RowCaster
-from cyme.branch.use_cases import Controller
 from cyme.errors import Overloaded
 from cyme.events.event import Cursor, EventFilter
 from cyme.events.subscription import Arrival, Subscription
@@ -23,6 +22,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import open_files_max
 from cyme.http.stream_client import SocketHandoff, StreamClient
 from cyme.models.access import Clearance
+from cyme.service.service import Service
 
 #: Events within this many seconds are sent together.
 GATHER_S = 0.03
@@ -31,7 +31,7 @@ GATHER_S = 0.03
 HEARTBEAT_S = 15.0
 
 #: Yield to other greenlets after this many listeners.
-PUSHES_A_TURN = 25
+PUSHES_PER_BATCH = 25
 
 #: The ``Retry-After`` for a client that is refused a stream, in seconds.
 RETRY_AFTER_S = 10.0
@@ -100,13 +100,13 @@ class StreamListener:
 class Broadcaster:
     """Sends events to listeners."""
 
-    def __init__(self, service: Controller, *, limits: StreamLimits | None = None) -> None:
+    def __init__(self, service: Service, *, limits: StreamLimits | None = None) -> None:
         self._feed = service.feed
         self._rows = RowCaster(service)
         self._limits = limits or StreamLimits()
         self._channels: dict[tuple[EventFilter, bool], StreamChannel] = {}
         self._listeners: set[StreamListener] = set()
-        self._places: Counter[str] = Counter()
+        self._slots: Counter[str] = Counter()
         self._sending = PeriodicTask(
             self._send,
             period_s=lambda: max(0.0, self._heartbeat_at - time.monotonic()),
@@ -138,18 +138,18 @@ class Broadcaster:
         why = None
         if self._is_stopped:
             why = "The branch is stopping."
-        elif self._places[origin] >= of_one_max:
+        elif self._slots[origin] >= of_one_max:
             why = f"{origin} has reached the limit of {of_one_max} streams."
-        elif self._places.total() >= total_max:
+        elif self._slots.total() >= total_max:
             why = f"The branch has reached its limit of {total_max} streams."
         if why is not None:
             raise Overloaded(why + " Close some, or try later.", retry_after_s=RETRY_AFTER_S)
-        self._places[origin] += 1
+        self._slots[origin] += 1
 
         def free() -> None:
-            self._places[origin] -= 1
-            if not self._places[origin]:
-                del self._places[origin]
+            self._slots[origin] -= 1
+            if not self._slots[origin]:
+                del self._slots[origin]
 
         return free
 
@@ -227,7 +227,7 @@ class Broadcaster:
                 continue
             all_of_it = frames(arrivals)
             first = arrivals[0].position if arrivals else 0
-            for listener in in_turns(list(channel.listeners), PUSHES_A_TURN):
+            for listener in cooperatively(list(channel.listeners), PUSHES_PER_BATCH):
                 client = listener.client
                 if lost:
                     client.lose(lost)
@@ -239,7 +239,7 @@ class Broadcaster:
     def _send_heartbeat(self) -> None:
         """Send a heartbeat to every listener, and remove those that have lost access."""
         known = self._feed.known()
-        for listener in in_turns(list(self._listeners), PUSHES_A_TURN):
+        for listener in cooperatively(list(self._listeners), PUSHES_PER_BATCH):
             if not listener.may_listen():
                 self._remove(listener)
             else:

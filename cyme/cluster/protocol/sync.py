@@ -26,7 +26,7 @@ from itertools import chain, islice, zip_longest
 from random import Random
 from typing import TypeVar
 
-from cyme.cluster.protocol.actions import Action, Link, Send, SendBack
+from cyme.cluster.protocol.actions import Link, ProtocolAction, Send, SendBack
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.item_table import ItemTable
 from cyme.cluster.protocol.latest import Latest
@@ -95,21 +95,21 @@ class Sync:
         ``ages`` gives the seconds since each branch was last heard of. Only the first
         ``STATEMENTS_MAX`` are sent.
         """
-        told = tuple(islice(ages, STATEMENTS_MAX))
+        listed = tuple(islice(ages, STATEMENTS_MAX))
         table = self._table
         return Send(
             endpoint,
             Digest(
                 sender=self._me.sender,
                 digest=table.digest,
-                ages_s=told,
+                ages_s=listed,
                 newer_digest=table.newer_digest,
                 release_digest=table.release_digest,
                 extra_digest=table.extra_digest,
             ),
         )
 
-    def on_digest(self, link: Link, message: Digest) -> list[Action]:
+    def on_digest(self, link: Link, message: Digest) -> list[ProtocolAction]:
         table = self._table
         if table.is_known_to(message):
             return []
@@ -126,7 +126,7 @@ class Sync:
             )
         ]
 
-    def on_buckets(self, link: Link, message: Buckets) -> list[Action]:
+    def on_buckets(self, link: Link, message: Buckets) -> list[ProtocolAction]:
         if len(message.digests) != BUCKETS:
             return []
         table = self._table
@@ -148,19 +148,19 @@ class Sync:
                     sender=self._me.sender, buckets=tuple(buckets), summaries=tuple(summaries)
                 ),
             )
-            for buckets, summaries in islice(self._told(differing), MESSAGES_MAX)
+            for buckets, summaries in islice(self._summarized(differing), MESSAGES_MAX)
         ]
 
-    def on_summaries(self, link: Link, message: Summaries) -> list[Action]:
+    def on_summaries(self, link: Link, message: Summaries) -> list[ProtocolAction]:
         """Send the items that differ or that the peer lacks, and request the peer's versions."""
         table = self._table
         theirs = dict(message.summaries)
         differing = [key for key, tag in theirs.items() if not table.has_tag(key, tag)]
-        told = sorted({bucket for bucket in message.buckets if 0 <= bucket < ALL_BUCKETS})
-        lacked = (key for bucket in told for key in table.keys_in(bucket) if key not in theirs)
+        valid = sorted({bucket for bucket in message.buckets if 0 <= bucket < ALL_BUCKETS})
+        lacked = (key for bucket in valid for key in table.keys_in(bucket) if key not in theirs)
         return self._items(link, chain(differing, lacked), wanted=differing)
 
-    def on_items(self, link: Link, message: Items) -> tuple[list[Item], list[Action]]:
+    def on_items(self, link: Link, message: Items) -> tuple[list[Item], list[ProtocolAction]]:
         """Handle received items, and send the items that the peer requested.
 
         Returns:
@@ -173,14 +173,14 @@ class Sync:
         ]
         return new, self._items(link, dict.fromkeys(message.wanted), wanted=())
 
-    def _told(self, buckets: Iterable[int]) -> Iterator[tuple[list[int], list[Summary]]]:
+    def _summarized(self, buckets: Iterable[int]) -> Iterator[tuple[list[int], list[Summary]]]:
         """Pack the summaries of whole buckets into messages.
 
         A bucket that is too large for one message is split, and no part lists it as complete. The
         peer learns from the parts which items it lacks. Items that this branch lacks arrive when
         the peer begins an exchange.
         """
-        told: list[int] = []
+        batch: list[int] = []
         summaries: list[Summary] = []
         size = 0
         for bucket in buckets:
@@ -191,15 +191,17 @@ class Sync:
                 yield from (([], part) for part in parts)
                 continue
             if len(summaries) + len(found) > SUMMARIES_MAX or size + more > SUMMARIES_BYTES_MAX:
-                yield told, summaries
-                told, summaries, size = [], [], 0
-            told.append(bucket)
+                yield batch, summaries
+                batch, summaries, size = [], [], 0
+            batch.append(bucket)
             summaries += found
             size += more
-        if told:
-            yield told, summaries
+        if batch:
+            yield batch, summaries
 
-    def _items(self, link: Link, keys: Iterable[Key], *, wanted: Iterable[Key]) -> list[Action]:
+    def _items(
+        self, link: Link, keys: Iterable[Key], *, wanted: Iterable[Key]
+    ) -> list[ProtocolAction]:
         items = (item for key in keys if (item := self._table.get(key)) is not None)
         pairs = zip_longest(
             _parts(items, self._size_of, ITEMS_MAX, ITEMS_BYTES_MAX),
@@ -239,8 +241,8 @@ class SyncSchedule:
         """Queue a sync with a branch that may have items that this one missed."""
         self._soon.setdefault(branch, None)
 
-    def on_tick(self, now: float) -> list[Action]:
-        actions: list[Action] = []
+    def on_tick(self, now: float) -> list[ProtocolAction]:
+        actions: list[ProtocolAction] = []
         present = self._members.present()
         if present and self._fence.wants_round(now):
             actions += self._begin_round(now, self._random.choice(present))
@@ -255,10 +257,10 @@ class SyncSchedule:
                 actions.append(self._begin(now, self._random.choice(present)))
         return actions
 
-    def begin_first(self, now: float, member: Member) -> list[Action]:
+    def begin_first(self, now: float, member: Member) -> list[ProtocolAction]:
         return self._begin_round(now, member) if self._fence.up else [self._begin(now, member)]
 
-    def on_buckets(self, now: float, link: Link, message: Buckets) -> list[Action]:
+    def on_buckets(self, now: float, link: Link, message: Buckets) -> list[ProtocolAction]:
         """Send the summaries of the differing buckets. A fenced branch follows them with a ping."""
         actions = self.sync.on_buckets(link, message)
         peer = message.sender.branch
@@ -268,7 +270,7 @@ class SyncSchedule:
             actions.append(SendBack(link, ping))
         return actions
 
-    def _begin(self, now: float, member: Member) -> Action:
+    def _begin(self, now: float, member: Member) -> ProtocolAction:
         ages = (
             (each.id, round(now - each.heard_at, 1))
             for each in self._members.present()
@@ -276,7 +278,7 @@ class SyncSchedule:
         )
         return self.sync.begin(member.calls_at, ages)
 
-    def _begin_round(self, now: float, member: Member) -> list[Action]:
+    def _begin_round(self, now: float, member: Member) -> list[ProtocolAction]:
         ping = self._pings.ping(now, member.id)
         self._fence.begin_round(now, member.id, ping.number)
         return [self._begin(now, member), Send(member.calls_at, ping)]

@@ -67,8 +67,8 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
     if desired.digest and memory.process.digest not in {"", desired.digest}:
         return "its settings changed; restarting it"
     for queue, digest in desired.queues.items():
-        # A worker ignores a second declaration of a queue that it knows, and says ok.
-        if (memory.told.get(queue) or digest) != digest:  # it is empty while it is not known
+        # A worker ignores a second declaration of a queue that it knows, and replies ok.
+        if (memory.declared.get(queue) or digest) != digest:  # it is empty while it is not known
             return f"the declaration of queue {queue!r} changed; restarting it"
     return None
 
@@ -180,7 +180,7 @@ def after_failure(case: Situation, memory: Memory, why: str, *, passes: bool = F
         state = InstanceState.BACKOFF
         count = "" if passes else f"failure {record.failures}, "
         reason = f"{why}; {count}next try in {record.retry_at - case.now:.0f} s"
-    failed = memory.turned(
+    failed = memory.in_state(
         state,
         case.now,
         reason,

@@ -13,8 +13,8 @@ from cyme.models.branches import BranchState
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import BranchId, Broker, ReleaseState, Stamp
 from cyme.models.status import InstanceState
+from cyme.monitoring.leader import leader_of
 from cyme.monitoring.vitals import QueueVitals
-from cyme.peers.ranking import leader_of
 from tests.controller.house import BROKER
 from tests.features.alerts.lookout import Lookout
 from tests.rules.releases.samples import deploy
@@ -154,7 +154,7 @@ def test_exactly_one_living_branch_tells_of_one_that_failed_and_all_by_the_same_
     living = {"b1", "b2", "b3"}
     while living:
         for here in living:
-            lookout.house.records.branch_id = BranchId(here)
+            lookout.house.records.branch_id = lookout.house.peers.here = BranchId(here)
             lookout.watch = lookout.of(Thresholds())
             lookout.wait(5)
             told += [(here, alert) for alert in lookout.watch.firing()]

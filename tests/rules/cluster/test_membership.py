@@ -42,9 +42,7 @@ ORDER = [
 def test_the_statement_of_the_highest_order_counts(later):
     before, after = ORDER[later - 1], ORDER[later]
     members = _members(before)
-    assert members.take(NOW, after) == MembershipChange(
-        before, after, taken=True, worth_telling=True
-    )
+    assert members.take(NOW, after) == MembershipChange(before, after, taken=True, is_news=True)
     assert members.take(NOW, before) == MembershipChange(after, after)
     assert members.take(NOW, after) == MembershipChange(after, after)
     assert _about(members) == after
@@ -63,13 +61,13 @@ statements = st.builds(
 
 
 @given(st.lists(statements, max_size=12), st.randoms(use_true_random=False))
-def test_statements_in_whatever_order_and_however_often_come_to_the_same(said, chance):
+def test_statements_in_whatever_order_and_however_often_come_to_the_same(stated, chance):
     def orders(members):
         return {member.statement.branch: member.statement.order for member in members}
 
-    again = [*said, *said]
+    again = [*stated, *stated]
     chance.shuffle(again)
-    assert orders(_members(*said)) == orders(_members(*again))
+    assert orders(_members(*stated)) == orders(_members(*again))
 
 
 def test_a_branch_that_nobody_spoke_of_is_not_known():
@@ -80,7 +78,7 @@ def test_a_branch_that_nobody_spoke_of_is_not_known():
     assert list(members) == []
 
 
-def test_those_that_take_part_and_those_that_failed_are_told_apart_in_order():
+def test_those_that_take_part_and_those_that_failed_are_distinguished_in_order():
     members = _members(
         statement("e"),
         statement("d", LEAVING),
@@ -101,7 +99,7 @@ def test_no_more_branches_are_known_than_there_is_room_for(monkeypatch):
     assert members.take(NOW, statement("a", LEFT)).taken
 
 
-def test_since_tells_when_the_state_or_the_life_became_what_it_is():
+def test_since_is_when_the_state_or_the_life_became_what_it_is():
     members = _members(statement("a"))
     member = members.get("a")
     members.take(NOW + 1.0, statement("a", incarnation=1))
@@ -149,7 +147,7 @@ def test_whoever_is_heard_at_first_hand_has_not_failed_by_hearsay(state):
 
 
 @pytest.mark.parametrize(
-    ("said", "at"),
+    ("stated", "at"),
     [
         (statement("a", FAILED, by="b"), NOW + SILENCE_S + 0.1),  # it was heard too long ago
         (statement("a", SUSPECT, by="b"), NOW),  # a suspicion it can refute itself
@@ -158,8 +156,8 @@ def test_whoever_is_heard_at_first_hand_has_not_failed_by_hearsay(state):
         (statement("a", FAILED, by="b", boot=2), NOW),  # a life that was not heard
     ],
 )
-def test_any_other_statement_is_taken_though_the_branch_was_heard(said, at):
-    assert _heard().take(at, said).taken
+def test_any_other_statement_is_taken_though_the_branch_was_heard(stated, at):
+    assert _heard().take(at, stated).taken
 
 
 def _others(count):
@@ -178,7 +176,7 @@ def test_a_suspect_has_failed_the_sooner_the_more_suspect_it():
     before = statement("a", SUSPECT, by="b")
     members = _members(statement("a"), *_others(2), before)
     change = members.take(NOW, statement("a", SUSPECT, by="c"))
-    assert change == MembershipChange(before, before, worth_telling=True)
+    assert change == MembershipChange(before, before, is_news=True)
     assert _suspected_s(members) == 7.0
     assert [member.id for member in members.overdue(NOW + 7.0)] == ["a"]
 
@@ -188,13 +186,13 @@ def test_a_suspicion_that_is_known_or_of_another_time_is_not_worth_telling():
         statement("a", incarnation=1), *_others(5), statement("a", SUSPECT, by="b", incarnation=1)
     )
     before = _about(members)
-    for said in (
+    for stated in (
         statement("a", SUSPECT, by="b", incarnation=1),
         statement("a", SUSPECT, by="c", incarnation=0),
         statement("a", SUSPECT, by="c", incarnation=1, nonce=""),
         statement("a", LEAVING, by="c", incarnation=1),
     ):
-        assert members.take(NOW, said) == MembershipChange(before, before)
+        assert members.take(NOW, stated) == MembershipChange(before, before)
     assert _suspected_s(members) == SUSPICION_S_MAX
 
 
@@ -230,8 +228,8 @@ def _forgetful(*known):
 def test_whoever_was_forgotten_is_not_brought_back_by_those_who_remember(last):
     members = _forgetful(last)
     earlier = statement("a", FAILED, by="c", incarnation=0)
-    for said in (last, earlier):
-        assert members.take(NOW, said) == MembershipChange(None, said)
+    for stated in (last, earlier):
+        assert members.take(NOW, stated) == MembershipChange(None, stated)
     assert members.get("a") is None
 
 

@@ -11,19 +11,19 @@ from cyme.cluster.protocol.messages import ITEMS_MAX, Gossip
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.sync_items import PIDS_MAX, REASON_CHARS_MAX, StatusUpdate
 from tests.rules.cluster import known
-from tests.rules.cluster.nodes import gossip, gossip_item, lone, of, told_items
+from tests.rules.cluster.nodes import gossip, gossip_item, gossiped_items, lone, of
 
 
 def _send(branch, *items):
-    return of(MergeRecords, branch.hear(told_items("a", *items)))
+    return of(MergeRecords, branch.hear(gossiped_items("a", *items)))
 
 
-def _told(branch, since=0.0):
-    return [each.item for told in branch.said(Gossip, since) for each in told.gossip_items]
+def _gossiped(branch, since=0.0):
+    return [each.item for message in branch.sent(Gossip, since) for each in message.gossip_items]
 
 
 def _status_updates(branch, since=0.0):
-    return [item for item in _told(branch, since) if isinstance(item, StatusUpdate)]
+    return [item for item in _gossiped(branch, since) if isinstance(item, StatusUpdate)]
 
 
 def _mine(name="w", **fields):
@@ -34,20 +34,20 @@ def _status(state=InstanceState.RUNNING, **fields):
     return InstanceStatus(state=state, **{"reason": "so it is", **fields})
 
 
-def test_a_record_that_was_written_here_is_told_to_all():
+def test_a_record_that_was_written_here_is_gossiped_to_all():
     network, me = lone("a")
     me.write(known.app("a"), known.queue("q"))
-    assert _told(me, network.now) == [known.app("a"), known.queue("q")]
+    assert _gossiped(me, network.now) == [known.app("a"), known.queue("q")]
 
 
-def test_a_record_of_another_branch_is_not_told_when_it_is_applied():
+def test_a_record_of_another_branch_is_not_gossiped_when_it_is_applied():
     network, me = lone("a")
     began, digest = network.now, me.cluster.table.digest
     assert _send(me, known.app("a")) == [MergeRecords((known.app("a"),))]
     assert me.cluster.table.digest == digest
     network.run(0.1)
     assert me.cluster.table.digest != digest
-    assert _told(me, began) == []
+    assert _gossiped(me, began) == []
 
 
 def test_records_of_others_are_absorbed_in_bounded_batches():
@@ -61,8 +61,8 @@ def test_what_is_being_written_is_not_written_again():
     me.disk_s = None
     assert len(_send(me, known.app("a", 1))) == 1
     assert _send(me, known.app("a", 1)) == []
-    said = gossip("a", gossip_item("a", 1, known.app("a", 1)))
-    assert of(MergeRecords, me.overhear(said)) == []
+    heard = gossip("a", gossip_item("a", 1, known.app("a", 1)))
+    assert of(MergeRecords, me.overhear(heard)) == []
     network.run(MERGE_S + 1.0)
     assert len(_send(me, known.app("a", 1))) == 1
 
@@ -144,7 +144,7 @@ def test_a_tombstone_that_was_replaced_is_not_forgotten():
     assert again.generation == 2
 
 
-def test_how_an_instance_is_is_told_when_it_changes():
+def test_how_an_instance_is_is_reported_when_it_changes():
     network, me = lone("a")
     me.write(_mine())
     network.run(1.0)
@@ -181,7 +181,7 @@ def test_a_status_update_is_of_a_bounded_size():
     assert status_update.pids == pids[:PIDS_MAX]
 
 
-def test_what_was_seen_before_the_ownership_came_is_told_when_it_comes():
+def test_what_was_seen_before_the_ownership_came_is_reported_when_it_comes():
     network, me = lone("a")
     me.write(_mine(owner="a"))
     me.do(me.node.on_status(network.now, "w", _status()))
@@ -194,7 +194,7 @@ def test_what_was_seen_before_the_ownership_came_is_told_when_it_comes():
     assert [each.epoch for each in _status_updates(me)] == [2, 3]
 
 
-def test_how_an_instance_was_before_it_went_is_not_told_when_it_comes_again():
+def test_how_an_instance_was_before_it_went_is_not_reported_when_it_comes_again():
     network, me = lone("a")
     me.write(replace(_mine(), home="a"))
     me.do(me.node.on_status(network.now, "w", _status()))
@@ -206,7 +206,7 @@ def test_how_an_instance_was_before_it_went_is_not_told_when_it_comes_again():
     assert [each.epoch for each in _status_updates(me)] == [1]
 
 
-def test_how_a_kept_worker_is_is_told_when_its_instance_is_taken_back():
+def test_how_a_kept_worker_is_is_reported_when_its_instance_is_taken_back():
     network, me = lone("a")
     me.write(_mine())
     me.do(me.node.on_status(network.now, "w", _status()))
@@ -256,14 +256,14 @@ def test_an_older_status_update_is_ignored(gossiped):
         [(1, 1), (0, 1), (1, 1), (2, 2), (1, 2), (0, 2)]
     ):
         if gossiped:
-            told = (gossip_item("a", number, order[status_update]),)
-            me.overhear(gossip("a", *told, number=number))
+            arriving = (gossip_item("a", number, order[status_update]),)
+            me.overhear(gossip("a", *arriving, number=number))
         else:
             _send(me, order[status_update])
         assert me.cluster.status_update("w") == order[expected]
 
 
-def test_a_record_that_is_known_already_is_not_told_again():
+def test_a_record_that_is_known_already_is_not_gossiped_again():
     network, me = lone("a")
     me.write(known.app("a", 2))
     network.run(1.0)
@@ -271,7 +271,7 @@ def test_a_record_that_is_known_already_is_not_told_again():
     assert me.do(me.node.on_applied(network.now, [known.app("a", 1)], here=True)) == []
 
 
-def test_nothing_is_told_of_an_instance_that_is_not_known_or_not_owned_here():
+def test_nothing_is_gossiped_of_an_instance_that_is_not_known_or_not_owned_here():
     network, me = lone("a")
     me.do(me.node.on_status(network.now, "w", _status()))
     me.write(known.instance("v"))

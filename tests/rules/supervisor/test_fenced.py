@@ -29,7 +29,7 @@ def fenced(process_status=None, **seen):
     return sees(process_status, fenced=WHY, **seen)
 
 
-def test_nothing_is_started_and_the_reason_is_told():
+def test_nothing_is_started_and_the_reason_is_reported():
     walk = Walk()
     assert walk.see(fenced()) == ()
     assert (walk.state, walk.reason) == (InstanceState.PENDING, f"waiting: {WHY}")
@@ -48,7 +48,7 @@ def test_what_would_not_be_started_waits_for_nothing(desired, memory):
 
 
 @pytest.mark.parametrize("desired", [UNWANTED, REMOVED, CHANGED, wants(a="")])
-def test_nothing_is_stopped_or_told_to_a_worker(desired):
+def test_nothing_is_stopped_or_sent_to_a_worker(desired):
     walk = running()
     walk.desired = desired
     assert walk.see(fenced(sees().process_status, report=OK, asked_at=walk.now + 1)) == ()
@@ -112,6 +112,6 @@ def test_a_decision_that_was_not_carried_out_leaves_no_trace_but_what_was_learnt
     refused = decide.queue_refused(walk.desired, walk.memory, "a", "no such type").memory
     commanded = decide.commanded(refused, 200.0, is_sure=False)
     after = decide.withheld(before, commanded)
-    assert after.told_at == commanded.told_at
+    assert after.commanded_at == commanded.commanded_at
     assert (after.queues, after.quarantined["a"][0]) == (None, "v1")
     assert after.state is InstanceState.RUNNING
