@@ -87,14 +87,12 @@ class Candidate:
     @property
     def left(self) -> float:
         """A score from 0 to 1 for the shared resources that remain with one more worker."""
-        reported = self.resources
-        more = max(0, self.instances - reported.instances) + 1
-        processors = reported.processors / (
-            reported.processors + reported.load + reported.slots + more
-        )
+        own = self.resources
+        more = max(0, self.instances - own.instances) + 1
+        processors = own.processors / (own.processors + own.load + own.slots + more)
         memory = 1.0
-        if reported.memory_bytes is not None:
-            memory = reported.memory_bytes / (reported.memory_bytes + more * WORKER_BYTES)
+        if own.memory_bytes is not None:
+            memory = own.memory_bytes / (own.memory_bytes + more * WORKER_BYTES)
         return processors * memory * (1.0 - min(1.0, self.fullness()))
 
     def with_more(self, more: int) -> Candidate:
@@ -330,8 +328,6 @@ def _why_it_stays(instance: Instance, others: Sequence[Candidate]) -> str:
 
 def _lacking(candidates: Sequence[Candidate], needs: Needs) -> str:
     """Describe what the branches lack of an instance's needs. Only the first few are named."""
-    lacks = [
-        f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing
-    ]
-    more = f"; and {len(lacks) - LACKING_SHOWN_MAX} more" if len(lacks) > LACKING_SHOWN_MAX else ""
-    return f"no other branch can run it ({'; '.join(lacks[:LACKING_SHOWN_MAX])}{more})"
+    gaps = [f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing]
+    more = f"; and {len(gaps) - LACKING_SHOWN_MAX} more" if len(gaps) > LACKING_SHOWN_MAX else ""
+    return f"no other branch can run it ({'; '.join(gaps[:LACKING_SHOWN_MAX])}{more})"
