@@ -45,7 +45,7 @@ from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.limits import KombuLimitReader
-from cyme.brokers.queues.places import identify_places
+from cyme.brokers.queues.namespaces import identify_places
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway

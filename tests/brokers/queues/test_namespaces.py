@@ -3,7 +3,7 @@
 import pytest
 from redis import Redis
 
-from cyme.brokers.queues.places import identify_places
+from cyme.brokers.queues.namespaces import identify_places
 from cyme.models.records import Broker
 from tests import servers
 from tests.own_servers import answers, free_port, redis_server
