@@ -132,7 +132,7 @@ class Run:
         self.wait_until(
             lambda: all(len(one.client.branches) == len(ids) for one in made), "all meet"
         )
-        self.broker = self.broker or EmbeddedBroker(state, CLUSTER).places()[0].url
+        self.broker = self.broker or EmbeddedBroker(state, CLUSTER).addresses()[0].url
         return made
 
     def restart(self, id_: str) -> Branch:

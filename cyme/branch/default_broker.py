@@ -91,7 +91,7 @@ def _keep_for_others(
 ) -> None:
     """Run the embedded broker if existing apps still use it; new apps do not."""
     try:
-        addresses = embedded.places()
+        addresses = embedded.addresses()
         named: list[App | Instance] = [*records.apps(), *records.instances()]
         if any(each.spec.broker in addresses for each in named):
             _run(embedded, records, clock, lifetimes)

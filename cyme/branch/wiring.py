@@ -45,7 +45,7 @@ from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.limits import KombuLimitReader
-from cyme.brokers.queues.namespaces import identify_places
+from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
@@ -304,7 +304,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
         telemetry.follow(traces.note)
         run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
     namespaces = Namespaces(
-        identify=partial(identify_places, base.branch_id),
+        identify=partial(identify_namespaces, base.branch_id),
         records=base.records,
         clock=base.clock,
         default_broker=base.default.broker,

@@ -57,10 +57,10 @@ class Control(Protocol):
         """
 
     def add_consumer(self, node: str, queue: Queue, *, timeout_s: float) -> None:
-        """Tell a worker to consume from a queue, declaring it."""
+        """Make a worker consume from a queue, declaring it."""
 
     def cancel_consumer(self, node: str, queue: str, *, timeout_s: float) -> None:
-        """Tell a worker to stop consuming from a queue."""
+        """Make a worker stop consuming from a queue."""
 
     def autoscale(self, node: str, minimum: int, maximum: int, *, timeout_s: float) -> None:
         """Set a worker's concurrency limits."""
@@ -75,7 +75,7 @@ class Control(Protocol):
         """Return the tasks that a worker is running."""
 
     def shutdown(self, nodes: Sequence[str], *, timeout_s: float) -> None:
-        """Tell workers to finish their tasks and exit. Workers do not answer this command."""
+        """Make workers finish their tasks and exit. Workers do not answer this command."""
 
     def ask(
         self,
@@ -94,7 +94,7 @@ class Control(Protocol):
         """Try the declaration of a queue, so that a bad one harms no worker.
 
         Raises:
-            BrokerRefused: The broker refuses the declaration; the message says why.
+            BrokerRefused: The broker refuses the declaration; the message explains why.
         """
 
     def close(self) -> None:

@@ -22,20 +22,22 @@ def broker_key(broker: Broker) -> str:
 Access = tuple[str, BrokerOptions]
 
 
-def queues_at(access: Access, place_of: Callable[[str], str] = str) -> tuple[str, str]:
+def queues_at(access: Access, namespace_of: Callable[[str], str] = str) -> tuple[str, str]:
     """Return the namespace in which a queue's name is resolved.
 
     Args:
-        place_of: Returns one key for all host names of a broker.
+        namespace_of: Returns one key for all host names of a broker.
     """
     key, options = access
-    return place_of(key), repr(literal_eval(options.transport).get("global_keyprefix", ""))
+    return namespace_of(key), repr(literal_eval(options.transport).get("global_keyprefix", ""))
 
 
-def shares_queues(one: Broker, other: Broker, place_of: Callable[[str], str] = str) -> bool:
+def shares_queues(one: Broker, other: Broker, namespace_of: Callable[[str], str] = str) -> bool:
     """Return whether a queue's name means the same queue on both brokers."""
-    places = {queues_at((broker_key(each), each.options), place_of) for each in (one, other)}
-    return len(places) == 1
+    namespaces = {
+        queues_at((broker_key(each), each.options), namespace_of) for each in (one, other)
+    }
+    return len(namespaces) == 1
 
 
 def heard_at(broker: Broker) -> tuple[object, ...]:

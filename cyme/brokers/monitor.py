@@ -300,7 +300,7 @@ class Brokers:
             journal=journal,
             interval_s=interval_s,
             stretch=stretch,
-            on_status_update=self._tell,
+            on_status_update=self._notify,
         )
         self._watches: dict[Broker, BrokerMonitor] = {}
         self._kept: set[Broker] = set()
@@ -355,7 +355,7 @@ class Brokers:
             for node, answer in watch.take_answers().items()
         }
 
-    def tell(self, broker: Broker, watched: Watched) -> None:
+    def set_watched(self, broker: Broker, watched: Watched) -> None:
         """Set the nodes to poll on a broker, if it has a monitor."""
         if watch := self._watches.get(broker):
             watch.watch(watched)
@@ -394,5 +394,5 @@ class Brokers:
                 del self._watches[broker]
                 self._leaving.spawn(watch.stop)
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         self._on_status_update()

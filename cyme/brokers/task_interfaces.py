@@ -122,7 +122,7 @@ class TaskGateway(Protocol):
     ) -> TaskOutcome:
         """Return the task's outcome once it is final, or its current outcome at the deadline.
 
-        Holds no thread and no connection of its own while it waits; raises as ``outcome``.
+        Uses no thread and no connection of its own while it waits; raises as ``outcome``.
         """
 
     def application_outcome(

@@ -57,12 +57,12 @@ def settled(broker: Broker) -> Broker:
 
 def worker_settings(broker: Broker) -> Mapping[str, str]:
     """Return the settings in a broker's URL as the command line of a worker takes them."""
-    told, found = broker.options, settled(broker).options
+    given, found = broker.options, settled(broker).options
     return {
         name: f"(json){json.dumps(literal_eval(after))}"
         for name, before, after in (
-            ("broker_use_ssl", told.ssl, found.ssl),
-            ("broker_transport_options", told.transport, found.transport),
+            ("broker_use_ssl", given.ssl, found.ssl),
+            ("broker_transport_options", given.transport, found.transport),
         )
         if before != after
     }
@@ -71,7 +71,7 @@ def worker_settings(broker: Broker) -> Mapping[str, str]:
 def result_url(broker: Broker) -> str:
     """Return the URL of a Redis broker as Celery takes it for a result backend.
 
-    A backend's ``rediss://`` URL must say whether certificates are verified. A broker's URL need
+    A backend's ``rediss://`` URL must state whether certificates are verified. A broker's URL need
     not: it verifies them unless it has no TLS options at all.
     """
     url = settled(broker).url

@@ -88,15 +88,15 @@ class StrayQueue:
     """A queue with messages in a namespace where the cluster's workers do not consume.
 
     Attributes:
-        place: The virtual host, database or prefix in words; empty for the broker itself.
+        location: The virtual host, database or prefix in words; empty for the broker itself.
         task: The name of its next task, where the broker shows it.
         has_workers: Whether other workers seem to consume there.
-        is_priority: Whether ``place`` is a list for a priority that the workers do not have.
+        is_priority: Whether ``location`` is a list for a priority that the workers do not have.
     """
 
     name: str
     depth: int
-    place: str = ""
+    location: str = ""
     task: str = ""
     has_workers: bool = False
     is_priority: bool = False

@@ -166,7 +166,7 @@ class Supervisor:
                 gevent.sleep(YIELD_S)
         if names:
             for broker, nodes in watched(self._managed.values(), self._clock.monotonic()).items():
-                self._brokers.tell(broker, nodes)
+                self._brokers.set_watched(broker, nodes)
         if everything:
             self._brokers.leave_idle()
         self.reconciles.observe(self._clock.monotonic() - began)

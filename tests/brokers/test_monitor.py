@@ -103,7 +103,7 @@ def test_idle_brokers_make_room_for_one_that_many_ask_for(brokers, controls, clo
     assert urls(brokers) == {BROKER.url}
 
 
-def test_what_is_counted_by_several_logins_of_a_broker_is_told_together(brokers, controls):
+def test_what_is_counted_by_several_logins_of_a_broker_is_reported_together(brokers, controls):
     right, wrong, other = (Broker(f"redis://{it}@h:1/0") for it in (":a", ":b", ":c"))
     controls.down |= {wrong.url, other.url}
     for broker in (wrong, right, other):

@@ -159,7 +159,7 @@ def worker(way, directory, name):
         "PYTHONPATH": f"{APP_DIRECTORY}{os.pathsep}{Path(__file__).parents[2]}",
         "CYME_RESULT_BACKEND": "rpc://" if "amqp" in way.url else way.url,
         "CELERY_RESULT_BACKEND": "",
-        # Celery runs pickles as root only where it is told to.
+        # Celery runs pickles as root only if this variable allows it.
         "C_FORCE_ROOT": "1",
     }
     started = Worker(

@@ -1,5 +1,5 @@
 """Code that all kombu-based broker adapters share.
 
-This package opens and closes connections, bounds the time of broker calls, turns their failures
+This package opens and closes connections, bounds the time of broker calls, converts their failures
 into errors of ``cyme.errors``, and declares queues.
 """

@@ -117,7 +117,7 @@ class BrokerCalls:
                 ``BrokerUnavailable`` keeps the connection open.
             timeout_s: How long the call may take, the wait for its turn included.
             connect: Opens the connection if it is closed. It has its own timeout, because the time
-                to connect says nothing about how fast workers answer.
+                to connect does not show how fast workers answer.
 
         Raises:
             BrokerUnavailable: The broker cannot be reached, or hangs.
@@ -174,16 +174,16 @@ def answering(
 
 def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUnavailable:
     """Return the error for an unavailable service. ``what`` names it and starts the sentence."""
-    told = reason_of(reason, url).rstrip(".")
-    if missing_permission(reason) or _WRITE_REFUSED.search(told):
-        fault = f"refuses: {told}."
-    elif _VHOST_REFUSED.search(told):
-        fault = f"refuses: {told}. Check the virtual host in its URL, and the user's permissions."
-    elif told == BLOCKED or told.startswith(_REFUSES_LOGIN):
-        fault = f"runs, but {told}."
+    text = reason_of(reason, url).rstrip(".")
+    if missing_permission(reason) or _WRITE_REFUSED.search(text):
+        fault = f"refuses: {text}."
+    elif _VHOST_REFUSED.search(text):
+        fault = f"refuses: {text}. Check the virtual host in its URL, and the user's permissions."
+    elif text == BLOCKED or text.startswith(_REFUSES_LOGIN):
+        fault = f"runs, but {text}."
     else:
-        fault = f"cannot be reached: {told}. Check that it runs, and its URL."
-    return BrokerUnavailable(f"{what} {Broker(url).masked_url} {fault}", reason=told)
+        fault = f"cannot be reached: {text}. Check that it runs, and its URL."
+    return BrokerUnavailable(f"{what} {Broker(url).masked_url} {fault}", reason=text)
 
 
 def reason_of(failure: object, url: str) -> str:
@@ -192,17 +192,17 @@ def reason_of(failure: object, url: str) -> str:
     Args:
         failure: A sentence, or an exception.
     """
-    told = _PIPELINE.sub("", str(failure)) or type(failure).__name__
+    text = _PIPELINE.sub("", str(failure)) or type(failure).__name__
     if _errno_of(failure) in _ENDED:
-        told = "it closed the connection"
+        text = "it closed the connection"
     elif missing := missing_permission(failure):
-        told = missing
-    elif _LOGIN_REFUSED.search(told):
+        text = missing
+    elif _LOGIN_REFUSED.search(text):
         user = Broker(url).userid
-        told = f"{_REFUSES_LOGIN}{f' of the user {user!r}' if user else ''}; check the password"
+        text = f"{_REFUSES_LOGIN}{f' of the user {user!r}' if user else ''}; check the password"
     for secret in secrets_in(url):
-        told = told.replace(secret, MASK)
-    return told
+        text = text.replace(secret, MASK)
+    return text
 
 
 def missing_permission(failure: object) -> str:

@@ -94,7 +94,7 @@ def compare(queue: Declaration, connection: Connection) -> None:
 
 @contextmanager
 def _refusals(name: str) -> Iterator[None]:
-    """Turn the broker's refusal of a queue's declaration into an error that says what to do."""
+    """Convert the broker's refusal of a declaration into an error that explains what to do."""
     try:
         yield
     except KeyError as exc:

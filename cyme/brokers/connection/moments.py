@@ -5,13 +5,13 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 
-def moment_of(told: object) -> float | None:
+def moment_of(value: object) -> float | None:
     """Return a timestamp as seconds since 1970, or None if it is invalid.
 
     A timestamp without a time zone is in UTC, as it is for workers.
     """
     try:
-        moment = told if isinstance(told, datetime) else datetime.fromisoformat(str(told))
+        moment = value if isinstance(value, datetime) else datetime.fromisoformat(str(value))
     except ValueError:
         return None
     return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()

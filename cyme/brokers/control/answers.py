@@ -28,15 +28,15 @@ _REGISTERED = re.compile(r"(?P<name>\S+)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z
 _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
 
-def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
+def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
     """Return a worker's answer from its replies, which are keyed by command."""
-    active = [_held(each, Holding.ACTIVE) for each in _maps(told.get("active"))]
-    reserved = [_held(each, Holding.RESERVED) for each in _maps(told.get("reserved"))]
-    scheduled = list(_scheduled(told.get("scheduled")))
-    known = dict(_registered(told.get("registered")))
-    stats = told.get("stats")
+    active = [_held(each, Holding.ACTIVE) for each in _maps(replies.get("active"))]
+    reserved = [_held(each, Holding.RESERVED) for each in _maps(replies.get("reserved"))]
+    scheduled = list(_scheduled(replies.get("scheduled")))
+    known = dict(_registered(replies.get("registered")))
+    stats = replies.get("stats")
     return WorkerAnswer(
-        queues=queue_names(told.get("active_queues")),
+        queues=queue_names(replies.get("active_queues")),
         tasks=(*active, *reserved, *scheduled)[:TASKS_MAX],
         reserved=len(reserved),
         scheduled=len(scheduled),
@@ -49,13 +49,13 @@ def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
     )
 
 
-def queue_names(told: object) -> tuple[str, ...]:
+def queue_names(reply: object) -> tuple[str, ...]:
     """Return the names and aliases in an answer to ``active_queues``; an error has none.
 
     A name that the worker made up, as for its end of a broadcast, is left out for its alias.
     """
     names: list[str] = []
-    for each in _maps(told):
+    for each in _maps(reply):
         name, alias = str(each.get("name") or ""), str(each.get("alias") or "")
         names += [alias] if alias and _MADE_UP.search(name) else [name, alias]
     return tuple(dict.fromkeys(filter(None, names)))
@@ -90,43 +90,43 @@ def running_tasks(active: object, now: float) -> RunningTasks:
     return RunningTasks(len(began), max(0.0, now - min(moments, default=now)))
 
 
-def _maps(told: object) -> Iterator[Mapping[str, object]]:
-    for each in told if isinstance(told, Sequence) else ():
+def _maps(reply: object) -> Iterator[Mapping[str, object]]:
+    for each in reply if isinstance(reply, Sequence) else ():
         if isinstance(each, Mapping):
             yield each
 
 
-def _held(told: Mapping[str, object], holding: Holding, eta: object = None) -> HeldTask:
-    delivery = told.get("delivery_info")
+def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> HeldTask:
+    delivery = reply.get("delivery_info")
     delivery = delivery if isinstance(delivery, Mapping) else {}
-    began, pid = told.get("time_start"), told.get("worker_pid")
+    began, pid = reply.get("time_start"), reply.get("worker_pid")
     return HeldTask(
-        uuid=str(told.get("id")),
-        name=str(told.get("name")),
+        uuid=str(reply.get("id")),
+        name=str(reply.get("name")),
         holding=holding,
         began_at=float(began) if isinstance(began, int | float) else None,
         eta=moment_of(eta),
         queue=str(delivery.get("routing_key") or ""),
-        is_acknowledged=told.get("acknowledged") is True,
+        is_acknowledged=reply.get("acknowledged") is True,
         pid=pid if isinstance(pid, int) else None,
     )
 
 
-def _scheduled(told: object) -> Iterator[HeldTask]:
-    for each in _maps(told):
+def _scheduled(reply: object) -> Iterator[HeldTask]:
+    for each in _maps(reply):
         request = each.get("request")
         if isinstance(request, Mapping):
             yield _held(request, Holding.SCHEDULED, each.get("eta"))
 
 
-def _registered(told: object) -> Iterator[tuple[str, str]]:
-    for each in told if isinstance(told, Sequence) else ():
+def _registered(reply: object) -> Iterator[tuple[str, str]]:
+    for each in reply if isinstance(reply, Sequence) else ():
         found = _REGISTERED.match(str(each))
         if found:
             yield found["name"], found["limit"] or ""
 
 
-def _number(told: object, *path: str) -> int | None:
+def _number(reply: object, *path: str) -> int | None:
     for name in path:
-        told = told.get(name) if isinstance(told, Mapping) else None
-    return int(told) if isinstance(told, int | float) else None
+        reply = reply.get(name) if isinstance(reply, Mapping) else None
+    return int(reply) if isinstance(reply, int | float) else None

@@ -90,16 +90,16 @@ class CeleryControl:
     def add_consumer(self, node: str, queue: Queue, *, timeout_s: float) -> None:
         # The worker declares a plain queue as its application declares missing queues.
         declaration = {} if queue.is_plain else declared(queue)
-        self._tell(node, "add_consumer", {**declaration, "queue": queue.name}, timeout_s)
+        self._command(node, "add_consumer", {**declaration, "queue": queue.name}, timeout_s)
 
     def cancel_consumer(self, node: str, queue: str, *, timeout_s: float) -> None:
-        self._tell(node, "cancel_consumer", {"queue": queue}, timeout_s)
+        self._command(node, "cancel_consumer", {"queue": queue}, timeout_s)
 
     def autoscale(self, node: str, minimum: int, maximum: int, *, timeout_s: float) -> None:
-        self._tell(node, "autoscale", {"max": maximum, "min": minimum}, timeout_s)
+        self._command(node, "autoscale", {"max": maximum, "min": minimum}, timeout_s)
 
     def stats(self, node: str, *, timeout_s: float) -> Mapping[str, object]:
-        answer = self._tell(node, "stats", {}, timeout_s)
+        answer = self._command(node, "stats", {}, timeout_s)
         return answer if isinstance(answer, dict) else {}
 
     def held(self, node: str, *, timeout_s: float) -> int:
@@ -116,7 +116,7 @@ class CeleryControl:
         return sum(len(answer) for answer in answers if isinstance(answer, list))
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
-        return running_tasks(self._tell(node, "active", {}, timeout_s), time.time())
+        return running_tasks(self._command(node, "active", {}, timeout_s), time.time())
 
     def shutdown(self, nodes: Sequence[str], *, timeout_s: float) -> None:
         self._ask([PendingCommand("shutdown", {}, frozenset(nodes))], timeout_s)
@@ -162,7 +162,7 @@ class CeleryControl:
 
     # --- one call -------------------------------------------------------------------------------
 
-    def _tell(
+    def _command(
         self, node: str, command: str, arguments: Mapping[str, object], timeout_s: float
     ) -> object:
         """Return what a worker answers to a command."""

@@ -66,10 +66,10 @@ class CeleryInspections:
         command = PendingCommand(STACK_COMMAND, {"task_id": uuid}, frozenset({node}))
         with suppress(CymeError):
             self._ask(broker, [command], lambda _: None, timeout_s)
-        told = command.answers.get(node)
+        frames = command.answers.get(node)
         return [
             StackFrame(function=str(function), file=str(file), line=int(line))
-            for function, file, line in (told if isinstance(told, list) else ())[:FRAMES_MAX]
+            for function, file, line in (frames if isinstance(frames, list) else ())[:FRAMES_MAX]
         ]
 
     def _ask(

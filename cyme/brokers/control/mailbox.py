@@ -1,6 +1,6 @@
 """The remote control connection to a broker's workers, for commands, replies and echoes.
 
-The messages are those of ``celery.app.control``: ``kombu.pidbox`` says where they go. Laws:
+The messages are those of ``celery.app.control``: ``kombu.pidbox`` decides where they go. Laws:
 
 * questions go to the application's control exchange in a format that it accepts; workers answer
   in JSON (``cyme.inside.worker.control``);
@@ -93,7 +93,7 @@ class Mailbox:
             delivery_mode="transient",
         )
         if connection.transport.driver_type == "amqp":
-            # The broker may still hold the queue for a connection that was lost. On Redis the name
+            # The broker may still keep the queue for a connection that was lost. On Redis the name
             # stays, so that the next connection removes answers that came too late.
             name = f"{name}.{uuid4().hex}"
             connection.transport_options.setdefault("on_blocked", self._on_blocked)
@@ -159,7 +159,9 @@ class Mailbox:
                     break
             waited_s += min(time.monotonic() - began, STEP_S_MAX)
         # Answers may be large, as those of a thousand workers are.
-        self._asked = {each: its for each, its in self._asked.items() if not its.is_answered}
+        self._asked = {
+            each: command for each, command in self._asked.items() if not command.is_answered
+        }
         if not echo.is_answered:
             silence = "it accepts messages and delivers none"
             raise TimeoutError(BLOCKED if self._is_blocked else silence)

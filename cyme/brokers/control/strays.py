@@ -64,7 +64,7 @@ def _in_virtual_host(
 ) -> Iterator[StrayQueue]:
     if not queues:
         return
-    place = "" if host == broker.virtual_host else f"the virtual host {host} of the same server"
+    location = "" if host == broker.virtual_host else f"the virtual host {host} of the same server"
     connection = connection_to(broker, name)
     connection.virtual_host = host
     try:
@@ -75,7 +75,7 @@ def _in_virtual_host(
                 found = channel.queue_declare(queue=queue, passive=True)
                 yield StrayQueue(
                     name=queue,
-                    place=place,
+                    location=location,
                     depth=found.message_count,
                     has_workers=found.consumer_count > 0,
                 )
@@ -140,8 +140,8 @@ def _in_databases(
                 key = f"{channel.global_keyprefix or ''}{queue}"
                 if other.type(key) == b"list":
                     has_workers = bool(other.exists(binding)) and _is_listened(client, number)
-                    place = f"database {number} of the same server"
-                    yield _read(other, key, queue, place, has_workers)
+                    location = f"database {number} of the same server"
+                    yield _read(other, key, queue, location, has_workers)
         finally:
             pool.disconnect()
 
@@ -155,10 +155,10 @@ def _is_listened(client: Any, database: int) -> bool:
     return any(int(each["db"]) == database for each in subscribers)
 
 
-def _read(client: Any, key: str, queue: str, place: str, has_workers: bool) -> StrayQueue:
+def _read(client: Any, key: str, queue: str, location: str, has_workers: bool) -> StrayQueue:
     return StrayQueue(
         name=queue,
-        place=place,
+        location=location,
         depth=int(client.llen(key)),
         task=_task_in(client.lindex(key, -1)),
         has_workers=has_workers,

@@ -55,7 +55,9 @@ class CelerySurveys:
     ) -> Mapping[str, Holdings]:
         held = PendingCommand(HELD_COMMAND, {}, frozenset(nodes))
         self._ask(broker, [held], timeout_s)
-        found = {node: _holdings(its) for node, its in held.answers.items() if _is_result(its)}
+        found = {
+            node: _holdings(answer) for node, answer in held.answers.items() if _is_result(answer)
+        }
         # The others lack the command, and are asked with those of Celery.
         others = frozenset(held.answers.keys() - found.keys())
         if others:
@@ -77,12 +79,12 @@ class CelerySurveys:
         return {
             node: CancelOutcome(
                 **{
-                    each.name: frozenset(_items(its.get(each.name)))
+                    each.name: frozenset(_items(answer.get(each.name)))
                     for each in fields(CancelOutcome)
                 }
             )
-            for node, its in asked.answers.items()
-            if _is_result(its)
+            for node, answer in asked.answers.items()
+            if _is_result(answer)
         }
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:

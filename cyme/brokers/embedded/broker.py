@@ -107,22 +107,22 @@ class EmbeddedBroker:
         This does not start the server. Returns None if this machine has no server program.
         """
         with self._usable(), self._directory.locked(time.monotonic() + timeout_s):
-            place = self._directory.rendezvous()
-            if place is None:
+            rendezvous = self._directory.rendezvous()
+            if rendezvous is None:
                 program = self._program or find_program()
                 if program is None:
                     return None
-                place = new_rendezvous(program)
-                self._directory.settle(place)
-        return Broker(place.url(BROKER_DATABASE))
+                rendezvous = new_rendezvous(program)
+                self._directory.settle(rendezvous)
+        return Broker(rendezvous.url(BROKER_DATABASE))
 
-    def places(self) -> tuple[Broker, ...]:
+    def addresses(self) -> tuple[Broker, ...]:
         """Return the server's address, whether or not it runs, and then its former addresses."""
         with self._usable():
-            place = self._directory.rendezvous()
-        if place is None:
+            rendezvous = self._directory.rendezvous()
+        if rendezvous is None:
             return ()
-        return (Broker(place.url(BROKER_DATABASE)), *map(Broker, place.former))
+        return (Broker(rendezvous.url(BROKER_DATABASE)), *map(Broker, rendezvous.former))
 
     def status(self) -> EmbeddedStatus:
         """Return the server's status, without starting or changing it."""
@@ -147,33 +147,35 @@ class EmbeddedBroker:
         return True
 
     def _find_or_start(self, deadline: float) -> EmbeddedService | None:
-        place = self._directory.rendezvous()
+        rendezvous = self._directory.rendezvous()
         if self._directory.lives():
-            if place is None:
+            if rendezvous is None:
                 logger.warning(
                     "the broker.json in %s is lost or damaged: the server is restarted with a new "
                     "port and password",
                     self._directory.path,
                 )
                 self._end(deadline)
-            elif service := self._await_answer(place, deadline):
+            elif service := self._await_answer(rendezvous, deadline):
                 return service
-        return self._start(place, deadline)
+        return self._start(rendezvous, deadline)
 
-    def _start(self, place: Rendezvous | None, deadline: float) -> EmbeddedService | None:
+    def _start(self, rendezvous: Rendezvous | None, deadline: float) -> EmbeddedService | None:
         program = self._program or find_program()
         if program is None:
             return None
-        place = new_rendezvous(program) if place is None else _returned(place, program)
+        rendezvous = (
+            new_rendezvous(program) if rendezvous is None else _returned(rendezvous, program)
+        )
         for _ in range(STARTS_MAX):
-            self._directory.settle(place)
+            self._directory.settle(rendezvous)
             self._spawn(program, deadline)
-            if service := self._await_answer(place, deadline):
+            if service := self._await_answer(rendezvous, deadline):
                 logger.info("the embedded broker %s runs as process %d", program, service.pid)
                 return replace(service, started=True)
-            if is_free(place.port):
+            if is_free(rendezvous.port):
                 break
-            place = place.moved()
+            rendezvous = rendezvous.moved()
         raise EmbeddedBrokerFailed(
             f"The embedded broker {program} ended right after its start. "
             f"{self._directory.log_tail()}"
@@ -204,13 +206,13 @@ class EmbeddedBroker:
 
     def _answering(self) -> EmbeddedService | None:
         """Return the server if it is alive and answers promptly."""
-        place = self._directory.rendezvous()
-        return _reach(place) if place is not None and self._directory.lives() else None
+        rendezvous = self._directory.rendezvous()
+        return _reach(rendezvous) if rendezvous is not None and self._directory.lives() else None
 
-    def _await_answer(self, place: Rendezvous, deadline: float) -> EmbeddedService | None:
+    def _await_answer(self, rendezvous: Rendezvous, deadline: float) -> EmbeddedService | None:
         """Wait until the server answers. Returns None if it exits first."""
         while self._directory.lives():
-            service = _reach(place)
+            service = _reach(rendezvous)
             if service is not None:
                 return service
             if time.monotonic() > deadline:
@@ -242,7 +244,7 @@ class EmbeddedBroker:
 
     @contextmanager
     def _usable(self) -> Iterator[None]:
-        """Turn an ``OSError`` from the directory into an error that says what to do."""
+        """Convert an ``OSError`` from the directory into an error that explains what to do."""
         try:
             yield
         except OSError as exc:
@@ -287,24 +289,24 @@ def find_program() -> Path | None:
     return None
 
 
-def _returned(place: Rendezvous, program: Path) -> Rendezvous:
+def _returned(rendezvous: Rendezvous, program: Path) -> Rendezvous:
     """Return the address for a restart: the previous one, if its port is free."""
     until = time.monotonic() + PORT_PATIENCE_S
-    while not is_free(place.port):
+    while not is_free(rendezvous.port):
         if time.monotonic() > until:
             logger.warning(
                 "another program uses port %d, so the embedded broker moves to another port",
-                place.port,
+                rendezvous.port,
             )
-            place = place.moved()
+            rendezvous = rendezvous.moved()
         time.sleep(POLL_S)
-    return msgspec.structs.replace(place, program=str(program))
+    return msgspec.structs.replace(rendezvous, program=str(program))
 
 
-def _reach(place: Rendezvous) -> EmbeddedService | None:
+def _reach(rendezvous: Rendezvous) -> EmbeddedService | None:
     """Return the server if it answers and accepts the password."""
     client = redis.Redis.from_url(
-        place.url(BROKER_DATABASE),
+        rendezvous.url(BROKER_DATABASE),
         socket_connect_timeout=PING_TIMEOUT_S,
         socket_timeout=PING_TIMEOUT_S,
         retry=Retry(NoBackoff(), 0),  # fail at once if the connection is refused
@@ -316,8 +318,8 @@ def _reach(place: Rendezvous) -> EmbeddedService | None:
     except redis.RedisError:
         return None
     return EmbeddedService(
-        broker=Broker(place.url(BROKER_DATABASE)),
-        result_backend=place.url(RESULTS_DATABASE),
+        broker=Broker(rendezvous.url(BROKER_DATABASE)),
+        result_backend=rendezvous.url(RESULTS_DATABASE),
         pid=pid,
-        former=tuple(map(Broker, place.former)),
+        former=tuple(map(Broker, rendezvous.former)),
     )

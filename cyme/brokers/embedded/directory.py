@@ -16,7 +16,7 @@ from typing import BinaryIO
 import msgspec
 import psutil
 
-from cyme.brokers.embedded.idle import HOST, LOCK, PLACE, WATCHED, held
+from cyme.brokers.embedded.idle import HOST, LOCK, RENDEZVOUS, WATCHED, held
 from cyme.errors import EmbeddedBrokerFailed
 from cyme.store.files import replace_file
 
@@ -126,7 +126,7 @@ class BrokerDirectory:
         self.path = path.absolute()
         self.settings = self.path / "broker.conf"
         self.log = self.path / "broker.log"
-        self._rendezvous = self.path / PLACE
+        self._rendezvous = self.path / RENDEZVOUS
         self._lock = self.path / LOCK
         self._life = self.path / "broker.alive"
 
@@ -180,10 +180,10 @@ class BrokerDirectory:
             )
         self.path.chmod(0o700)
 
-    def settle(self, place: Rendezvous) -> None:
+    def settle(self, rendezvous: Rendezvous) -> None:
         """Save the server's address, and write its configuration file."""
-        replace_file(self._rendezvous, msgspec.json.encode(place).decode())
-        settings = _SETTINGS.format(host=HOST, port=place.port, password=place.password)
+        replace_file(self._rendezvous, msgspec.json.encode(rendezvous).decode())
+        settings = _SETTINGS.format(host=HOST, port=rendezvous.port, password=rendezvous.password)
         settings += "".join(f'rename-command {command} ""\n' for command in _FORBIDDEN)
         replace_file(self.settings, settings)
 

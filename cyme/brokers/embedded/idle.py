@@ -1,4 +1,4 @@
-"""Stops the embedded broker when it has been unused for a while and holds no messages.
+"""Stops the embedded broker when it has been unused for a while and has no messages.
 
 The broker outlives its branches, so this watcher is a separate process. It runs as long as the
 broker does, so it saves memory by importing only the standard library:
@@ -31,7 +31,7 @@ from typing import BinaryIO
 #: The watcher of a directory's broker holds the lock on this file.
 WATCHED = "broker.watched"
 LOCK = "broker.lock"
-PLACE = "broker.json"
+RENDEZVOUS = "broker.json"
 
 HOST = "127.0.0.1"
 ANSWER_TIMEOUT_S = 10.0
@@ -49,7 +49,7 @@ PREDECESSOR_S = 5.0
 
 #: Returns whether a message waits in a queue or is unacknowledged. It ignores leftover remote
 #: control messages, which no client waits for.
-HOLDS_MESSAGES = """\
+HAS_MESSAGES = """\
 for _, key in ipairs(redis.call('KEYS', '*')) do
     local kind, ending = redis.call('TYPE', key).ok, key:sub(-7)
     if kind == 'list' and ending ~= '.pidbox' or kind == 'hash' and ending == 'unacked' then
@@ -123,8 +123,8 @@ def _locked(descriptor: int) -> bool:
 
 def watch(directory: Path, idle_s: float) -> bool:
     """Stop the broker once it is unused, and return True. Return False if it exits first."""
-    place = json.loads((directory / PLACE).read_bytes())
-    with closing(Server(place["port"], place["password"])) as server:
+    rendezvous = json.loads((directory / RENDEZVOUS).read_bytes())
+    with closing(Server(rendezvous["port"], rendezvous["password"])) as server:
         _, clients = server.uses()
         used_at = time.monotonic()
         while not server.ends_within(min(POLL_S, max(POLL_S_MIN, idle_s / POLLS))):
@@ -134,7 +134,7 @@ def watch(directory: Path, idle_s: float) -> bool:
             is_idle = time.monotonic() >= used_at + idle_s
             if is_idle and not directory.exists():
                 return _ended(server, "NOSAVE")
-            if is_idle and server.ask("EVAL", HOLDS_MESSAGES, "0") == b"0":
+            if is_idle and server.ask("EVAL", HAS_MESSAGES, "0") == b"0":
                 with held(directory / LOCK, time.monotonic() + ANSWER_TIMEOUT_S) as lock:
                     # A branch that waits for the lock will start the broker again.
                     if lock is not None and server.uses() == (0, clients):

@@ -23,7 +23,7 @@ from cyme.models.records import Broker
 HEARTBEAT_S: Final = 20
 CHECK_S: Final = 5.0
 
-#: How long a turn waits for its first message, and for each further one, in seconds. The second
+#: How long a round waits for its first message, and for each further one, in seconds. The second
 #: must be above 0: without a wait, py-amqp loses the start of an incomplete message.
 FIRST_WAIT_S: Final = 1.0
 NEXT_WAIT_S: Final = 0.001
@@ -53,11 +53,11 @@ class EventQueue:
     Any method may raise any exception. The source can be opened again after ``close``.
     """
 
-    def __init__(self, broker: Broker, name: str, intake: Intake, turns: TimeSlices) -> None:
+    def __init__(self, broker: Broker, name: str, intake: Intake, slices: TimeSlices) -> None:
         self._broker = broker
         self._name = name
         self._intake = intake
-        self._turns = turns
+        self._slices = slices
         self._connection: Any = None
         self._queue: Any = None
         self._messages: deque[Any] = deque()
@@ -91,13 +91,13 @@ class EventQueue:
         consumer.consume()
         self._checked_at = time.monotonic()
 
-    def turn(self) -> bool:
+    def receive(self) -> bool:
         """Wait for messages, process them for one time slice, and return whether more wait."""
-        self._turns.wait()
+        self._slices.wait()
         self._check()
         if not self._messages and not self._drain(FIRST_WAIT_S):
             return False
-        with self._turns.turn() as ends_at:
+        with self._slices.take() as ends_at:
             has_more = self._take(ends_at)
         if has_more:
             self._throw_away()
@@ -110,7 +110,7 @@ class EventQueue:
         if connection is not None:
             leave(connection, LEAVE_S)
 
-    # --- one turn -------------------------------------------------------------------------------
+    # --- one round ------------------------------------------------------------------------------
 
     def _drain(self, timeout_s: float) -> bool:
         """Receive the next messages, and return whether any arrived."""
@@ -132,7 +132,7 @@ class EventQueue:
             self._intake.message(last.body, last.content_type)
             self._message_bytes += (len(last.body) - self._message_bytes) * _LATEST
             taken += 1
-            has_more = taken >= WINDOW or self._turns.is_over(ends_at)
+            has_more = taken >= WINDOW or self._slices.is_over(ends_at)
         last.channel.basic_ack(last.delivery_tag, multiple=True)
         return has_more
 

@@ -58,7 +58,7 @@ _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worke
 _CARRIER: Final = "ExceptionWithTraceback()"
 
 
-class Told(msgspec.Struct, gc=False):
+class RawEvent(msgspec.Struct, gc=False):
     """An event on the wire, with only the fields that Cyme reads."""
 
     type: str
@@ -100,13 +100,13 @@ class Envelope(msgspec.Struct, rename={"content_type": "content-type"}):
 _envelope = msgspec.json.Decoder(Envelope)
 
 #: Two decoders: for an event or a list of events, and for a field that the first left raw.
-_Decoders = tuple[Callable[[Any], Told | list[Told]], Callable[[Any], Any]]
+_Decoders = tuple[Callable[[Any], RawEvent | list[RawEvent]], Callable[[Any], Any]]
 _JSON: Final[_Decoders] = (
-    msgspec.json.Decoder(Told | list[Told]).decode,
+    msgspec.json.Decoder(RawEvent | list[RawEvent]).decode,
     msgspec.json.Decoder().decode,
 )
 _MSGPACK: Final[_Decoders] = (
-    msgspec.msgpack.Decoder(Told | list[Told]).decode,
+    msgspec.msgpack.Decoder(RawEvent | list[RawEvent]).decode,
     msgspec.msgpack.Decoder().decode,
 )
 
@@ -150,8 +150,8 @@ def events_in(
     if len(data) > MESSAGE_BYTES_MAX:
         raise ValueError(f"a message of {len(data)} bytes")
     decode, text = _MSGPACK if content_type == "application/x-msgpack" else _JSON
-    told = _read(decode, data)
-    batch = told[:BATCH_MAX] if isinstance(told, list) else [told]
+    raw = _read(decode, data)
+    batch = raw[:BATCH_MAX] if isinstance(raw, list) else [raw]
     events = [_event(each, now, text, shows_arguments) for each in batch]
     return [event for event in events if event is not None]
 
@@ -165,73 +165,73 @@ def _read(decode: Callable[[Any], T], data: object) -> T:
 
 
 def _event(
-    told: Told, now: float, text: Callable[[Any], Any], shows_arguments: Callable[[str], bool]
+    raw: RawEvent, now: float, text: Callable[[Any], Any], shows_arguments: Callable[[str], bool]
 ) -> TaskEvent | WorkerEvent | None:
-    kind = _KINDS.get(told.type)
-    at = moment_of(told.timestamp, now)
-    node = told.hostname[:NODE_CHARS_MAX]
+    kind = _KINDS.get(raw.type)
+    at = moment_of(raw.timestamp, now)
+    node = raw.hostname[:NODE_CHARS_MAX]
     if kind is None:
-        return _worker_event(told, node, at)
-    if not 1 <= len(told.uuid) <= UUID_CHARS_MAX:
+        return _worker_event(raw, node, at)
+    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
         return None
     event = TaskEvent(
         kind,
-        told.uuid,
+        raw.uuid,
         node,
         at,
-        runtime_s=_positive(told.runtime),
-        retries=None if told.retries is None else min(max(0, told.retries), RETRIES_MAX),
-        exception=_exception(told)[:EXCEPTION_CHARS_MAX],
-        traceback=frames_of(told.traceback) if told.traceback else "",
-        group=(told.group_id or "")[:UUID_CHARS_MAX],
-        pid=told.pid,
-        has_eta=bool(told.eta),
-        followers=_followers(told) if told.cyme_followers else (),
+        runtime_s=_positive(raw.runtime),
+        retries=None if raw.retries is None else min(max(0, raw.retries), RETRIES_MAX),
+        exception=_exception(raw)[:EXCEPTION_CHARS_MAX],
+        traceback=frames_of(raw.traceback) if raw.traceback else "",
+        group=(raw.group_id or "")[:UUID_CHARS_MAX],
+        pid=raw.pid,
+        has_eta=bool(raw.eta),
+        followers=_followers(raw) if raw.cyme_followers else (),
     )
-    return event if told.name is None else _named(event, told, text, shows_arguments)
+    return event if raw.name is None else _named(event, raw, text, shows_arguments)
 
 
-def _followers(told: Told) -> tuple[Follower, ...]:
+def _followers(raw: RawEvent) -> tuple[Follower, ...]:
     return tuple(
         Follower(uuid[:UUID_CHARS_MAX], name[:NAME_CHARS_MAX], is_callback)
-        for uuid, name, is_callback in told.cyme_followers[:FOLLOWERS_MAX]
+        for uuid, name, is_callback in raw.cyme_followers[:FOLLOWERS_MAX]
     )
 
 
-def _exception(told: Told) -> str:
+def _exception(raw: RawEvent) -> str:
     """Return a task's exception, as ``repr`` writes it.
 
     If the task's process was killed, Celery names only a wrapper, so the traceback is used.
     """
-    if told.expired:
+    if raw.expired:
         return EXPIRED
-    if told.exception != _CARRIER or not told.traceback:
-        return told.exception or ""
-    name, _, text = told.traceback.rstrip().rpartition("\n")[2].partition(": ")
+    if raw.exception != _CARRIER or not raw.traceback:
+        return raw.exception or ""
+    name, _, text = raw.traceback.rstrip().rpartition("\n")[2].partition(": ")
     return f"{name.rpartition('.')[2]}({text!r})"
 
 
 def _named(
     event: TaskEvent,
-    told: Told,
+    raw: RawEvent,
     text: Callable[[Any], Any],
     shows_arguments: Callable[[str], bool],
 ) -> TaskEvent:
     """Add the fields that Celery reports when a task is sent or received."""
-    name = (told.name or "")[:NAME_CHARS_MAX]
+    name = (raw.name or "")[:NAME_CHARS_MAX]
     url = args = kwargs = ""
     if name == QUEUED_URL_TASK:
-        url = url_in(_text(told.kwargs, text))
-    elif told.args and shows_arguments(event.node):
-        args = _text(told.args, text)[:ARGUMENTS_CHARS_MAX]
-        kwargs = _text(told.kwargs, text)[:ARGUMENTS_CHARS_MAX]
+        url = url_in(_text(raw.kwargs, text))
+    elif raw.args and shows_arguments(event.node):
+        args = _text(raw.args, text)[:ARGUMENTS_CHARS_MAX]
+        kwargs = _text(raw.kwargs, text)[:ARGUMENTS_CHARS_MAX]
     return msgspec.structs.replace(
         event,
         name=name,
-        queue=(told.queue or "")[:QUEUE_CHARS_MAX],
+        queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
         url=url,
-        root="" if told.root_id in (None, told.uuid) else told.root_id[:UUID_CHARS_MAX],
-        parent=(told.parent_id or "")[:UUID_CHARS_MAX],
+        root="" if raw.root_id in (None, raw.uuid) else raw.root_id[:UUID_CHARS_MAX],
+        parent=(raw.parent_id or "")[:UUID_CHARS_MAX],
         args=args,
         kwargs=kwargs,
     )
@@ -239,17 +239,17 @@ def _named(
 
 def _text(raw: msgspec.Raw, read: Callable[[Any], Any]) -> str:
     """Decode a raw field as a string; empty if it is missing or no string."""
-    told = _read(read, raw) if raw else ""
-    return told if isinstance(told, str) else ""
+    value = _read(read, raw) if raw else ""
+    return value if isinstance(value, str) else ""
 
 
-def _worker_event(told: Told, node: str, at: float) -> WorkerEvent | None:
-    online = _WORKER_EVENTS.get(told.type)
+def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
+    online = _WORKER_EVENTS.get(raw.type)
     if online is None or not node:
         return None
-    active = None if told.active is None else min(max(0, told.active), RETRIES_MAX)
-    release = (told.release or "")[:RELEASE_CHARS_MAX]
-    return WorkerEvent(node, at, online, active, _positive(told.freq), told.pid, release)
+    active = None if raw.active is None else min(max(0, raw.active), RETRIES_MAX)
+    release = (raw.release or "")[:RELEASE_CHARS_MAX]
+    return WorkerEvent(node, at, online, active, _positive(raw.freq), raw.pid, release)
 
 
 def _positive(number: float | None) -> float | None:
@@ -257,7 +257,7 @@ def _positive(number: float | None) -> float | None:
 
 
 class Intake:
-    """Turns messages into events for a sink."""
+    """Converts messages into events for a sink."""
 
     def __init__(self, sink: EventSink) -> None:
         self.sink = sink

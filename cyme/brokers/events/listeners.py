@@ -22,10 +22,10 @@ logger = logging.getLogger(__name__)
 #: The timeout of connecting and subscribing, in seconds.
 OPEN_TIMEOUT_S: Final = 8.0
 
-#: The broker counts as hung if a turn, including its wait, takes longer than this, in seconds.
-TURN_TIMEOUT_S: Final = 45.0
+#: The broker counts as hung if a round, including its wait, takes longer than this, in seconds.
+RECEIVE_TIMEOUT_S: Final = 45.0
 
-#: The pause after a turn that left no backlog, in seconds. It lets events arrive in batches,
+#: The pause after a round that left no backlog, in seconds. It lets events arrive in batches,
 #: because waking up costs more than reading an event.
 GATHER_S: Final = 0.05
 
@@ -37,15 +37,15 @@ class CeleryEventListener(PeriodicTask):
     """Listens to the events of one broker's workers.
 
     Args:
-        turns: The time slices that all listeners of the branch share.
+        slices: The time slices that all listeners of the branch share.
     """
 
-    def __init__(self, branch_id: str, turns: TimeSlices, broker: Broker, sink: EventSink) -> None:
+    def __init__(self, branch_id: str, slices: TimeSlices, broker: Broker, sink: EventSink) -> None:
         super().__init__(
             self._listen, period_s=self._next_retry_s, what="listening to events", is_due=True
         )
         source_of = RedisSubscription if broker.kind is REDIS else EventQueue
-        self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), turns)
+        self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), slices)
         self._broker = broker
         self._sink = sink
         self._retry_s = RETRY_S_FIRST
@@ -61,8 +61,8 @@ class CeleryEventListener(PeriodicTask):
                 self._source.open()
             self._sink.on_connected()
             while True:
-                with gevent.Timeout(TURN_TIMEOUT_S):
-                    has_more = self._source.turn()
+                with gevent.Timeout(RECEIVE_TIMEOUT_S):
+                    has_more = self._source.receive()
                 self._retry_s = RETRY_S_FIRST
                 if not has_more:
                     gevent.sleep(GATHER_S)

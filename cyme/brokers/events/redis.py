@@ -31,7 +31,7 @@ WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
 
 RECEIVED_BYTES_MAX: Final = 64 * 1024
 
-#: At most this share of a turn goes to reading the socket. The rest goes to the backlog.
+#: At most this share of a time slice goes to reading the socket. The rest goes to the backlog.
 RECEIVING_PART: Final = 0.5
 
 _MESSAGE: Final = b"pmessage"
@@ -44,11 +44,11 @@ class RedisSubscription:
     Any method may raise any exception. The source can be opened again after ``close``.
     """
 
-    def __init__(self, broker: Broker, name: str, intake: Intake, turns: TimeSlices) -> None:
+    def __init__(self, broker: Broker, name: str, intake: Intake, slices: TimeSlices) -> None:
         self._broker = broker
         self._name = name
         self._intake = intake
-        self._turns = turns
+        self._slices = slices
         self._connection: Any = None
         self._replies = Replies()
         self._waiting: deque[bytes] = deque()
@@ -70,13 +70,13 @@ class RedisSubscription:
         # Without `fanout_patterns` workers publish to the second one.
         self._connection.send_command("PSUBSCRIBE", f"{topic}/*", topic)
 
-    def turn(self) -> bool:
+    def receive(self) -> bool:
         """Wait for messages, process them for one time slice, and return whether more wait."""
-        self._turns.wait()
+        self._slices.wait()
         received = b"" if self._waiting else self._receive(SILENCE_S)
-        with self._turns.turn() as ends_at:
+        with self._slices.take() as ends_at:
             self._sort(received)
-            self._empty_socket(self._turns.part(ends_at, RECEIVING_PART))
+            self._empty_socket(self._slices.part(ends_at, RECEIVING_PART))
             self._empty_waiting(ends_at)
         return bool(self._waiting)
 
@@ -123,7 +123,7 @@ class RedisSubscription:
         sock.sendall(b"PING\r\n")
 
     def _empty_socket(self, until: float) -> None:
-        while not self._turns.is_over(until):
+        while not self._slices.is_over(until):
             data = self._receive(0.0)
             if not data:
                 return
@@ -146,5 +146,5 @@ class RedisSubscription:
             data = self._waiting.popleft()
             self._waiting_bytes -= len(data)
             self._intake.envelope(data)
-            if self._turns.is_over(ends_at):
+            if self._slices.is_over(ends_at):
                 return

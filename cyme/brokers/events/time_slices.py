@@ -1,4 +1,4 @@
-"""Time slices (turns) that limit the event listeners' share of the event loop."""
+"""Time slices that limit the event listeners' share of the event loop."""
 
 from __future__ import annotations
 
@@ -13,47 +13,47 @@ import gevent
 #: fit are dropped and counted.
 HUB_SHARE_MAX: Final = 0.2
 
-#: The length of a turn in seconds, and so the longest that it should delay other greenlets.
-TURN_S: Final = 0.003
+#: The length of a slice in seconds, and so the longest that it should delay other greenlets.
+SLICE_S: Final = 0.003
 
 
 class TimeSlices:
-    """Gives turns to a branch's listeners, each followed by a proportional pause.
+    """Gives time slices to a branch's listeners, each followed by a proportional pause.
 
     The listeners share the pauses, so many brokers take no more of the event loop than one.
 
     Args:
-        share_max: The maximum share of the event loop for turns, above 0 and below 1.
+        share_max: The maximum share of the event loop for slices, above 0 and below 1.
     """
 
     def __init__(
         self,
         share_max: float = HUB_SHARE_MAX,
-        turn_s: float = TURN_S,
+        slice_s: float = SLICE_S,
         now: Callable[[], float] = time.perf_counter,
     ) -> None:
         self._rest_per_work = (1 - share_max) / share_max
-        self._turn_s = turn_s
+        self._slice_s = slice_s
         self._now = now
         self._free_at = 0.0
 
     def wait(self) -> None:
-        """Wait until the pauses after earlier turns are over."""
+        """Wait until the pauses after earlier slices are over."""
         while (left_s := self._free_at - self._now()) > 0:
             gevent.sleep(left_s)
 
     @contextmanager
-    def turn(self) -> Iterator[float]:
-        """Take a turn, which occupies the event loop, and yield the time when it must end."""
+    def take(self) -> Iterator[float]:
+        """Take a slice, which occupies the event loop, and yield the time when it must end."""
         began_at = self._now()
         try:
-            yield began_at + self._turn_s
+            yield began_at + self._slice_s
         finally:
             now = self._now()
             self._free_at = max(self._free_at, now) + (now - began_at) * self._rest_per_work
 
     def part(self, ends_at: float, part: float) -> float:
-        """Return the time when a fraction (0 to 1) of the turn's remainder has passed."""
+        """Return the time when a fraction (0 to 1) of the slice's remainder has passed."""
         now = self._now()
         return now + (ends_at - now) * part
 

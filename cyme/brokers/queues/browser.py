@@ -171,7 +171,7 @@ class _AmqpReader:
         for taken in self._taken:
             if taken.originals:
                 yield from self._copier.replace(taken.queue, taken.originals)
-            taken.channel.close()  # a classic queue puts each message back in its place
+            taken.channel.close()  # a classic queue puts each message back at its position
             yield
 
     def _read_queue(self, queue: str) -> Iterator[OpenTask | None]:

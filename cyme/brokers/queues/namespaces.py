@@ -25,12 +25,12 @@ ANSWER_S: Final = 5.0
 MARKER_MS: Final = 60_000
 
 
-def identify_places(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker, str]:
-    """Return an id for each broker that answers. URLs of the same place get the same id.
+def identify_namespaces(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker, str]:
+    """Return an id for each broker that answers. URLs of one namespace get the same id.
 
     The brokers must be of one kind, and their virtual hosts or databases must have the same name.
     """
-    name = f"cyme-{branch_id}-places"
+    name = f"cyme-{branch_id}-namespaces"
     found: dict[Broker, str] = {}
     markers: list[str] = []
     with ExitStack() as stack:

@@ -39,8 +39,8 @@ AT_ONCE = 100
 #: The last elements of a list; those that are too large are left empty.
 READ_SCRIPT: Final = """
 local found = redis.call('LRANGE', KEYS[1], -ARGV[1], -1)
-for place, message in ipairs(found) do
-    if #message > tonumber(ARGV[2]) then found[place] = '' end
+for index, message in ipairs(found) do
+    if #message > tonumber(ARGV[2]) then found[index] = '' end
 end
 return found
 """
@@ -77,15 +77,18 @@ def statuses(
 def _by_amqp(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueStatus]]:
     for queue in queues:
         try:
-            told = channel.queue_declare(queue=queue, passive=True)
+            declared = channel.queue_declare(queue=queue, passive=True)
         except NotFound as exc:
             error = MISSING if is_absent(exc) else f"{UNREACHABLE}: {exc.reply_text}"
             yield queue, QueueStatus(error=error)
         except ChannelError as exc:
-            told = exc.reply_text or exc
-            yield queue, QueueStatus(error=f"the broker does not report it: {told}")
+            reason = exc.reply_text or exc
+            yield queue, QueueStatus(error=f"the broker does not report it: {reason}")
         else:
-            yield queue, QueueStatus(depth=told.message_count, consumers=told.consumer_count)
+            yield (
+                queue,
+                QueueStatus(depth=declared.message_count, consumers=declared.consumer_count),
+            )
 
 
 def _by_redis(
@@ -115,21 +118,21 @@ def _lists(
             asking.llen(key)
         for key in fetched:
             asking.lindex(key, -1)
-        told = asking.execute(raise_on_error=False)
-    messages = dict(zip(fetched, told[len(keys) :], strict=True))
+        replies = asking.execute(raise_on_error=False)
+    messages = dict(zip(fetched, replies[len(keys) :], strict=True))
     for key, message in messages.items():
         if isinstance(message, str | bytes) and len(message) > MESSAGE_BYTES_MAX:
             large[key] = time.monotonic()
-    lists = zip(told[: len(keys)], map(messages.get, keys), strict=True)
+    lists = zip(replies[: len(keys)], map(messages.get, keys), strict=True)
     for queue in queues:
-        its_lists = list(islice(lists, len(channel.priority_steps)))
-        lengths = [length for length, _ in its_lists]
+        own_lists = list(islice(lists, len(channel.priority_steps)))
+        lengths = [length for length, _ in own_lists]
         wrong = next((each for each in lengths if not isinstance(each, int)), None)
         if wrong is not None:
             yield queue, QueueStatus(error=f"it cannot be read: {wrong}")
             continue
         moments = [
-            sent_at(headers_and_properties(oldest)[0]) for length, oldest in its_lists if length
+            sent_at(headers_and_properties(oldest)[0]) for length, oldest in own_lists if length
         ]
         # If the time is unknown for one list, it is unknown for the queue.
         known = [moment for moment in moments if moment is not None]
@@ -139,9 +142,9 @@ def _lists(
 
 def sent_at(headers: Mapping[str, Any]) -> float | None:
     """Return when a message was sent, in seconds since 1970 UTC; None without a valid header."""
-    told: Any = headers.get(SENT_AT_HEADER)
-    is_moment = type(told) in (float, int) and 0 < told <= sys.float_info.max
-    return float(told) if is_moment else None
+    header: Any = headers.get(SENT_AT_HEADER)
+    is_moment = type(header) in (float, int) and 0 < header <= sys.float_info.max
+    return float(header) if is_moment else None
 
 
 def headers_and_properties(message: object) -> tuple[Mapping[str, Any], Mapping[str, Any]]:

@@ -1,4 +1,4 @@
-"""The lease on RabbitMQ: an exclusive consumer of a queue that holds one message, the token.
+"""The lease on RabbitMQ: an exclusive consumer of a queue that contains one message, the token.
 
 The token records the moments until which runs were sent. One transaction publishes the runs and the
 next token, and acknowledges the old token. So a connection that the broker has dropped sends
@@ -12,7 +12,7 @@ connection and is deleted with it. While the token is unavailable, this queue al
 and the holder remembers the moments itself. Candidates leave their requests in this second queue.
 
 A transaction is not atomic when a queue rejects a message (``overflow=reject-publish``). RabbitMQ
-then delivers the other messages, stores the token and closes the channel. It does not say which
+then delivers the other messages, stores the token and closes the channel. It does not report which
 message was rejected.
 """
 
@@ -74,7 +74,7 @@ TOKEN_S: Final = 60.0
 BARRED_S: Final = 15.0
 
 #: Yield to other greenlets after publishing this many runs.
-RUNS_A_TURN: Final = 50
+RUNS_PER_BATCH: Final = 50
 PAUSE_S: Final = 0.001
 
 #: Requests that the holder keeps until they are read.
@@ -242,11 +242,11 @@ class AmqpLease:
         return self._moments
 
     def _read_token(self) -> Moments:
-        # The mark arrives after the queue's contents, so an empty queue causes no wait.
-        mark = json.dumps({"mark": uuid4().hex})
-        self._publish_token(mark)
+        # The marker arrives after the queue's contents, so an empty queue causes no wait.
+        marker = json.dumps({"mark": uuid4().hex})
+        self._publish_token(marker)
         moments = Moments()
-        while (token := self._next_token()) != mark.encode():
+        while (token := self._next_token()) != marker.encode():
             moments = moments.merged(moments_of(token))
         return moments
 
@@ -331,7 +331,7 @@ class AmqpLease:
                 routing_key=run.routing_key,
                 mandatory=True,
             )
-            if number % RUNS_A_TURN == 0:
+            if number % RUNS_PER_BATCH == 0:
                 gevent.sleep(PAUSE_S)
 
     # --- runs whose missing or forbidden exchange makes the broker close the channel --------------

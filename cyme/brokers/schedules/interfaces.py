@@ -1,7 +1,7 @@
-"""The lease: the right to send the runs of schedules to one place.
+"""The lease: the right to send the runs of schedules to one namespace.
 
-A place is a virtual host of RabbitMQ, or a database and key prefix of Redis. The lease is stored
-there, so all host names and options that lead to the place lead to the same lease.
+A namespace is a virtual host of RabbitMQ, or a database and key prefix of Redis. The lease is kept
+there, so all host names and options that lead there also lead to the same lease.
 """
 
 from __future__ import annotations
@@ -56,14 +56,14 @@ def requests_in(texts: Sequence[str | bytes]) -> list[LeaseRequest]:
 
 @dataclass(frozen=True, slots=True)
 class Outgoing:
-    """The message of a run, and the options with which its application reaches the place."""
+    """The message of a run, and the options with which its application reaches the broker."""
 
     task: PreparedTask
     options: BrokerOptions
 
 
 class Lease(Protocol):
-    """The right to send the runs of schedules to a place; one connection at a time has it.
+    """The right to send the runs of schedules to a namespace; one connection at a time has it.
 
     The broker stores moments with the lease. It accepts runs and their moments in one step, and
     only from the holder.
@@ -74,7 +74,7 @@ class Lease(Protocol):
 
     @property
     def names_rejected_runs(self) -> bool:
-        """Whether the broker says which one of several runs a queue has rejected."""
+        """Whether the broker reports which one of several runs a queue has rejected."""
 
     def take(self, request: LeaseRequest) -> Moments | None:
         """Take the lease, or take it again, and return the stored moments.

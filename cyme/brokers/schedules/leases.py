@@ -15,9 +15,9 @@ def lease_of(cluster: str, branch_id: str, broker: Broker) -> Lease:
     Raises:
         NotSupported: This kind of broker has no lease.
     """
-    place, name = f"cyme.schedules.{cluster}", f"cyme-{branch_id}-schedules"
+    key, name = f"cyme.schedules.{cluster}", f"cyme-{branch_id}-schedules"
     if broker.kind is RABBITMQ:
-        return AmqpLease(broker, name, place)
+        return AmqpLease(broker, name, key)
     if broker.kind is REDIS:
-        return RedisLease(broker, name, place)
+        return RedisLease(broker, name, key)
     raise broker.kind.refusal("Schedules")

@@ -42,7 +42,7 @@ TAKE_S: Final = 8.0
 SEND_S: Final = 10.0
 
 #: Yield to other greenlets after preparing this many runs.
-RUNS_A_TURN: Final = 50
+RUNS_PER_BATCH: Final = 50
 PAUSE_S: Final = 0.001
 
 #: The transport options that decide under which keys a message goes, and how it is written.
@@ -66,7 +66,7 @@ return {redis.call('GET', KEYS[2]) or '', redis.call('GET', KEYS[3]) or ''}
 
 #: Further ``KEYS``: where each run goes. ``ARGV``: the holder, milliseconds, the latest moment, all
 #: moments, and for each run the command that sends it and its message.
-#: Returns nothing if the lease is lost. Else it returns the place and the error of each refused
+#: Returns nothing if the lease is lost. Else it returns the index and the error of each refused
 #: run, and the requests. Redis does not undo a script, so the error of one run must not end it.
 SEND_SCRIPT: Final = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return false end
@@ -149,11 +149,11 @@ class RedisLease:
             farewell = None
 
     def _channel_for(self, options: BrokerOptions) -> Any:
-        """Return a channel to this place with the key layout of an application's options."""
-        own, its = (literal_eval(each.transport) for each in (self._broker.options, options))
+        """Return a channel to this namespace with the key layout of an application's options."""
+        own, other = (literal_eval(each.transport) for each in (self._broker.options, options))
         transport = repr(
             {name: own[name] for name in sorted(own.keys() - LAYOUT_OPTIONS)}
-            | {name: its[name] for name in sorted(its.keys() & LAYOUT_OPTIONS)}
+            | {name: other[name] for name in sorted(other.keys() & LAYOUT_OPTIONS)}
         )
         if transport not in self._connections:
             broker = Broker(self._broker.url, replace(self._broker.options, transport=transport))
@@ -180,7 +180,7 @@ class RedisLease:
                     sent.append(run.task.id)
                     keys.append(key)
                     messages += (command, message)
-                if number % RUNS_A_TURN == 0:
+                if number % RUNS_PER_BATCH == 0:
                     gevent.sleep(PAUSE_S)
             lease_ms = int(LEASE_S * 1000)
             answer = self._run(SEND_SCRIPT, keys, self._holder, lease_ms, *moments, *messages)
@@ -189,8 +189,8 @@ class RedisLease:
         failed, requests = answer
         self._requests += requests_in(requests)
         return refused | {
-            sent[place]: f"Redis refused it: {error.decode(errors='replace')}"
-            for place, error in failed
+            sent[index]: f"Redis refused it: {error.decode(errors='replace')}"
+            for index, error in failed
         }
 
     def _run(self, script: str, keys: Sequence[str], *arguments: object) -> Any:

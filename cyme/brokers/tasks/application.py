@@ -91,7 +91,7 @@ class _Sender(NamedTuple):
 class ApplicationTasks:
     """Sends one request at a time to an application. The first request starts its program.
 
-    It is the ``ResultStore`` of the application, whichever backend that has. ``TaskGateway`` says
+    It is the ``ResultStore`` of the application, whichever backend that has. ``TaskGateway`` lists
     what the other methods raise.
 
     Attributes:
@@ -123,7 +123,7 @@ class ApplicationTasks:
 
     def late_tasks(self, names: Collection[str]) -> frozenset[str]:
         what, question = "report how it acknowledges tasks", {"names": sorted(names)}
-        answer = self._told(what, question, ANSWER_S, loaded_s_max=LOADED_S_MAX)
+        answer = self._request(what, question, ANSWER_S, loaded_s_max=LOADED_S_MAX)
         return frozenset(answer["late"])
 
     def send(self, request: TaskRequest, *, timeout_s: float) -> Sending:
@@ -143,9 +143,9 @@ class ApplicationTasks:
     ) -> Sending:
         # Loading can be repeated, and has sent nothing if it fails. Neither is true of sending.
         deadline = time.monotonic() + timeout_s
-        self._told("send the task", {"ready": None}, timeout_s, loaded_s_max=loaded_s_max)
+        self._request("send the task", {"ready": None}, timeout_s, loaded_s_max=loaded_s_max)
         left_s = max(deadline - time.monotonic(), SEND_S_MIN)
-        answer = self._told("confirm that it sent the task", request, left_s, may_repeat=False)
+        answer = self._request("confirm that it sent the task", request, left_s, may_repeat=False)
         why = answer.get("why") or answer.get("declined") or answer.get("failed") or ""
         return Sending(
             id=answer.get("sent", ""),
@@ -155,7 +155,7 @@ class ApplicationTasks:
         )
 
     def serialize(self, body: str, *, timeout_s: float) -> Serialized:
-        answer = self._told("serialize a message", {"serialize": body}, timeout_s)
+        answer = self._request("serialize a message", {"serialize": body}, timeout_s)
         if "why" in answer:
             name, why = self._source.celery_app, self._masked(answer["why"])
             raise NotSupported(f"The application {name!r} cannot serialize a message: {why}.")
@@ -163,7 +163,7 @@ class ApplicationTasks:
 
     def load(self, *, timeout_s: float) -> None:
         """Load the application if necessary. This also restarts its program's idle timeout."""
-        self._told("be loaded", {"ready": None}, timeout_s)
+        self._request("be loaded", {"ready": None}, timeout_s)
 
     @property
     def is_loaded(self) -> bool:
@@ -178,20 +178,20 @@ class ApplicationTasks:
     ) -> Sequence[Preparation]:
         question = {"prepare": [asdict(request) for request in requests]}
         return [
-            Preparation(None, str(told["refused"]), str(told["why"]))
-            if "refused" in told
-            else Preparation(json.dumps(told))
-            for told in self._told_anew(question, timeout_s)["prepared"]
+            Preparation(None, str(each["refused"]), str(each["why"]))
+            if "refused" in each
+            else Preparation(json.dumps(each))
+            for each in self._request_anew(question, timeout_s)["prepared"]
         ]
 
     def beat_schedule(
         self, known: str, *, is_new: bool, is_dry_run: bool, timeout_s: float
     ) -> BeatSchedule:
         question = {"beat": {"known": known, "is_new": is_new, "is_dry_run": is_dry_run}}
-        return beat_schedule_of(self._told_anew(question, timeout_s, is_new=is_new))
+        return beat_schedule_of(self._request_anew(question, timeout_s, is_new=is_new))
 
     def note_runs(self, ran: Mapping[str, float], *, timeout_s: float) -> None:
-        self._told_anew({"ran": dict(ran)}, timeout_s, is_new=False)
+        self._request_anew({"ran": dict(ran)}, timeout_s, is_new=False)
 
     @property
     def is_idle(self) -> bool:
@@ -214,14 +214,14 @@ class ApplicationTasks:
             finally:
                 self._turn.release()
 
-    def _told_anew(
+    def _request_anew(
         self, question: Mapping[str, object], timeout_s: float, *, is_new: bool = True
     ) -> Mapping[str, Any]:
         """Ask for a long-lived answer. With ``is_new``, reload first so the code is current."""
         loaded_s_max = 0.0 if is_new else inf
-        return self._told("report what it sends", question, timeout_s, loaded_s_max=loaded_s_max)
+        return self._request("report what it sends", question, timeout_s, loaded_s_max=loaded_s_max)
 
-    def _told(
+    def _request(
         self, what: str, question: Mapping[str, object], timeout_s: float, **how: Any
     ) -> Mapping[str, Any]:
         """Return the answer to a request. ``what`` names the action in the error message."""
@@ -255,8 +255,8 @@ class ApplicationTasks:
             if not self._is_loading and time.monotonic() - self._started_at > loaded_s_max:
                 self.close()
             line = json.dumps(question).encode() + b"\n"
-            told = self._answer(line, timeout_s) or (may_repeat and self._answer(line, timeout_s))
-            answer: Mapping[str, Any] = json.loads(told or _NOTHING)
+            output = self._answer(line, timeout_s) or (may_repeat and self._answer(line, timeout_s))
+            answer: Mapping[str, Any] = json.loads(output or _NOTHING)
             if "error" in answer:
                 self.close()
                 raise RuntimeError(self._masked(answer["error"]))
@@ -329,7 +329,7 @@ class ApplicationTasks:
 
 
 def _unavailable(what: str, reason: object) -> BrokerUnavailable:
-    told = str(reason).rstrip(".")
-    if told == STILL_LOADING:
-        return BrokerUnavailable(f"{what}: {told}.", 1.0, reason=told).suggesting(REPEAT)
-    return BrokerUnavailable(f"{what}: {told}.", reason=told)
+    text = str(reason).rstrip(".")
+    if text == STILL_LOADING:
+        return BrokerUnavailable(f"{what}: {text}.", 1.0, reason=text).suggesting(REPEAT)
+    return BrokerUnavailable(f"{what}: {text}.", reason=text)

@@ -1,4 +1,4 @@
-"""A bounded cache of objects that hold connections, each created on first use."""
+"""A bounded cache of objects that own connections, each created on first use."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ CONNECTIONS_MAX = 64
 
 
 class Stoppable(Protocol):
-    """An object that holds a connection."""
+    """An object that owns a connection."""
 
     @property
     def is_idle(self) -> bool:
@@ -27,7 +27,7 @@ T = TypeVar("T", bound=Stoppable)
 
 
 class ConnectionCache:
-    """Objects by factory and place. A full cache evicts the least recently used idle object."""
+    """Objects by factory and target. A full cache evicts the least recently used idle object."""
 
     def __init__(self) -> None:
         self._things: OrderedDict[Hashable, Stoppable] = OrderedDict()
@@ -35,15 +35,15 @@ class ConnectionCache:
     def __len__(self) -> int:
         return len(self._things)
 
-    def get(self, make: Callable[[K], T], place: K) -> T:
-        """Return the object for a place, and create it if necessary. This does not connect.
+    def get(self, make: Callable[[K], T], target: K) -> T:
+        """Return the object for a target, and create it if necessary. This does not connect.
 
         Raises:
             Overloaded: The cache is full, and all objects are in use.
         """
-        key = (make, place)
+        key = (make, target)
         if key not in self._things:
-            made = make(place)
+            made = make(target)
             # Other greenlets run during an eviction. They may add this key or take the free slot.
             while key not in self._things and len(self._things) >= CONNECTIONS_MAX:
                 self._make_room()

@@ -107,7 +107,7 @@ class CeleryTaskGateway:
         except CymeError as exc:
             logger.warning("expired results will be removed later: %s", exc)
 
-    # --- objects that hold connections, one for each place ---------------------------------------
+    # --- objects that own connections, one for each target ----------------------------------------
 
     def _sender(self, broker: Broker) -> TaskSender:
         return TaskSender(broker, self._name, self._clock)
@@ -115,8 +115,8 @@ class CeleryTaskGateway:
     def _replies(self, broker: Broker) -> ReplyResults:
         return ReplyResults(broker, self._branch_id, self._name, self._kept, self._clock)
 
-    def _polled(self, place: Broker) -> PolledResults:
-        return PolledResults(RedisStore(place), self._clock)
+    def _polled(self, backend: Broker) -> PolledResults:
+        return PolledResults(RedisStore(backend), self._clock)
 
     def _application(self, source: ApplicationSource) -> ApplicationTasks:
         return ApplicationTasks(source, self._interpreter, self._clock)
@@ -209,11 +209,11 @@ class CeleryTaskGateway:
     def _results(self, broker: Broker, result_backend: str | None) -> ReplyResults | PolledResults:
         if _is_replied(broker, result_backend):
             return self._connections.get(self._replies, broker)
-        place = Broker(result_backend or broker.url)
-        if place.kind is not REDIS:
-            return self._asked(reader_of(place)).results
-        is_broker = broker_key(place) == broker_key(broker)
-        return self._connections.get(self._polled, broker if is_broker else place)
+        backend = Broker(result_backend or broker.url)
+        if backend.kind is not REDIS:
+            return self._asked(reader_of(backend)).results
+        is_broker = broker_key(backend) == broker_key(broker)
+        return self._connections.get(self._polled, broker if is_broker else backend)
 
     # --- tasks that an application handles itself ------------------------------------------------
 

@@ -124,5 +124,5 @@ class PolledResults:
             return False
         unknown = replace(PENDING, note=self._store.note)
         for task_id in wanted:
-            self._waiters.tell(task_id, outcomes.get(task_id, unknown))
+            self._waiters.notify(task_id, outcomes.get(task_id, unknown))
         return True

@@ -147,7 +147,7 @@ class ReplyResults:
         """Return a task's outcome once it is final, or its current outcome at the deadline."""
         self.start()
         with self._waiters.added(ResultWaiter(task_id, until_final=True)) as waiter:
-            waiter.tell(self._known(task_id))
+            waiter.notify(self._known(task_id))
             waiter.over.wait(timeout_s)
         if not waiter.over.is_set() and not self._caught_up.is_set():
             raise self._absence()
@@ -222,7 +222,7 @@ class ReplyResults:
             return
         payload = _payload(message)
         outcome = outcome_of(payload)
-        self._waiters.tell(task_id, outcome)
+        self._waiters.notify(task_id, outcome)
         if outcome.state.is_final:
             self._ended[task_id] = payload
             self._states.pop(task_id, None)
@@ -252,8 +252,8 @@ class ReplyResults:
 
     def _record_failure(self, exc: Exception) -> None:
         level = logging.WARNING if self._failure is None else logging.DEBUG
-        told = exc if isinstance(exc, CymeError) else unavailable(self._broker.url, exc)
-        self._failure = str(told)
+        error = exc if isinstance(exc, CymeError) else unavailable(self._broker.url, exc)
+        self._failure = str(error)
         self._tried.set()
         logger.log(level, "results stay on the broker for now: %s", self._failure)
 

@@ -76,7 +76,7 @@ class TaskSender:
         self._declared: dict[str, float] = {}
 
     def send(self, task: PreparedTask, *queues: Declaration, timeout_s: float) -> None:
-        """Publish a task; the broker has it when this returns. ``TaskGateway`` says what is raised.
+        """Publish a task; the broker has it when this returns. ``TaskGateway`` lists the errors.
 
         Args:
             queues: Declared first unless they exist: the task's queue, and the reply queue for its
@@ -157,8 +157,8 @@ class TaskSender:
         if self._connection is None:
             self._connection = connection_to(self._broker, self._name, confirms=True)
             if self._is_amqp:
-                told = {"on_blocked": self._on_blocked, "on_unblocked": self._on_unblocked}
-                self._connection.transport_options |= told
+                callbacks = {"on_blocked": self._on_blocked, "on_unblocked": self._on_unblocked}
+                self._connection.transport_options |= callbacks
             self._open_channel()
 
     def _open_channel(self) -> None:

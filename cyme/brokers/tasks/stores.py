@@ -24,7 +24,7 @@ from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker
 from cyme.worker_protocol.redis import settings_at_broker
 
-#: These backends, or their clients, pickle results whatever the settings say.
+#: These backends, or their clients, pickle results regardless of the settings.
 PICKLING_SCHEMES = frozenset({"cache", "database", "db"})
 
 REDIS_TIMEOUT_S = 2.0
@@ -32,18 +32,18 @@ REDIS_TIMEOUT_S = 2.0
 KEYS_MAX = 200
 
 
-def reader_of(place: Broker) -> ApplicationSource:
+def reader_of(server: Broker) -> ApplicationSource:
     """Return the application that reads a non-Redis backend, whose client could block a branch.
 
     Raises:
         NotSupported: Results cannot be read from there.
     """
-    if place.scheme.lower() in PICKLING_SCHEMES:
+    if server.scheme.lower() in PICKLING_SCHEMES:
         raise NotSupported(
-            f"Cyme does not read results from a {place.scheme!r} result backend, because reading "
+            f"Cyme does not read results from a {server.scheme!r} result backend, because reading "
             "its format can run code. Use redis:// or rpc:// as result_backend."
         )
-    env = (("CELERY_RESULT_BACKEND", place.url), ("CYME_SETS_RESULT_BACKEND", "1"))
+    env = (("CELERY_RESULT_BACKEND", server.url), ("CYME_SETS_RESULT_BACKEND", "1"))
     return ApplicationSource(celery_app="cyme.tasks", python=sys.executable, env=env)
 
 
@@ -53,14 +53,14 @@ class RedisStore:
     note = ""
     interval_s = 0.1
 
-    def __init__(self, place: Broker) -> None:
-        self._place = place
-        self.url = place.url
+    def __init__(self, server: Broker) -> None:
+        self._server = server
+        self.url = server.url
         self._backend: Any = None
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
         if self._backend is None:
-            self._backend = _backend_at(self._place)
+            self._backend = _backend_at(self._server)
         found: dict[str, bytes] = {}
         for start in range(0, len(task_ids), KEYS_MAX):
             some = task_ids[start : start + KEYS_MAX]
@@ -81,11 +81,11 @@ class RedisStore:
             backend.client.connection_pool.disconnect()
 
 
-def _backend_at(place: Broker) -> Any:
-    options = settled(place).options
+def _backend_at(server: Broker) -> Any:
+    options = settled(server).options
     late_import("celery.backends.redis")
     app = late_import("celery.app").Celery(
-        "cyme.results", backend=result_url(place), set_as_current=False
+        "cyme.results", backend=result_url(server), set_as_current=False
     )
     app.conf.update(
         settings_at_broker(literal_eval(options.transport), literal_eval(options.ssl)),

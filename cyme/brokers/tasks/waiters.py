@@ -30,7 +30,7 @@ class ResultWaiter:
     failure: BrokerUnavailable | None = None
     over: Event = field(default_factory=Event)
 
-    def tell(self, outcome: TaskOutcome) -> None:
+    def notify(self, outcome: TaskOutcome) -> None:
         """Update the outcome, unless it is already final."""
         if self.outcome.state.is_final:
             return
@@ -85,10 +85,10 @@ class ResultWaiters:
             if not all(waiter.over.is_set() for waiter in waiters)
         ]
 
-    def tell(self, task_id: str, outcome: TaskOutcome) -> None:
+    def notify(self, task_id: str, outcome: TaskOutcome) -> None:
         """Pass a task's outcome to all its waiters."""
         for waiter in self._by_task.get(task_id, ()):
-            waiter.tell(outcome)
+            waiter.notify(outcome)
 
     def fail(self, task_ids: list[str], failure: BrokerUnavailable) -> None:
         """Report a failed poll to the waiters of these tasks."""

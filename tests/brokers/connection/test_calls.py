@@ -114,7 +114,7 @@ def test_the_callers_own_deadline_stays_the_callers():
 
 
 @pytest.mark.parametrize("secret", ["p@ss", "p%40ss"])
-def test_no_reason_tells_a_password(secret):
+def test_no_reason_shows_a_password(secret):
     failure = OSError(f"guest:{secret} was refused")
     assert secret not in reason_of(failure, BROKER.url)
     assert secret not in str(unavailable(BROKER.url, failure))
@@ -124,7 +124,7 @@ def test_no_reason_tells_a_password(secret):
 
 
 @pytest.mark.parametrize("number", [errno.ECONNRESET, errno.EPIPE, errno.EINVAL])
-def test_a_connection_that_was_ended_is_told_in_words(number):
+def test_a_connection_that_was_ended_is_reported_in_words(number):
     wrapped = RuntimeError("transport failed")
     wrapped.__cause__ = OSError(number, "hush")
     assert reason_of(OSError(number, "hush"), BROKER.url) == "it closed the connection"

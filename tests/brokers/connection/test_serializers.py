@@ -29,6 +29,6 @@ def test_a_format_without_code_is_preferred(accepts, content_type):
     assert written(BODY, accepts).content_type == content_type
 
 
-def test_an_application_that_accepts_nothing_of_this_is_told_so():
+def test_an_application_that_accepts_nothing_of_this_is_refused():
     with pytest.raises(NotSupported, match="only auth"):
         written(BODY, ["auth"])

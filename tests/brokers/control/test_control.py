@@ -88,7 +88,7 @@ def consumed(control, node):
 # --- poll -----------------------------------------------------------------------------------
 
 
-def test_one_poll_tells_queues_limits_and_slots(control, workers):
+def test_one_poll_reports_queues_limits_and_slots(control, workers):
     began = time.monotonic()
     reports = control.poll(workers.nodes, with_limits=True, timeout_s=60.0)
     assert time.monotonic() - began < 20, "it ends when all have answered"
@@ -132,22 +132,24 @@ def test_a_paused_worker_is_silent_and_its_late_answer_disturbs_nobody(control, 
 
 def test_adds_consumers_as_they_were_meant_and_cancels_them(control, workers, url):
     name, exchange, node = unique("q"), unique("x"), workers.fixed
-    told = {"durable": False, "auto_delete": True}
-    wanted = queue(name, exchange=exchange, exchange_type="topic", routing_key="a.#", options=told)
+    options = {"durable": False, "auto_delete": True}
+    wanted = queue(
+        name, exchange=exchange, exchange_type="topic", routing_key="a.#", options=options
+    )
     control.check_queue(wanted, timeout_s=5.0)
     for each in (wanted, queue(f"{name}-plain")):
         control.add_consumer(node, each, timeout_s=5.0)
         eventually(lambda each=each: each.name in consumed(control, node))
     with kombu.Connection(url) as connection:
-        same = kombu.Exchange(exchange, type="topic", **told)
-        declaration = kombu.Queue(name, same, routing_key="a.#", **told)
+        same = kombu.Exchange(exchange, type="topic", **options)
+        declaration = kombu.Queue(name, same, routing_key="a.#", **options)
         declaration(connection.channel()).declare()  # RabbitMQ refuses a different one
     for each in (name, f"{name}-plain"):
         control.cancel_consumer(node, each, timeout_s=5.0)
         eventually(lambda each=each: each not in consumed(control, node))
 
 
-def test_tells_what_workers_answer_and_refuse(control, workers):
+def test_reports_what_workers_answer_and_refuse(control, workers):
     stats = control.stats(workers.scaling, timeout_s=5.0)
     assert stats["pid"] == workers.processes[workers.scaling].pid
     assert not any(each.is_answered for each in control._line._asked.values()), "it is not kept"
@@ -161,16 +163,19 @@ def test_tells_what_workers_answer_and_refuse(control, workers):
         control.stats(NOBODY, timeout_s=0.3)
 
 
-def test_ends_workers_that_are_told_to(url, control, workers, tmp_path):
-    multi, told = CeleryMulti(tmp_path, Interpreter(tmp_path, os.environ)), launch(url, pool="solo")
-    process = multi.start(told)
+def test_ends_workers_on_command(url, control, workers, tmp_path):
+    multi, worker = (
+        CeleryMulti(tmp_path, Interpreter(tmp_path, os.environ)),
+        launch(url, pool="solo"),
+    )
+    process = multi.start(worker)
     try:
-        eventually(lambda: control.poll([told.node], with_limits=False, timeout_s=2.0), 30)
-        control.shutdown([told.node], timeout_s=0.5)
+        eventually(lambda: control.poll([worker.node], with_limits=False, timeout_s=2.0), 30)
+        control.shutdown([worker.node], timeout_s=0.5)
         eventually(lambda: multi.observe(process).state is ProcessState.GONE, 30)
         assert len(control.poll(workers.nodes, with_limits=False, timeout_s=5.0)) == 2
     finally:
-        multi.signal(told.instance, process, "KILL")
+        multi.signal(worker.instance, process, "KILL")
 
 
 # --- declarations -----------------------------------------------------------------------------
@@ -200,13 +205,13 @@ def test_refuses_a_queue_that_exists_with_other_arguments(rabbitmq_url, control_
     with kombu.Connection(rabbitmq_url) as connection:
         theirs = kombu.Queue(name, kombu.Exchange(name, "topic"), "a", max_priority=3)
         theirs(connection.channel()).declare()
-        for told in (
+        for declared in (
             {},
             {"exchange": fresh},
             {"exchange": fresh, "options": {"queue_durable": False}},
         ):
             with pytest.raises(BrokerRefused, match=r"PRECONDITION_FAILED.*Change its"):
-                control.check_queue(queue(name, **told), timeout_s=5.0)
+                control.check_queue(queue(name, **declared), timeout_s=5.0)
         with pytest.raises(kombu.exceptions.ChannelError, match="NOT_FOUND"):
             connection.channel().exchange_declare(fresh, "direct", passive=True)
         # One that has a name alone is left to its worker.
@@ -329,7 +334,7 @@ def own_sockets():
         ("redis://:s3cret@127.0.0.1:6379/not-a-number", "int"),
     ],
 )
-def test_says_why_a_broker_cannot_be_reached_and_no_secret(control_of, broker_url, reason):
+def test_explains_why_a_broker_cannot_be_reached_and_no_secret(control_of, broker_url, reason):
     with pytest.raises(BrokerUnavailable, match=reason) as caught:
         ping(control_of(broker_url))
     assert "s3cret" not in str(caught.value)

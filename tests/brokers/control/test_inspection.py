@@ -1,4 +1,4 @@
-"""What real workers say of their tasks, and where else their tasks may wait."""
+"""What real workers report of their tasks, and where else their tasks may wait."""
 
 import os
 import time
@@ -46,18 +46,22 @@ def node(url, tmp_path_factory):
 
 
 @pytest.fixture
-def told(url, node):
+def inspection(url, node):
     """Return what was found out when the worker has all three tasks."""
 
     def look():
-        told = CeleryInspections("test").inspect(Broker(url), [node], timeout_s=5.0)
-        return told if node in told.workers and len(told.workers[node].tasks) == 3 else None
+        inspection = CeleryInspections("test").inspect(Broker(url), [node], timeout_s=5.0)
+        return (
+            inspection
+            if node in inspection.workers and len(inspection.workers[node].tasks) == 3
+            else None
+        )
 
     return eventually(look)
 
 
-def test_a_worker_says_what_it_does_and_knows_and_no_arguments(node, told):
-    answer = told.workers[node]
+def test_a_worker_reports_what_it_does_and_knows_and_no_arguments(node, inspection):
+    answer = inspection.workers[node]
     assert {each.holding for each in answer.tasks} == set(Holding)
     running, _, later = answer.tasks
     assert (running.name, running.queue) == ("nap", answer.queues[0])
@@ -70,31 +74,31 @@ def test_a_worker_says_what_it_does_and_knows_and_no_arguments(node, told):
     assert str(NAP_S) not in repr(answer.tasks)
 
 
-def test_redis_tells_of_tasks_that_workers_have_not_acknowledged(url, node, told):
-    waiting = {each.uuid for each in told.workers[node].tasks if not each.is_acknowledged}
+def test_redis_reports_tasks_that_workers_have_not_acknowledged(url, node, inspection):
+    waiting = {each.uuid for each in inspection.workers[node].tasks if not each.is_acknowledged}
     is_redis, own = url.startswith("redis"), f"dq.{node.partition('@')[0]}"
-    found = {each.uuid for each in told.unacknowledged if each.queue == own}
+    found = {each.uuid for each in inspection.unacknowledged if each.queue == own}
     assert found == (waiting if is_redis else set())
 
 
 def test_who_is_silent_is_left_out_in_time(url, node):
     began = time.monotonic()
-    told = CeleryInspections("test").inspect(Broker(url), [node, "no@body"], timeout_s=2.0)
+    inspection = CeleryInspections("test").inspect(Broker(url), [node, "no@body"], timeout_s=2.0)
     assert time.monotonic() - began < 4.0
-    assert told.workers.keys() == {node}
+    assert inspection.workers.keys() == {node}
 
 
-def test_a_broker_that_is_away_says_why():
-    told = CeleryInspections("test").inspect(
+def test_a_broker_that_is_away_explains_why():
+    inspection = CeleryInspections("test").inspect(
         Broker("redis://:secret@127.0.0.1:1/0"), ["a@b"], timeout_s=1.0
     )
-    assert "refused" in told.failure
-    assert "secret" not in told.failure
+    assert "refused" in inspection.failure
+    assert "secret" not in inspection.failure
 
 
 def strays(url, name, **search):
     found = CeleryInspections("test").strays(Broker(url), StraySearch(**search), timeout_s=5.0)
-    return [(each.place, each.depth, each.task) for each in found if each.name == name]
+    return [(each.location, each.depth, each.task) for each in found if each.name == name]
 
 
 @pytest.mark.redis
@@ -179,11 +183,11 @@ def test_what_is_strange_is_not_known():
     assert answer_of({"active": {"error": "no"}, "stats": "?", "scheduled": [1, {}]}) == (
         WorkerAnswer()
     )
-    told = answer_of(
+    answer = answer_of(
         {
             "scheduled": [{"eta": "soon", "request": {"id": "a", "name": "mail"}}],
             "registered": ["mail [rate_limit=10/m]", "a name with blanks"],
         }
     )
-    assert told.tasks[0].eta is None
-    assert told.rate_limits == {"mail": "10/m"}
+    assert answer.tasks[0].eta is None
+    assert answer.rate_limits == {"mail": "10/m"}

@@ -1,4 +1,4 @@
-"""What stands in the way of a server is said."""
+"""What stands in the way of a server is explained."""
 
 import os
 import signal
@@ -14,7 +14,7 @@ from cyme.errors import EmbeddedBrokerFailed
 from tests.brokers.embedded.servers import TIMEOUT_S, ensured
 
 
-def test_leaves_a_silent_server_alone_and_says_so(make, monkeypatch):
+def test_leaves_a_silent_server_alone_and_reports_it(make, monkeypatch):
     monkeypatch.setattr(broker, "PING_TIMEOUT_S", 0.1)
     embedded = make()
     service = ensured(embedded)

@@ -153,7 +153,7 @@ def test_a_branch_that_comes_at_the_last_moment_keeps_it(make, directory):
     assert not runs(embedded)
 
 
-def test_says_why_it_cannot_look(tmp_path):
+def test_explains_why_it_cannot_look(tmp_path):
     ran = subprocess.run(
         [sys.executable, "-I", "-S", idle.__file__, str(tmp_path), "1"],
         capture_output=True,
@@ -168,8 +168,8 @@ def test_says_why_it_cannot_look(tmp_path):
 @pytest.mark.parametrize("answer", [b"", b"+O", b"+OK\r\n", b"+OK\r\n$99\r\nconnected_cl"])
 def test_complains_of_no_broker_that_ends_while_it_is_asked(answer, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as server:
-        place = {"port": server.getsockname()[1], "password": "x"}
-        (tmp_path / idle.PLACE).write_text(json.dumps(place))
+        rendezvous = {"port": server.getsockname()[1], "password": "x"}
+        (tmp_path / idle.RENDEZVOUS).write_text(json.dumps(rendezvous))
         with subprocess.Popen(
             [sys.executable, "-I", "-S", idle.__file__, str(tmp_path), "1"], stderr=subprocess.PIPE
         ) as watching:

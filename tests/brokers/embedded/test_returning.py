@@ -1,4 +1,4 @@
-"""A server that was lost comes back with its data, at its place or at another that is told."""
+"""A server that was lost comes back with its data, at its address or at another that it reports."""
 
 import threading
 
@@ -23,19 +23,19 @@ def test_comes_back_after_a_kill_with_all_its_data_at_the_same_url(make):
     assert redis.Redis.from_url(after.broker.url).dbsize() == 50_000
 
 
-def test_moves_when_its_port_was_taken_and_tells_late_branches_of_every_move(make, monkeypatch):
+def test_moves_when_its_port_was_taken_and_informs_late_branches_of_every_move(make, monkeypatch):
     monkeypatch.setattr(broker, "PORT_PATIENCE_S", 0.1)
-    places = [ensured(make())]
-    redis.Redis.from_url(places[0].broker.url).set("key", "value")
+    services = [ensured(make())]
+    redis.Redis.from_url(services[0].broker.url).set("key", "value")
     for _ in range(2):
-        kill(places[-1])
-        with listen(places[-1].broker.port):
-            places.append(ensured(make()))
+        kill(services[-1])
+        with listen(services[-1].broker.port):
+            services.append(ensured(make()))
     late = ensured(make())
-    assert late.broker == places[2].broker
-    assert late.former == (places[0].broker, places[1].broker)
-    assert len({place.broker.port for place in places}) == 3
-    assert len({place.broker.password for place in places}) == 3
+    assert late.broker == services[2].broker
+    assert late.former == (services[0].broker, services[1].broker)
+    assert len({each.broker.port for each in services}) == 3
+    assert len({each.broker.password for each in services}) == 3
     assert redis.Redis.from_url(late.broker.url).get("key") == b"value"
 
 
@@ -67,9 +67,9 @@ def test_starts_beside_a_stranger_that_answers_on_its_port(make, monkeypatch):
     one.stop(TIMEOUT_S)
     two = ensured(make("two"))
     directory = BrokerDirectory(one.status().directory)
-    place = directory.rendezvous()
+    rendezvous = directory.rendezvous()
     # As if the server of the other cluster had taken the port after a reboot.
-    directory.settle(type(place)(two.broker.port, place.password, place.program))
+    directory.settle(type(rendezvous)(two.broker.port, rendezvous.password, rendezvous.program))
     after = ensured(one)
     assert after.pid != two.pid
     assert after.broker.port != two.broker.port

@@ -25,8 +25,8 @@ def test_starts_a_server_that_keeps_messages_and_results_apart(make):
     assert redis.Redis.from_url(service.result_backend).set("key", "value")
     messages = redis.Redis.from_url(service.broker.url)
     assert messages.get("key") is None
-    told = messages.info()
-    assert (told["maxmemory_policy"], told["aof_enabled"]) == ("noeviction", 1)
+    info = messages.info()
+    assert (info["maxmemory_policy"], info["aof_enabled"]) == ("noeviction", 1)
 
 
 def test_answers_within_the_promised_time_and_memory(make):

@@ -1,4 +1,4 @@
-"""Who hears what workers tell in a test, and who tells it."""
+"""A sink for the events of workers, and a publisher of such events."""
 
 from celery import Celery
 from celery.events import EventDispatcher
@@ -10,7 +10,7 @@ NODE = "w1@b1"
 
 
 class Hearing:
-    """The ``EventSink`` port: keeps what it is told."""
+    """The ``EventSink`` port: keeps what it receives."""
 
     def __init__(self):
         self.events = []
@@ -39,7 +39,7 @@ class Hearing:
         self.losses.append(reason)
 
     def beats(self):
-        """Return the heartbeats, which tell how busy the worker is."""
+        """Return the heartbeats, which show how busy the worker is."""
         workers = [event for event in self.events if isinstance(event, WorkerEvent)]
         return [event for event in workers if event.active is not None]
 
@@ -47,8 +47,8 @@ class Hearing:
         return [event.uuid for event in self.events if isinstance(event, TaskEvent)]
 
 
-class Teller:
-    """Tells events as Celery's workers do.
+class Publisher:
+    """Publishes events as Celery's workers do.
 
     Args:
         url: The broker.
@@ -56,7 +56,7 @@ class Teller:
     """
 
     def __init__(self, url, batch=1):
-        app = Celery("teller", broker=url, set_as_current=False)
+        app = Celery("publisher", broker=url, set_as_current=False)
         self._connection = app.connection_for_write()
         self._dispatcher = EventDispatcher(
             self._connection,
@@ -66,22 +66,22 @@ class Teller:
             buffer_limit=batch,
         )
 
-    def tell(self, kind, **fields):
+    def publish(self, kind, **fields):
         self._dispatcher.send(kind, **fields)
 
-    def tell_many(self, count):
+    def publish_many(self, count):
         for number in range(count):
-            self.tell("task-received", uuid=f"u{number}", name="add", kwargs="{}", retries=0)
+            self.publish("task-received", uuid=f"u{number}", name="add", kwargs="{}", retries=0)
         self._dispatcher.flush()
 
-    def tell_until(self, heard):
-        """Tell again and again of a worker until it is heard."""
+    def publish_until(self, heard):
+        """Publish a worker's event repeatedly until it is heard."""
 
-        def tell_and_look():
-            self.tell("worker-online")
+        def publish_and_look():
+            self.publish("worker-online")
             return heard()
 
-        eventually(tell_and_look)
+        eventually(publish_and_look)
 
     def raw(self, body):
         self._dispatcher.producer.publish(

@@ -34,8 +34,8 @@ RECEIVED = {
 }
 
 
-def events_of(*told, now=NOW):
-    return events_in(json.dumps(told if len(told) != 1 else told[0]), "application/json", now)
+def events_of(*events, now=NOW):
+    return events_in(json.dumps(events if len(events) != 1 else events[0]), "application/json", now)
 
 
 def test_an_event_is_read_without_what_the_task_was_called_with():
@@ -61,7 +61,7 @@ def test_msgpack_is_read_as_well(body):
     assert len(events) == (2 if isinstance(body, list) else 1)
 
 
-def test_a_worker_tells_of_itself():
+def test_a_worker_reports_itself():
     life = {"hostname": "w1@b1", "timestamp": NOW, "active": 3, "freq": 60}
     for kind, online in (("online", True), ("heartbeat", True), ("offline", False)):
         (event,) = events_of({"type": f"worker-{kind}", **life})
@@ -72,7 +72,7 @@ def test_a_worker_tells_of_itself():
 
 
 @pytest.mark.parametrize("name", ["cyme.tasks.webhook", "proj.add"])
-def test_only_of_a_queued_url_it_is_told_what_it_is(name):
+def test_only_of_a_queued_url_it_is_reported_what_it_is(name):
     kwargs = repr({"method": "GET", "url": "http://me:hush@host/path?token=hush"})
     (event,) = events_of({**RECEIVED, "name": name, "kwargs": kwargs})
     assert event.url == ("http://host/path" if name == "cyme.tasks.webhook" else "")
@@ -83,16 +83,16 @@ def test_only_of_a_queued_url_it_is_told_what_it_is(name):
 
 
 def test_arguments_are_read_where_somebody_may_see_them():
-    told = json.dumps({**RECEIVED, "args": "(1,)", "kwargs": repr({"x": "y" * 9_999})})
-    (event,) = events_in(told, None, NOW, lambda node: node == "w1@b1")
+    sent = json.dumps({**RECEIVED, "args": "(1,)", "kwargs": repr({"x": "y" * 9_999})})
+    (event,) = events_in(sent, None, NOW, lambda node: node == "w1@b1")
     assert event.args == "(1,)"
     assert event.kwargs.startswith("{'x': 'yyy")
     assert len(event.kwargs) == ARGUMENTS_CHARS_MAX
-    (hidden,) = events_in(told, None, NOW, lambda node: node == "w2@b1")
+    (hidden,) = events_in(sent, None, NOW, lambda node: node == "w2@b1")
     assert (hidden.args, hidden.kwargs) == ("", "")
 
 
-def test_a_task_tells_what_it_belongs_to():
+def test_a_task_reports_what_it_belongs_to():
     (event,) = events_of({**RECEIVED, "root_id": "r", "parent_id": "p"})
     assert (event.root, event.parent) == ("r", "p")
     (alone,) = events_of({**RECEIVED, "root_id": "u1", "parent_id": None})
@@ -110,10 +110,10 @@ def test_of_a_failure_the_frames_are_kept():
 
 def test_a_task_whose_process_was_killed_failed_with_that():
     why = "Worker exited prematurely: signal 9 (SIGKILL) Job: 0."
-    told = {"type": "task-failed", "uuid": "u1", "exception": "ExceptionWithTraceback()"}
+    sent = {"type": "task-failed", "uuid": "u1", "exception": "ExceptionWithTraceback()"}
     lost = f"Traceback:\n  File\nbilliard.exceptions.WorkerLostError: {why}\n"
-    for traceback, exception in ((lost, f"WorkerLostError({why!r})"), ("", told["exception"])):
-        (event,) = events_of({**told, "traceback": traceback})
+    for traceback, exception in ((lost, f"WorkerLostError({why!r})"), ("", sent["exception"])):
+        (event,) = events_of({**sent, "traceback": traceback})
         assert event.exception == exception
 
 
@@ -184,7 +184,7 @@ def test_whatever_comes_is_events_or_a_value_error(body, content_type):
 
 
 @given(st.dictionaries(st.sampled_from(list(RECEIVED)), st.none() | st.integers() | st.text()))
-def test_whatever_an_event_holds_it_is_one_or_a_value_error(changes):
+def test_whatever_an_event_contains_it_is_one_or_a_value_error(changes):
     try:
         events = events_of({**RECEIVED, **changes})
     except ValueError:

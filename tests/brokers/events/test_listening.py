@@ -14,7 +14,7 @@ from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from tests.brokers.events.hearing import NODE, Hearing, Teller
+from tests.brokers.events.hearing import NODE, Hearing, Publisher
 from tests.waiting import eventually
 
 Listen = Callable[..., Hearing]
@@ -37,37 +37,37 @@ class GatedTurns(TimeSlices):
 def listen(url, request):
     """Return a function that listens to a broker, and returns who hears."""
 
-    def begin(at=url, turns=None, *, wait=True):
+    def begin(at=url, slices=None, *, wait=True):
         hearing = Hearing()
-        listener = CeleryEventListener("test", turns or TimeSlices(), Broker(at), hearing)
+        listener = CeleryEventListener("test", slices or TimeSlices(), Broker(at), hearing)
         listener.start()
         request.addfinalizer(lambda: listener.stop(2.0))
         if wait:
             eventually(lambda: hearing.connections, 30)
             # A subscription holds once the broker has heard of it.
-            teller = Teller(at)
-            teller.tell_until(lambda: hearing.events)
-            teller.close()
+            publisher = Publisher(at)
+            publisher.publish_until(lambda: hearing.events)
+            publisher.close()
         return hearing
 
     return begin
 
 
 @pytest.fixture
-def tell(url, request):
+def new_publisher(url, request):
     def make(batch=1):
-        teller = Teller(url, batch)
-        request.addfinalizer(teller.close)
-        return teller
+        publisher = Publisher(url, batch)
+        request.addfinalizer(publisher.close)
+        return publisher
 
     return make
 
 
-def test_events_of_tasks_and_workers_are_heard(listen, tell):
-    hearing, teller = listen(), tell()
-    teller.tell("task-sent", uuid="u1", name="add", queue="q", kwargs="{}", retries=0)
-    teller.tell("task-failed", uuid="u1", exception="ValueError('x')", traceback="...")
-    teller.tell("worker-heartbeat", active=2, freq=60.0)
+def test_events_of_tasks_and_workers_are_heard(listen, new_publisher):
+    hearing, publisher = listen(), new_publisher()
+    publisher.publish("task-sent", uuid="u1", name="add", queue="q", kwargs="{}", retries=0)
+    publisher.publish("task-failed", uuid="u1", exception="ValueError('x')", traceback="...")
+    publisher.publish("worker-heartbeat", active=2, freq=60.0)
     eventually(hearing.beats)
     sent, failed = (event for event in hearing.events if isinstance(event, TaskEvent))
     (life,) = hearing.beats()
@@ -76,41 +76,41 @@ def test_events_of_tasks_and_workers_are_heard(listen, tell):
     assert (life.node, life.online, life.active, life.period_s) == (NODE, True, 2, 60.0)
 
 
-def test_events_that_travel_together_are_heard_each(listen, tell):
-    hearing, teller = listen(), tell(batch=10)
-    teller.tell_many(95)
+def test_events_that_travel_together_are_heard_each(listen, new_publisher):
+    hearing, publisher = listen(), new_publisher(batch=10)
+    publisher.publish_many(95)
     eventually(lambda: len(hearing.uuids()) >= 95)
     assert hearing.uuids() == [f"u{number}" for number in range(95)]
     assert (hearing.shed, hearing.unreadable) == (0, 0)
 
 
-def test_what_is_no_event_is_counted_and_passed_over(listen, tell):
-    hearing, teller = listen(), tell()
+def test_what_is_no_event_is_counted_and_passed_over(listen, new_publisher):
+    hearing, publisher = listen(), new_publisher()
     deep = '{"type": "task-sent", "x": ' + "[" * 9_999
     for body in ("{", '"event"', '{"type": 5}', "[1, 2]", deep, " " * 9 * 1024 * 1024):
-        teller.raw(body)
-    teller.tell_many(1)
+        publisher.raw(body)
+    publisher.publish_many(1)
     eventually(hearing.uuids)
     assert hearing.unreadable + hearing.shed == 6
     assert hearing.losses == []
 
 
-def test_what_is_too_much_is_left_out_and_counted(listen, tell, monkeypatch):
+def test_what_is_too_much_is_left_out_and_counted(listen, new_publisher, monkeypatch):
     monkeypatch.setattr(subscription, "WAITING_BYTES_MAX", 20_000)
     monkeypatch.setattr(amqp, "WAITING_MAX", 50)
     monkeypatch.setattr(amqp, "WINDOW", 5)
     monkeypatch.setattr(amqp, "POLL_S", 0.0)
-    turns = GatedTurns(share_max=0.5)
-    hearing = listen(turns=turns)
-    turns.gate.clear()
-    tell().tell_many(1000)
-    turns.gate.set()
+    slices = GatedTurns(share_max=0.5)
+    hearing = listen(slices=slices)
+    slices.gate.clear()
+    new_publisher().publish_many(1000)
+    slices.gate.set()
     eventually(lambda: len(hearing.uuids()) + hearing.shed >= 1000, 30)
     assert hearing.shed >= 100
     assert len(hearing.uuids()) >= 1
     assert len(hearing.uuids()) + hearing.shed <= 1050  # an estimate
-    teller = tell()
-    teller.tell_until(lambda: isinstance(hearing.events[-1], WorkerEvent))  # it goes on
+    publisher = new_publisher()
+    publisher.publish_until(lambda: isinstance(hearing.events[-1], WorkerEvent))  # it goes on
 
 
 @pytest.mark.rabbitmq
@@ -118,14 +118,14 @@ def test_a_backlog_of_few_large_batches_is_dropped_and_counted(rabbitmq_url, mon
     monkeypatch.setattr(amqp, "WAITING_BYTES_MAX", 20_000)
     monkeypatch.setattr(amqp, "WINDOW", 5)
     monkeypatch.setattr(amqp, "POLL_S", 0.0)
-    hearing, teller = Hearing(), Teller(rabbitmq_url, batch=100)
-    source = amqp.EventQueue(Broker(rabbitmq_url), "test", Intake(hearing), TimeSlices(turn_s=0.0))
+    hearing, publisher = Hearing(), Publisher(rabbitmq_url, batch=100)
+    source = amqp.EventQueue(Broker(rabbitmq_url), "test", Intake(hearing), TimeSlices(slice_s=0.0))
     source.open()
-    teller.tell_many(10_000)
-    teller.close()
-    assert source.turn()
+    publisher.publish_many(10_000)
+    publisher.close()
+    assert source.receive()
     assert len(hearing.events) == 100  # a turn that is over takes no second batch
-    eventually(lambda: source.turn() and hearing.shed)
+    eventually(lambda: source.receive() and hearing.shed)
     source.close()
 
 
@@ -133,7 +133,7 @@ def test_a_backlog_of_few_large_batches_is_dropped_and_counted(rabbitmq_url, mon
 def test_who_lost_the_broker_listens_again_when_it_is_back(fault, proxy, listen, monkeypatch):
     monkeypatch.setattr(listeners, "RETRY_S_FIRST", 0.05)
     monkeypatch.setattr(listeners, "OPEN_TIMEOUT_S", 0.5)
-    monkeypatch.setattr(listeners, "TURN_TIMEOUT_S", 1.0)
+    monkeypatch.setattr(listeners, "RECEIVE_TIMEOUT_S", 1.0)
     monkeypatch.setattr(subscription, "SILENCE_S", 0.2)
     monkeypatch.setattr(amqp, "FIRST_WAIT_S", 5.0 if fault == "freeze" else 0.2)
     hearing = listen(proxy.url)
@@ -142,18 +142,18 @@ def test_who_lost_the_broker_listens_again_when_it_is_back(fault, proxy, listen,
     before = hearing.connections
     proxy.thaw()
     eventually(lambda: hearing.connections > before or fault == "cut", 20)
-    teller, heard = Teller(proxy.url), len(hearing.events)
-    teller.tell_until(lambda: len(hearing.events) > heard)
-    teller.close()
+    publisher, heard = Publisher(proxy.url), len(hearing.events)
+    publisher.publish_until(lambda: len(hearing.events) > heard)
+    publisher.close()
 
 
-def test_a_silence_that_is_answered_is_no_loss(listen, tell, monkeypatch):
+def test_a_silence_that_is_answered_is_no_loss(listen, new_publisher, monkeypatch):
     monkeypatch.setattr(subscription, "SILENCE_S", 0.05)
     monkeypatch.setattr(amqp, "FIRST_WAIT_S", 0.05)
     monkeypatch.setattr(amqp, "CHECK_S", 0.0)
-    hearing, teller = listen(), tell()
+    hearing, publisher = listen(), new_publisher()
     for more in (2, 3, 4):
-        teller.tell_until(lambda more=more: len(hearing.events) >= more)
+        publisher.publish_until(lambda more=more: len(hearing.events) >= more)
     assert hearing.losses == []
 
 

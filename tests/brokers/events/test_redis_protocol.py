@@ -12,13 +12,13 @@ def written(elements):
 
 
 @given(st.lists(st.lists(st.binary(max_size=50), max_size=5), max_size=8), st.integers(1, 20))
-def test_wherever_bytes_are_cut_the_replies_are_the_same(said, size):
-    data = b"".join(map(written, said))
+def test_wherever_bytes_are_cut_the_replies_are_the_same(replies_sent, size):
+    data = b"".join(map(written, replies_sent))
     cutter = Replies()
     found = []
     for at in range(0, len(data), size):
         found += cutter.take(data[at : at + size])
-    assert found == said
+    assert found == replies_sent
 
 
 def test_numbers_and_nothing_are_elements_too():

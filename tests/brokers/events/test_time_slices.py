@@ -6,20 +6,20 @@ import pytest
 from cyme.brokers.events.time_slices import HUB_SHARE_MAX, TimeSlices
 
 
-def worked_share(turns, listeners, for_s):
+def worked_share(slices, listeners, for_s):
     """Return the part of the time that listeners work which always have something to do."""
     worked = [0.0]
     ends = time.perf_counter() + for_s
 
     def listen():
         while time.perf_counter() < ends:
-            turns.wait()
-            with turns.turn() as until:
+            slices.wait()
+            with slices.take() as until:
                 began = time.perf_counter()
-                while not turns.is_over(until):
+                while not slices.is_over(until):
                     pass
                 worked[0] += time.perf_counter() - began
-        turns.wait()  # the rest of the last turn belongs to it, however long that was
+        slices.wait()  # the rest of the last slice belongs to it, however long that was
 
     began = time.perf_counter()
     gevent.joinall([gevent.spawn(listen) for _ in range(listeners)])
@@ -35,10 +35,10 @@ def test_all_listeners_together_take_no_more_than_their_share(listeners):
 
 def test_a_turn_that_took_longer_is_followed_by_a_longer_rest():
     now = [100.0]
-    turns = TimeSlices(share_max=0.1, turn_s=1.0, now=lambda: now[0])
-    with turns.turn() as ends_at:
+    slices = TimeSlices(share_max=0.1, slice_s=1.0, now=lambda: now[0])
+    with slices.take() as ends_at:
         assert ends_at == 101.0
-        assert turns.part(101.0, 0.5) == 100.5
+        assert slices.part(101.0, 0.5) == 100.5
         now[0] = 103.0
-        assert turns.is_over(101.0)
-    assert turns._free_at == pytest.approx(130.0)
+        assert slices.is_over(101.0)
+    assert slices._free_at == pytest.approx(130.0)

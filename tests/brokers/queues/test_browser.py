@@ -105,8 +105,8 @@ def strict_line(rabbitmq_url):
     line.queue.exchange, line.queue.routing_key = kombu.Exchange(unique("x"), "topic"), "to.strict"
     line.dead = dead
     policy = json.dumps({"delivery-limit": 0, "dead-letter-exchange": dead.exchange.name})
-    place = kombu.Connection(rabbitmq_url).virtual_host
-    if not rabbitmqctl("set_policy", "-p", place, dead.name, f"^{line.queue.name}$", policy):
+    virtual_host = kombu.Connection(rabbitmq_url).virtual_host
+    if not rabbitmqctl("set_policy", "-p", virtual_host, dead.name, f"^{line.queue.name}$", policy):
         pytest.skip("rabbitmqctl cannot set a policy")
     with kombu.Connection(rabbitmq_url) as connection:
         dead(connection).declare()

@@ -69,7 +69,7 @@ def url(request):
     return request.getfixturevalue(request.param)
 
 
-def test_only_the_tasks_that_can_start_are_called_and_a_refused_one_keeps_its_place(url, stack):
+def test_only_the_tasks_that_can_start_are_called_and_a_refused_one_keeps_its_position(url, stack):
     worker = Worker(url, stack, at_once=2)
     worker.park("all-1", "all-2", "all-3")
     worker.session.acquire(worker.limit, "all")

@@ -56,7 +56,7 @@ def depths(probe, *queues):
 # --- depth ------------------------------------------------------------------------------------
 
 
-def test_tells_how_many_messages_wait(url, probe):
+def test_reports_how_many_messages_wait(url, probe):
     full, empty = unique("full"), unique("empty")
     fill(url, full, 7)
     fill(url, empty, 0)
@@ -130,7 +130,7 @@ def test_what_kombu_keeps_itself_is_counted_too(probe_of):
 
 
 @pytest.mark.redis
-def test_a_queued_url_tells_redis_when_it_was_sent(redis_url, probe_of):
+def test_a_queued_url_records_on_redis_when_it_was_sent(redis_url, probe_of):
     name, probe, gateway = unique("urls"), probe_of(redis_url), Gateway(redis_url)
     began = time.time()
     for _ in range(3):
@@ -144,7 +144,7 @@ def test_a_queued_url_tells_redis_when_it_was_sent(redis_url, probe_of):
 
 
 @pytest.mark.redis
-def test_where_one_priority_does_not_tell_the_oldest_is_not_known(redis_url, probe_of):
+def test_where_one_priority_has_no_time_the_oldest_is_not_known(redis_url, probe_of):
     name, probe = unique("mixed"), probe_of(redis_url)
     fill(redis_url, name, 1, headers={"cyme_sent_at": 1000.0})
     assert probe.poll([name], timeout_s=T)[name].oldest_at == 1000.0
@@ -179,7 +179,7 @@ def test_a_large_oldest_message_is_not_fetched_at_every_poll(redis_url, probe_of
     assert probe.poll([name], timeout_s=T)[name] == QueueStatus(depth=1, oldest_at=1000.0)
 
 
-def test_only_a_moment_that_stands_in_the_headers_is_told():
+def test_only_a_moment_that_stands_in_the_headers_is_reported():
     def moment(message):
         return sent_at(headers_and_properties(message)[0])
 
@@ -188,8 +188,8 @@ def test_only_a_moment_that_stands_in_the_headers_is_told():
 
     assert moment(message(cyme_sent_at=1234.5)) == 1234.5
     assert moment(message(cyme_sent_at=1234).encode()) == 1234.0
-    for told in ("soon", None, True, -1, 0, float("nan"), float("inf"), [1]):
-        assert moment(message(cyme_sent_at=told)) is None
+    for header in ("soon", None, True, -1, 0, float("nan"), float("inf"), [1]):
+        assert moment(message(cyme_sent_at=header)) is None
     for other in (message(), "[]", "{", "7", '{"headers": 3}', b"\xff", None, 3):
         assert moment(other) is None
     assert moment(message(cyme_sent_at=1.0, more="x" * MESSAGE_BYTES_MAX)) is None

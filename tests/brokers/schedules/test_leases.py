@@ -20,7 +20,7 @@ from cyme.models.records import PLAIN, Broker, BrokerOptions
 from tests.own_servers import answers, free_port, redis_server
 from tests.waiting import eventually
 
-#: A holder that says nothing for so long loses the lease, in seconds.
+#: A holder that is silent for so long loses the lease, in seconds.
 SILENT_S = 1
 
 ASK = LeaseRequest("anybody")
@@ -208,7 +208,7 @@ def test_what_was_on_its_way_when_the_lease_was_taken_again_is_not_sent(
     assert inbox() == ["a", "b"]
 
 
-def test_what_no_queue_takes_is_told_and_keeps_nothing_back(lease_of, inbox):
+def test_what_no_queue_takes_is_reported_and_keeps_nothing_back(lease_of, inbox):
     lease = lease_of("one")
     lease.take(ASK)
     runs = [run("a"), run("lost", "no-such-exchange"), run("b")]

@@ -31,7 +31,7 @@ def queue(name, **parameters):
 
 
 class Kept(dict[str, bytes]):
-    """A store of results in memory, which fails as often as a test says."""
+    """A store of results in memory, which fails as often as a test asks."""
 
     failures = 0
     prunings = 0
@@ -80,7 +80,7 @@ class Gateway:
         task_id = self.gateway.new_id()
         self.gateway.send(
             task_id,
-            **self._place(),
+            **self._target(),
             queue=to,
             request=WebhookRequest(method=method, url=url, **request),
             options=options or SendOptions(),
@@ -89,12 +89,12 @@ class Gateway:
         return task_id
 
     def outcome(self, task_id, timeout_s=5.0):
-        return self.gateway.outcome(task_id, **self._place(), timeout_s=timeout_s)
+        return self.gateway.outcome(task_id, **self._target(), timeout_s=timeout_s)
 
     def wait(self, task_id, timeout_s=15.0):
-        return self.gateway.wait(task_id, **self._place(), timeout_s=timeout_s)
+        return self.gateway.wait(task_id, **self._target(), timeout_s=timeout_s)
 
-    def _place(self):
+    def _target(self):
         return {"broker": self.broker, "result_backend": self.result_backend}
 
     def stop(self):
@@ -107,12 +107,12 @@ class Worker:
     Args:
         url: Its broker.
         directory: Where its log goes.
-        queues: What it consumes from: by name, or by declaration what a name cannot say.
+        queues: What it consumes from: by name, or by declaration what a name cannot express.
         app: The Celery application.
         pool: The pool.
         include: Modules that it loads besides.
         env: Variables besides.
-        events: Whether it tells of its tasks.
+        events: Whether it sends events about its tasks.
     """
 
     def __init__(

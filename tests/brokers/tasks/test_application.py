@@ -1,4 +1,4 @@
-"""An application's own interpreter sends its tasks and reads their results, as it says."""
+"""An application's own interpreter sends its tasks and reads their results, as it is set up."""
 
 import os
 import signal
@@ -61,7 +61,7 @@ def shop(load, tmp_path):
 
 
 def outcomes(shop, *task_ids):
-    return {each: outcome_of(told) for each, told in shop.poll(task_ids).items()}
+    return {each: outcome_of(stored) for each, stored in shop.poll(task_ids).items()}
 
 
 def request(name="shop.add", arguments="[[1, 2], {}]", **more):
@@ -85,7 +85,7 @@ def test_reads_what_the_application_keeps(shop, keep):
     }
 
 
-def test_tells_what_json_has_no_form_for_as_text(shop, keep, load):
+def test_reports_what_json_has_no_form_for_as_text(shop, keep, load):
     load(APPLICATION)
     keep(
         "from datetime import date\n"
@@ -118,7 +118,7 @@ def test_a_program_that_has_ended_is_started_again(shop, keep):
     ("backend", "note"),
     [("rpc://", "returns results to the sender"), ("disabled://", "no result_backend")],
 )
-def test_says_why_no_result_can_be_read(load, backend, note):
+def test_explains_why_no_result_can_be_read(load, backend, note):
     results = load(APPLICATION, BACKEND=backend).results
     for outcome in (results.outcome("a", timeout_s=30), results.wait("a", timeout_s=30)):
         assert outcome.state is TaskState.PENDING
@@ -134,7 +134,7 @@ def test_says_why_no_result_can_be_read(load, backend, note):
         ("import os; os._exit(3)", "ended without a word"),
     ],
 )
-def test_an_application_that_cannot_be_loaded_says_why(load, program, why):
+def test_an_application_that_cannot_be_loaded_explains_why(load, program, why):
     shop = load(program)
     with pytest.raises(
         BrokerUnavailable, match=f"of the application 'shop' cannot be read: .*{why}"
@@ -175,7 +175,7 @@ def test_an_application_that_loads_for_ever_is_given_up(load, monkeypatch):
 # --- tasks ---------------------------------------------------------------------------------------
 
 
-def test_tells_which_tasks_are_acknowledged_late(shop, load):
+def test_reports_which_tasks_are_acknowledged_late(shop, load):
     names = {"shop.add", "shop.late", "shop.unknown"}
     assert shop.late_tasks(names) == {"shop.late"}
     all_late = load(APPLICATION, settings=("task_acks_late=(bool)true",))

@@ -1,4 +1,4 @@
-"""An application's own interpreter tells what it would send again and again, and when."""
+"""An application's own interpreter reports what it would send again and again, and when."""
 
 import json
 import shelve
@@ -101,8 +101,8 @@ def django(tmp_path):
     return run
 
 
-def entries_of(told):
-    return {each.name: each for each in told.entries}
+def entries_of(schedule):
+    return {each.name: each for each in schedule.entries}
 
 
 def beat(sender, known="", is_new=False, is_dry_run=False):
@@ -126,13 +126,13 @@ def test_tasks_are_written_down_as_the_application_sends_them(load):
     assert (unknown.message, unknown.parameter) == (None, "name")
 
 
-def test_what_beat_would_send_is_told_with_when_it_did_last(load, tmp_path):
+def test_what_beat_would_send_is_reported_with_when_it_did_last(load, tmp_path):
     ran_at = datetime(2027, 1, 1, 2, tzinfo=UTC)
     with shelve.open(str(tmp_path / "celerybeat-schedule")) as kept:
         kept["entries"] = {"often": ScheduleEntry("often", last_run_at=ran_at, schedule=60)}
-    told = beat(load(APPLICATION, BROKER="memory://"))
-    assert (told.source, told.version) == ("application", "")
-    entries = entries_of(told)
+    schedule = beat(load(APPLICATION, BROKER="memory://"))
+    assert (schedule.source, schedule.version) == ("application", "")
+    entries = entries_of(schedule)
     nightly, often = entries["nightly"], entries["often"]
     assert (nightly.cron, nightly.timezone) == ("*/30 1,2 * * mon-fri", "Europe/Vienna")
     message = prepared_task_of(nightly.message)
@@ -168,26 +168,26 @@ def test_a_broker_that_is_away_is_no_fault_of_the_entries(load):
         beat(load(APPLICATION, BROKER="redis://127.0.0.1:1/"))
 
 
-def test_tables_of_django_are_read_where_they_have_changed_and_told_of_runs(load, django):
+def test_tables_of_django_are_read_where_they_have_changed_and_updated_with_runs(load, django):
     django(ROWS)
     sender = load(DJANGO + APPLICATION, BROKER="memory://")
-    told = beat(sender, is_dry_run=True)
-    entries = entries_of(told)
+    schedule = beat(sender, is_dry_run=True)
+    entries = entries_of(schedule)
     now = time.time()
     tick = entries["tick"]
-    assert (told.source, tick.every_s, tick.is_enabled, tick.once) == ("django", 5, True, False)
+    assert (schedule.source, tick.every_s, tick.is_enabled, tick.once) == ("django", 5, True, False)
     assert now - 60 < tick.since < now
     for each in (entries["later"], entries["tonight"]):
         assert 3500 < each.since + each.every_s - now < 3600, "beat sends the first as it starts"
     assert (entries["over"].is_enabled, entries["once"].once) == (False, True)
     assert (entries["noon"].at, entries["noon"].once) == ("2100-12-24T13:00:00+01:00", False)
     assert entries["nightly"].cron, "beat will write what is new in the code into the tables"
-    assert beat(sender, told.version).entries is None
+    assert beat(sender, schedule.version).entries is None
 
     sender.note_runs({"tick": 1e9}, timeout_s=60)
-    assert beat(sender, told.version).entries is None, "that is no change"
+    assert beat(sender, schedule.version).entries is None, "that is no change"
     sender.note_runs({"once": 1e9}, timeout_s=60)
-    entries = entries_of(beat(sender, told.version))
+    entries = entries_of(beat(sender, schedule.version))
     assert (entries["once"].is_enabled, entries["tick"].since) == (False, 1e9)
 
 

@@ -149,7 +149,7 @@ def test_a_dry_run_opens_no_connection_and_writes_no_file(load, tmp_path, backen
     assert [each.name for each in tmp_path.iterdir()] == ["shop.py"]
 
 
-def test_a_task_is_sent_once_and_the_answer_says_whether_it_was(load, acts):
+def test_a_task_is_sent_once_and_the_answer_reports_whether_it_was(load, acts):
     shop = load(SHOP)
 
     def send(name):
@@ -191,7 +191,7 @@ def test_new_code_replaces_a_resident_application_only_if_it_loads(load, acts, r
     source = load(SHOP)._source
     clock = SystemClock()
     resident = ResidentApplication(
-        lambda its: ApplicationTasks(its, Interpreter(Path("/"), {}), clock), clock
+        lambda own_source: ApplicationTasks(own_source, Interpreter(Path("/"), {}), clock), clock
     )
     request.addfinalizer(resident.stop)
     first = resident.updated(source, 1, 60)
@@ -220,7 +220,7 @@ def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time
 ):
     source, clock = load(SHOP + "act('loaded')\nimport time; time.sleep(1)")._source, SystemClock()
     resident = ResidentApplication(
-        lambda its: ApplicationTasks(its, Interpreter(Path("/"), {}), clock), clock
+        lambda own_source: ApplicationTasks(own_source, Interpreter(Path("/"), {}), clock), clock
     )
     request.addfinalizer(resident.stop)
     with pytest.raises(BrokerUnavailable, match=STILL_LOADING):

@@ -59,12 +59,12 @@ def test_who_waits_for_the_end_waits_on_until_it_has_come():
     waiter.fail(BrokerUnavailable("away"))
     with pytest.raises(BrokerUnavailable):
         waiter.result()
-    waiter.tell(RETRY)
+    waiter.notify(RETRY)
     assert waiter.result() == RETRY
     assert not waiter.over.is_set()
-    waiter.tell(SUCCESS)
+    waiter.notify(SUCCESS)
     assert waiter.over.is_set()
-    waiter.tell(RETRY)
+    waiter.notify(RETRY)
     waiter.fail(BrokerUnavailable("away"))
     assert waiter.result() == SUCCESS
 

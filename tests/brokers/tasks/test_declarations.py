@@ -40,14 +40,14 @@ def test_an_exchange_type_that_the_broker_lacks_is_refused(gateway):
 
 @pytest.mark.parametrize("url", ["rabbitmq"], indirect=True, scope="module")
 class TestOnRabbitMQ:
-    @pytest.mark.parametrize("told", [{}, {"options": {"max_priority": 3}}])
-    def test_a_queue_of_the_application_is_used_as_it_is(self, gateway, url, told):
+    @pytest.mark.parametrize("declared", [{}, {"options": {"max_priority": 3}}])
+    def test_a_queue_of_the_application_is_used_as_it_is(self, gateway, url, declared):
         name = unique("theirs")
         exchange = Exchange(name, type="topic")
         theirs = Declaration(name, exchange, "a.#", queue_arguments={"x-max-priority": 9})
         with celery_app(url).connection_for_write() as connection:
             theirs(connection.channel()).declare()
-            task_id = gateway.send(queue(name, **told))
+            task_id = gateway.send(queue(name, **declared))
             # RabbitMQ ends the channel if the exchange or the queue is another one now.
             bound = theirs(connection.channel())
             bound.declare()

@@ -160,7 +160,7 @@ def test_a_queue_that_was_not_made_is_empty(shop):
     assert shop.kept() == []
 
 
-def test_brokers_that_are_away_or_keep_nothing_say_so():
+def test_brokers_that_are_away_or_keep_nothing_are_refused():
     with pytest.raises(NotSupported, match="of the type sqs"), failed_tasks(Broker("sqs://"), "x"):
         pass
     began = time.monotonic()

@@ -22,13 +22,13 @@ pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
 
 WAITERS = 500
 
-#: What RabbitMQ says as an alarm begins and ends: `connection.blocked` and `connection.unblocked`.
+#: What RabbitMQ sends as an alarm begins and ends: `connection.blocked` and `connection.unblocked`.
 BLOCKED = b"\x01\0\0\0\0\0\x08\0\x0a\0\x3c\x03low\xce"
 UNBLOCKED = b"\x01\0\0\0\0\0\x04\0\x0a\0\x3d\xce"
 
 
-def say(proxy, frame):
-    """Say something to all who are connected, in place of the broker."""
+def inject(proxy, frame):
+    """Send a frame to all who are connected, in place of the broker."""
     for client in proxy._sockets[::2]:
         client.sendall(frame)
 
@@ -106,7 +106,7 @@ def test_a_message_carries_its_priority_and_no_secret(gateway, idle, url):
     assert "example.com" in message.headers["kwargsrepr"]
 
 
-def test_a_task_that_was_written_down_goes_where_it_says(gateway, idle, url):
+def test_a_task_that_was_written_down_goes_to_its_route(gateway, idle, url):
     request = TaskRequest(id="", name="shop.report", arguments="[[1], {}]")
     written = gateway.gateway.prepare(request, broker=gateway.broker, queue=idle, timeout_s=SEND_S)
     run = written.as_run("t1", schedule="shop/s", due=5.0, expires_s=None, now=5.0)
@@ -180,13 +180,13 @@ def test_a_broker_that_is_short_of_memory_is_sent_one_task_and_no_others(
     gateway = make_gateway(proxy.url)
     gateway.send(idle)
     proxy.freeze()
-    gevent.spawn_later(0.1, say, proxy, BLOCKED)
+    gevent.spawn_later(0.1, inject, proxy, BLOCKED)
     with pytest.raises(BrokerUnavailable, match=r"short of memory.*will be delivered when"):
         gateway.send(idle)
     with pytest.raises(BrokerUnavailable, match=r"short of memory.*was not sent"):
         gateway.send(idle)
     proxy.thaw()
-    say(proxy, UNBLOCKED)
+    inject(proxy, UNBLOCKED)
 
     def send_again():
         with suppress(BrokerUnavailable):
@@ -198,7 +198,7 @@ def test_a_broker_that_is_short_of_memory_is_sent_one_task_and_no_others(
         assert queue.queue_declare(passive=True).message_count <= 3
 
 
-def test_a_broker_that_is_away_is_unavailable_and_no_secret_is_told(make_gateway, url, work):
+def test_a_broker_that_is_away_is_unavailable_and_no_secret_is_shown(make_gateway, url, work):
     scheme = url.partition(":")[0]
     gateway = make_gateway(f"{scheme}://me:hidden@127.0.0.1:1/0")
     for call in (

@@ -19,15 +19,15 @@ def test_a_success_is_what_was_returned():
 
 
 @pytest.mark.parametrize(
-    ("message", "told"),
+    ("message", "shown"),
     [(["gone"], "gone"), (["a", 2], "a, 2"), ("gone", "gone"), ([], ""), (None, "")],
 )
-def test_a_failure_is_its_exception_and_traceback(message, told):
+def test_a_failure_is_its_exception_and_traceback(message, shown):
     exception = {"exc_type": "Broken", "exc_message": message, "exc_module": "m"}
     outcome = outcome_of(payload("FAILURE", exception, "Traceback..."))
     assert outcome == TaskOutcome(
         state=TaskState.FAILURE,
-        result={"exc_type": "Broken", "exc_message": told},
+        result={"exc_type": "Broken", "exc_message": shown},
         traceback="Traceback...",
     )
 
@@ -60,7 +60,7 @@ def test_half_a_character_is_replaced_so_that_a_reply_can_hold_it():
         pickle.dumps({"status": "SUCCESS", "result": 1}),
     ],
 )
-def test_what_is_not_json_is_a_failure_that_says_so(content):
+def test_what_is_not_json_is_a_failure_that_reports_it(content):
     assert outcome_of(content) is UNREADABLE
 
 

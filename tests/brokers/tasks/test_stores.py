@@ -105,7 +105,7 @@ class TestOnRedis:
             "exc_message": "because",
         }
 
-    def test_more_tasks_than_one_question_holds_are_asked_for(self, redis_url):
+    def test_more_tasks_than_one_question_contains_are_asked_for(self, redis_url):
         ids = [unique("many") for _ in range(450)]
         with redis.Redis.from_url(redis_url) as client:
             client.mset({f"celery-task-meta-{task_id}": task_id for task_id in ids})

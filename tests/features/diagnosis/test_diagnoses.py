@@ -173,7 +173,7 @@ def test_tasks_that_went_elsewhere_are_looked_for_only_where_a_queue_is_empty(to
     runs(town)
     for house in town:
         house.inspections.stray_queues = [
-            StrayQueue(name=name, place="database 3", depth=5) for name in ("orders", "lonely")
+            StrayQueue(name=name, location="database 3", depth=5) for name in ("orders", "lonely")
         ]
     diagnoses = town["b1"].service.diagnoses
     assert cause(diagnoses.why("orders")) is Cause.SENT_ELSEWHERE

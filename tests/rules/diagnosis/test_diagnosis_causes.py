@@ -45,7 +45,7 @@ def stranger(**given):
 
 
 def stray(**given):
-    return (StrayQueue(name="orders", place="database 2", depth=3, **given),)
+    return (StrayQueue(name="orders", location="database 2", depth=3, **given),)
 
 
 def of_bank(**more):

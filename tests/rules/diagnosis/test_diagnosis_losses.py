@@ -27,7 +27,7 @@ TO_EXCHANGE = {"unreceived": (UnreceivedTask(uuid="t9", name="mail"),), "known_t
 TO_QUEUE = {"unreceived": (UnreceivedTask(uuid="t9", name="mail", queue="orders"),)}
 DENIED = "ACCESS_REFUSED - access to exchange 'orders' in vhost '/' refused for user 'shop'"
 PRIORITY = StrayQueue(
-    name="orders", place="the priority list 'orders:5'", depth=3, task="mail", is_priority=True
+    name="orders", location="the priority list 'orders:5'", depth=3, task="mail", is_priority=True
 )
 
 EXPIRED = tuple(UnreceivedTask(uuid=each, name="mail", queue="orders", sent_s=60) for each in "abc")

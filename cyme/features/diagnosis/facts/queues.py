@@ -137,7 +137,7 @@ class QueueFactFinder(UseCases):
             for name in remembered:
                 self._remembered.pop((asked.key, name), None)
         for each in found:
-            if each.place or asked.broker.kind.logs_missing_queues or each.name in remembered:
+            if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
                 self._remember(asked, each.name)
         return found
 
@@ -155,7 +155,7 @@ class QueueFactFinder(UseCases):
         for each in strays:
             is_ours = each.task in known_tasks or (asked.key, each.name) in self._remembered
             is_wanted = each.name in alike or (asked.is_about_all and is_ours)
-            if is_wanted and not (each.place or each.has_workers or each.name in names):
+            if is_wanted and not (each.location or each.has_workers or each.name in names):
                 depths[each.name] = depths.get(each.name, 0) + each.depth
                 self._remember(asked, each.name)
         consumers = 0 if asked.broker.kind.counts_consumers else None

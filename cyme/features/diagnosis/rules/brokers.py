@@ -152,12 +152,12 @@ def sent_elsewhere(case: Case) -> Verdict:
     return Finding(
         cause=Cause.SENT_ELSEWHERE,
         reason=(
-            f"Tasks wait in {listed([each.place for each in strays])}, which the workers of "
+            f"Tasks wait in {listed([each.location for each in strays])}, which the workers of "
             f"{queue.name} do not read."
         ),
         evidence=(
             *(
-                Evidence(f"{counted(each.depth, 'message')} in {queue.name}, {each.place}")
+                Evidence(f"{counted(each.depth, 'message')} in {queue.name}, {each.location}")
                 for each in strays
             ),
             Evidence(f"the workers consume from {case.facts.broker}"),
@@ -170,7 +170,7 @@ def sent_elsewhere(case: Case) -> Verdict:
 
 def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
     """Return whether a queue in another namespace has this queue's tasks and no workers."""
-    if stray.name != case.queue.name or not stray.place or stray.has_workers:
+    if stray.name != case.queue.name or not stray.location or stray.has_workers:
         return False
     if stray.task:
         return stray.task in case.facts.known_tasks
