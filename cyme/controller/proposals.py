@@ -195,7 +195,7 @@ class Judge:
     ) -> Schedule:
         check_name("schedule", before.name)
         check_followed(before, changes)
-        spec = effective_spec(None, app, self._default_broker, self._records.find_application)
+        spec = effective_spec(None, app, self._default_broker, self._records.application)
         if not before.task and spec.broker is not None and not spec.broker.kind.has_leases:
             raise spec.broker.kind.refusal("Schedules")
         after = self._changed_schedule(before, changes, timezone=self.zone_of(app), now=now)

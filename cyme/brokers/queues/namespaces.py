@@ -30,7 +30,7 @@ def identify_namespaces(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Br
 
     The brokers must be of one kind, and their virtual hosts or databases must have the same name.
     """
-    name = f"cyme-{branch_id}-namespaces"
+    name = f"cyme-{branch_id}-places"
     found: dict[Broker, str] = {}
     markers: list[str] = []
     with ExitStack() as stack:

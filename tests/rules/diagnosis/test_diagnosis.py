@@ -258,7 +258,9 @@ STUCK = {
         Cause.SENT_ELSEWHERE, "w1 on redis://other", "cyme describe app shop",
     ),
     "tasks wait in another database": (
-        facts(worker(), depth=0, strays=(StrayQueue(name="orders", location="database 3", depth=2),)),
+        facts(
+            worker(), depth=0, strays=(StrayQueue(name="orders", location="database 3", depth=2),)
+        ),
         Cause.SENT_ELSEWHERE, "Tasks wait in database 3", "cyme describe app shop",
     ),
     **{
