@@ -53,7 +53,9 @@ class FakeInspections:
     def strays(
         self, broker: Broker, search: StraySearch, *, timeout_s: float
     ) -> Sequence[StrayQueue]:
-        return [each for each in self.stray_queues if not each.location or each.name in search.queues]
+        return [
+            each for each in self.stray_queues if not each.location or each.name in search.queues
+        ]
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:
         return self.backend_faults.get(url, "")

@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import logging
 from ast import literal_eval
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import gevent
@@ -82,6 +82,16 @@ def connection_to(
         # By default, all connections of a process share their declarations forever.
         connection.transport.state = virtual.BrokerState()
     return connection
+
+
+@contextmanager
+def temporary_connection(broker: Broker, name: str) -> Iterator[Connection]:
+    """Yield a connection that is not open yet, and close it at the end of the block."""
+    connection = connection_to(broker, name)
+    try:
+        yield connection
+    finally:
+        leave(connection, LEAVE_S)
 
 
 def connect(connection: Connection) -> None:

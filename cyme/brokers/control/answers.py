@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from cyme.brokers.connection.moments import moment_of
+from cyme.brokers.interfaces import Control
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
-from cyme.models.workers import RunningTasks
 from cyme.worker_protocol.additions import MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
@@ -22,7 +22,7 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
 }
 
 #: ``registered`` lists a task as ``name [rate_limit=10/m]``.
-_REGISTERED = re.compile(r"(?P<name>\S+)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
+_REGISTERED = re.compile(r"(?P<name>.+?)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
 
 #: A UUID, with or without its dashes.
 _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
@@ -30,10 +30,8 @@ _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
 def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
     """Return a worker's answer from its replies, which are keyed by command."""
-    active = [_held(each, Holding.ACTIVE) for each in _maps(replies.get("active"))]
-    reserved = [_held(each, Holding.RESERVED) for each in _maps(replies.get("reserved"))]
-    scheduled = list(_scheduled(replies.get("scheduled")))
-    known = dict(_registered(replies.get("registered")))
+    active, reserved, scheduled = (held_tasks(replies.get(each), each) for each in Holding)
+    known = registered_tasks(replies.get("registered"))
     stats = replies.get("stats")
     return WorkerAnswer(
         queues=queue_names(replies.get("active_queues")),
@@ -83,11 +81,40 @@ def slots(stats: object) -> int | None:
     return _number(stats, "pool", "max-concurrency") or None
 
 
-def running_tasks(active: object, now: float) -> RunningTasks:
-    """Summarize an answer to ``active``. A task without a start time has just begun."""
-    began = [task.get("time_start") for task in _maps(active)]
-    moments = [moment for moment in began if isinstance(moment, int | float)]
-    return RunningTasks(len(began), max(0.0, now - min(moments, default=now)))
+def tasks_begun(stats: object) -> dict[str, int]:
+    """Return how many tasks of each name a worker has begun, from its answer to ``stats``."""
+    total = stats.get("total") if isinstance(stats, Mapping) else None
+    pairs = total.items() if isinstance(total, Mapping) else ()
+    return {name: count for name, count in pairs if isinstance(count, int)}
+
+
+def registered_tasks(reply: object) -> dict[str, str]:
+    """Return the tasks in an answer to ``registered``, each with its rate limit if it has one."""
+    found = (_REGISTERED.match(str(each)) for each in (reply if isinstance(reply, list) else ()))
+    return {each["name"]: each["limit"] or "" for each in found if each}
+
+
+def held_tasks(reply: object, holding: Holding) -> list[HeldTask]:
+    """Return the tasks in an answer to ``active``, ``reserved`` or ``scheduled``."""
+    if holding is not Holding.SCHEDULED:
+        return [_held(each, holding) for each in _maps(reply)]
+    return [
+        _held(request, holding, each.get("eta"))
+        for each in _maps(reply)
+        if isinstance(request := each.get("request"), Mapping)
+    ]
+
+
+def active_tasks(
+    control: Control, nodes: Sequence[str], *, timeout_s: float
+) -> dict[str, list[HeldTask]]:
+    """Ask workers which tasks they run. A worker that is silent or refuses is left out."""
+    replies = control.ask(nodes, "active", QUESTIONS["active"], timeout_s=timeout_s)
+    return {
+        node: held_tasks(reply, Holding.ACTIVE)
+        for node, reply in replies.items()
+        if isinstance(reply, list)
+    }
 
 
 def _maps(reply: object) -> Iterator[Mapping[str, object]]:
@@ -110,20 +137,6 @@ def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> 
         is_acknowledged=reply.get("acknowledged") is True,
         pid=pid if isinstance(pid, int) else None,
     )
-
-
-def _scheduled(reply: object) -> Iterator[HeldTask]:
-    for each in _maps(reply):
-        request = each.get("request")
-        if isinstance(request, Mapping):
-            yield _held(request, Holding.SCHEDULED, each.get("eta"))
-
-
-def _registered(reply: object) -> Iterator[tuple[str, str]]:
-    for each in reply if isinstance(reply, Sequence) else ():
-        found = _REGISTERED.match(str(each))
-        if found:
-            yield found["name"], found["limit"] or ""
 
 
 def _number(reply: object, *path: str) -> int | None:

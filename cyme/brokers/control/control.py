@@ -27,9 +27,10 @@ from cyme.brokers.connection.declarations import (
     is_broadcast,
 )
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.answers import limits, queue_names, running_tasks, slots
-from cyme.brokers.control.mailbox import Mailbox, PendingCommand
+from cyme.brokers.control.answers import QUESTIONS, held_tasks, limits, queue_names, slots
+from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
+from cyme.models.inspection import Holding
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import Report, RunningTasks
 
@@ -103,20 +104,19 @@ class CeleryControl:
         return answer if isinstance(answer, dict) else {}
 
     def held(self, node: str, *, timeout_s: float) -> int:
-        kinds = [
-            PendingCommand(each, {}, frozenset({node}))
-            for each in ("active", "reserved", "scheduled")
-        ]
-        self._ask(kinds, timeout_s)
-        if not all(kind.is_answered for kind in kinds):
+        asked = questions([each.value for each in Holding], [node])
+        self._ask(asked, timeout_s)
+        if (replies := complete_replies(asked).get(node)) is None:
             raise DeadlineExceeded(
                 f"The worker {node} did not report its tasks within {timeout_s:g} s."
             )
-        answers = [answer for kind in kinds for answer in kind.answers.values()]
-        return sum(len(answer) for answer in answers if isinstance(answer, list))
+        return sum(len(held_tasks(replies[each], each)) for each in Holding)
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
-        return running_tasks(self._command(node, "active", {}, timeout_s), time.time())
+        reply, now = self._command(node, "active", QUESTIONS["active"], timeout_s), time.time()
+        # A task without a start time has just begun.
+        ages_s = [now - (each.began_at or now) for each in held_tasks(reply, Holding.ACTIVE)]
+        return RunningTasks(len(ages_s), max([0.0, *ages_s]))
 
     def shutdown(self, nodes: Sequence[str], *, timeout_s: float) -> None:
         self._ask([PendingCommand("shutdown", {}, frozenset(nodes))], timeout_s)

@@ -7,7 +7,7 @@ is silent, and a diagnosis must not wait for them.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
 from typing import TypeVar
@@ -16,10 +16,10 @@ from uuid import uuid4
 from kombu import Connection
 
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
-from cyme.brokers.connection.connections import LEAVE_S, connection_to, leave
+from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
 from cyme.brokers.control.answers import QUESTIONS, answer_of
-from cyme.brokers.control.mailbox import Mailbox, PendingCommand
+from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
 from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import unacknowledged
@@ -43,7 +43,7 @@ class CeleryInspections:
         self._slots: set[int] = set()
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
-        asked = _commands(QUESTIONS, nodes)
+        asked = questions(QUESTIONS, nodes)
         try:
             delivered, version = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
@@ -55,7 +55,7 @@ class CeleryInspections:
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
     ) -> Mapping[str, WorkerAnswer]:
-        asked = _commands(("reserved", "registered") if with_rate_limits else ("reserved",), nodes)
+        asked = questions(("reserved", "registered") if with_rate_limits else ("reserved",), nodes)
         with suppress(CymeError):
             self._ask(broker, asked, lambda _: None, timeout_s)
         return _answers(asked)
@@ -106,13 +106,12 @@ class CeleryInspections:
     ) -> Sequence[StrayQueue]:
         found: list[StrayQueue] = []
         # Return a partial result after a timeout, or if the user lacks permission.
-        with suppress(CymeError):
-            connection = connection_to(broker, self._name)
-            try:
-                with answering(broker, timeout_s):
-                    found.extend(strays(connection, broker, self._name, search))
-            finally:
-                leave(connection, LEAVE_S)
+        with (
+            suppress(CymeError),
+            temporary_connection(broker, self._name) as connection,
+            answering(broker, timeout_s),
+        ):
+            found.extend(strays(connection, broker, self._name, search))
         return found
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:
@@ -125,14 +124,8 @@ def _of_broker(connection: Connection) -> tuple[tuple[DeliveredTask, ...], tuple
     return unacknowledged(connection), version_of(connection.connection) if is_amqp else ()
 
 
-def _commands(questions: Iterable[str], nodes: Sequence[str]) -> list[PendingCommand]:
-    return [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in questions]
-
-
 def _answers(asked: Sequence[PendingCommand]) -> dict[str, WorkerAnswer]:
-    """Return the answers of the workers that answered every question; a part would mislead."""
-    nodes = set.intersection(*(set(each.answers) for each in asked))
-    return {node: answer_of({each.command: each.answers[node] for each in asked}) for node in nodes}
+    return {node: answer_of(replies) for node, replies in complete_replies(asked).items()}
 
 
 def _refuse(_reason: str) -> None:

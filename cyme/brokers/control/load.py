@@ -11,10 +11,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from cyme.brokers.connection.serializers import Serialize
-from cyme.brokers.control.answers import QUESTIONS, answer_of
+from cyme.brokers.control.answers import (
+    answer_of,
+    held_tasks,
+    registered_tasks,
+    tasks_begun,
+)
 from cyme.brokers.control.control import CeleryControl
-from cyme.brokers.control.mailbox import PendingCommand
+from cyme.brokers.control.mailbox import PendingCommand, complete_replies, questions
 from cyme.brokers.interfaces import ProbeOf
+from cyme.models.inspection import Holding
 from cyme.models.records import Broker
 from cyme.models.scaling import WorkerLoad
 
@@ -51,20 +57,18 @@ class CeleryLoadProbe(CeleryControl):
         names = ["stats", "active_queues", "reserved", "active"]
         names += ["scheduled"] if with_scheduled else []
         names += ["registered"] if with_scheduled or self._limited is None else []
-        asked = [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in names]
+        asked = questions(names, nodes)
         self._ask(asked, timeout_s)
         if names[-1] == "registered" and asked[-1].answers:
-            known = (answer_of({"registered": each}) for each in asked[-1].answers.values())
-            self._limited = {name for each in known for name in each.rate_limits}
+            known = map(registered_tasks, asked[-1].answers.values())
+            self._limited = {name for each in known for name, limit in each.items() if limit}
         loads: dict[str, WorkerLoad] = {}
         # A solo worker answers between two tasks, mostly too late and only one command.
         for stats in (*self._earlier, asked[0]):
             for node in stats.answers.keys() & nodes:
                 load = self._load_of({"stats": stats.answers[node]})
                 loads[node] = replace(load, active=load.slots or 1)
-        for node in nodes:
-            if all(node in each.answers for each in asked):
-                loads[node] = self._load_of({each.command: each.answers[node] for each in asked})
+        loads |= {node: self._load_of(each) for node, each in complete_replies(asked).items()}
         self._earlier.append(asked[0])
         for stats in self._earlier:
             stats.answers = {}
@@ -75,15 +79,13 @@ class CeleryLoadProbe(CeleryControl):
         super().close()
 
     def _load_of(self, answers: Mapping[str, object]) -> WorkerLoad:
-        answer, stats, active = answer_of(answers), answers["stats"], answers.get("active")
-        totals = stats.get("total") if isinstance(stats, Mapping) else None
-        begun = totals if isinstance(totals, Mapping) else {}
+        answer, begun = answer_of(answers), tasks_begun(answers["stats"])
         return WorkerLoad(
             queues=answer.queues,
             slots=answer.slots,
-            active=len(active) if isinstance(active, list) else 0,
+            active=len(held_tasks(answers.get("active"), Holding.ACTIVE)),
             reserved=answer.reserved,
-            begun=sum(each for each in begun.values() if isinstance(each, int)),
+            begun=sum(begun.values()),
             scheduled=answer.scheduled if "scheduled" in answers else None,
             is_throttled=not begun.keys().isdisjoint(self._limited or ()),
         )

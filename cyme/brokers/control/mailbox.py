@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from uuid import uuid4
@@ -23,6 +23,7 @@ from kombu.message import Message
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.serializers import Serialized, written
+from cyme.brokers.control.answers import QUESTIONS
 from cyme.models.records import BrokerOptions
 from cyme.worker_protocol.commands import ANSWER_IN
 
@@ -66,6 +67,17 @@ class PendingCommand:
     @property
     def is_answered(self) -> bool:
         return not self.collects_all and self.answers.keys() >= self.nodes
+
+
+def questions(names: Iterable[str], nodes: Sequence[str]) -> list[PendingCommand]:
+    """Return Celery's commands of these names for some workers."""
+    return [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in names]
+
+
+def complete_replies(asked: Sequence[PendingCommand]) -> dict[str, dict[str, object]]:
+    """Return the replies by node and command, if a worker sent all; a part would mislead."""
+    nodes = set.intersection(*(set(each.answers) for each in asked))
+    return {node: {each.command: each.answers[node] for each in asked} for node in nodes}
 
 
 class Mailbox:

@@ -18,7 +18,10 @@ from amqp.exceptions import AMQPError, ChannelError
 from kombu import Connection
 from kombu.exceptions import OperationalError
 
-from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.brokers.connection.connections import (
+    connect,
+    temporary_connection,
+)
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
@@ -65,9 +68,9 @@ def _in_virtual_host(
     if not queues:
         return
     location = "" if host == broker.virtual_host else f"the virtual host {host} of the same server"
-    connection = connection_to(broker, name)
-    connection.virtual_host = host
-    try:
+    # The user may not be allowed to look there.
+    with suppress(AMQPError, OperationalError), temporary_connection(broker, name) as connection:
+        connection.virtual_host = host
         connect(connection)
         channel = connection.channel()
         for queue in queues:
@@ -79,10 +82,6 @@ def _in_virtual_host(
                     depth=found.message_count,
                     has_workers=found.consumer_count > 0,
                 )
-    except (AMQPError, OperationalError):
-        return  # this user may not look there
-    finally:
-        leave(connection, LEAVE_S)
 
 
 def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[StrayQueue]:

@@ -13,8 +13,16 @@ from uuid import uuid4
 from cyme.brokers.connection.calls import HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.answers import missing_additions, queue_names, slots
-from cyme.brokers.control.mailbox import Mailbox, PendingCommand
+from cyme.brokers.control.answers import (
+    held_tasks,
+    missing_additions,
+    queue_names,
+    registered_tasks,
+    slots,
+    tasks_begun,
+)
+from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
+from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
@@ -22,6 +30,8 @@ from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.
 BROKER_S = 3.0
+
+_PROFILE = ("active_queues", "registered", "stats")
 
 
 class CelerySurveys:
@@ -39,10 +49,7 @@ class CelerySurveys:
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
-        queues, registered, stats = commands = [
-            PendingCommand(each, {}, frozenset(nodes))
-            for each in ("active_queues", "registered", "stats")
-        ]
+        queues, registered, stats = commands = questions(_PROFILE, nodes)
         self._ask(broker, commands, timeout_s)
         return {
             node: _profile(answer, registered.answers[node], stats.answers.get(node))
@@ -59,16 +66,11 @@ class CelerySurveys:
             node: _holdings(answer) for node, answer in held.answers.items() if _is_result(answer)
         }
         # The others lack the command, and are asked with those of Celery.
-        others = frozenset(held.answers.keys() - found.keys())
-        if others:
-            commands = [
-                PendingCommand(each, {"safe": True} if each == "active" else {}, others)
-                for each in ("active", "reserved", "scheduled", "stats")
-            ]
-            self._ask(broker, commands, timeout_s)
-            for node in others:
-                if all(node in each.answers for each in commands):
-                    found[node] = _celery_holdings(*(each.answers[node] for each in commands))
+        if others := sorted(held.answers.keys() - found.keys()):
+            asked = questions(("active", "reserved", "scheduled", "stats"), others)
+            self._ask(broker, asked, timeout_s)
+            for node, replies in complete_replies(asked).items():
+                found[node] = _celery_holdings(replies)
         return found
 
     def outcomes(
@@ -89,12 +91,8 @@ class CelerySurveys:
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
         serialize = serializer_for(broker, self._serialize)
-        mailbox = Mailbox(
-            connection_to(broker, self._name),
-            broker.options,
-            str(uuid4()),
-            serialize,
-        )
+        connection = connection_to(broker, self._name)
+        mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize)
         try:
             with answering(broker, timeout_s + BROKER_S + HANG_S):
                 mailbox.open()
@@ -105,18 +103,14 @@ class CelerySurveys:
 
 def _profile(queues: object, registered: object, stats: object) -> WorkerProfile:
     figures: Mapping[str, Any] = stats if isinstance(stats, Mapping) else {}
-    pid, uptime, total = figures.get("pid"), figures.get("uptime"), figures.get("total")
-    # A task is listed as ``name [rate_limit=10/m]``.
-    names = [str(each).partition(" [")[0] for each in _items(registered)]
+    pid, uptime = figures.get("pid"), figures.get("uptime")
     return WorkerProfile(
         queues=queue_names(queues),
-        registered=tuple(names),
+        registered=tuple(registered_tasks(registered)),
         slots=slots(stats),
         pid=pid if isinstance(pid, int) else None,
         uptime_s=float(uptime) if isinstance(uptime, int | float) else None,
-        taken=sum(each for each in total.values() if isinstance(each, int))
-        if isinstance(total, Mapping)
-        else None,
+        taken=sum(tasks_begun(stats).values()) if "total" in figures else None,
     )
 
 
@@ -132,28 +126,19 @@ def _holdings(answer: Mapping[str, Any]) -> Holdings:
     return Holdings(tasks=tasks, unlisted=answer["unlisted"], can_terminate=answer["can_terminate"])
 
 
-def _celery_holdings(
-    active: object, reserved: object, scheduled: object, stats: object
-) -> Holdings:
-    waiting = [*_items(reserved), *(each.get("request") for each in _items(scheduled))]
-    tasks = [
-        OpenTask(
-            str(each.get("id")),
-            str(each.get("name")),
-            str((each.get("delivery_info") or {}).get("routing_key") or ""),
-            runs=runs,
-        )
-        for runs, requests in ((True, _items(active)), (False, waiting))
-        for each in requests
-        if isinstance(each, Mapping)
-    ]
+def _celery_holdings(replies: Mapping[str, object]) -> Holdings:
+    held = [task for each in Holding for task in held_tasks(replies[each], each)]
+    stats = replies["stats"]
     pool = stats.get("pool") if isinstance(stats, Mapping) else None
     is_threads = isinstance(pool, Mapping) and "threads" in pool
     return Holdings(
-        tasks=tuple(tasks),
+        tasks=tuple(
+            OpenTask(each.uuid, each.name, each.queue, runs=each.holding is Holding.ACTIVE)
+            for each in held
+        ),
         is_current=False,
         can_terminate=not is_threads,
-        runs_revoked=is_threads and bool(_items(reserved)),
+        runs_revoked=is_threads and any(each.holding is Holding.RESERVED for each in held),
         why_not_current=missing_additions(stats).get("cancel", ""),
     )
 

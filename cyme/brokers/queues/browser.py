@@ -27,7 +27,10 @@ from amqp.exceptions import ChannelError, NotFound
 from kombu import Connection
 
 from cyme.brokers.connection.calls import answering
-from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.brokers.connection.connections import (
+    connect,
+    temporary_connection,
+)
 from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
@@ -81,8 +84,7 @@ class KombuBrowser:
         if broker.kind not in (RABBITMQ, REDIS):
             raise broker.kind.refusal("Searches in queues")
         deadline, names = time.monotonic() + timeout_s, sorted(queues)
-        connection = connection_to(broker, self._name)
-        try:
+        with temporary_connection(broker, self._name) as connection:
             with answering(broker, CONNECT_S):
                 connect(connection)
                 reader = (
@@ -92,8 +94,6 @@ class KombuBrowser:
                 )
             with closing(_Pass(reader, broker)) as tasks:
                 yield tasks
-        finally:
-            leave(connection, LEAVE_S)
 
 
 class _Pass:

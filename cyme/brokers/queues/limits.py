@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from itertools import islice
 from typing import Any, Final
 
@@ -14,7 +14,10 @@ from amqp.exceptions import AccessRefused
 from redis.exceptions import ResponseError
 
 from cyme.brokers.connection.calls import answering, missing_permission, reason_of
-from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.brokers.connection.connections import (
+    connect,
+    temporary_connection,
+)
 from cyme.errors import BrokerRefused
 from cyme.models.broker import RABBITMQ
 from cyme.models.limits import LimitUsage, TaskLimit
@@ -72,15 +75,10 @@ class KombuLimitReader:
                         _pause()
             yield {line.name: line.queue for line in lines}
 
-    @contextmanager
-    def _connection(self, broker: Broker) -> Iterator[Any]:
+    def _connection(self, broker: Broker) -> AbstractContextManager[Any]:
         if not broker.kind.has_limits:
             raise broker.kind.refusal("Limits")
-        connection = connection_to(broker, self._name)
-        try:
-            yield connection
-        finally:
-            leave(connection, LEAVE_S)
+        return temporary_connection(broker, self._name)
 
 
 @contextmanager

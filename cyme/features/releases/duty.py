@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from cyme.application.launch import broker_of
+from cyme.brokers.control.answers import active_tasks
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, Unavailable
@@ -338,13 +339,12 @@ class ReleaseDriver(UseCases):
         for each in fleet.instances:
             if each.name in busy:
                 nodes.setdefault(self._find.broker_of(each), {})[each.node] = each.name
-        running: dict[str | None, set[object]] = {}
+        running: dict[str | None, set[str]] = {}
         for broker, names in nodes.items():
             with suppress(CymeError):
                 control = self._brokers.control(broker)
-                for node, active in control.ask([*names], "active", {}, timeout_s=ASK_S).items():
-                    if isinstance(active, list):
-                        running[names[node]] = {t.get("id") for t in active if isinstance(t, dict)}
+                for node, active in active_tasks(control, [*names], timeout_s=ASK_S).items():
+                    running[names[node]] = {each.uuid for each in active}
         return [
             task
             for task in tasks

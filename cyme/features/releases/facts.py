@@ -7,9 +7,10 @@ progress. A branch that restarts begins the work again.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from math import inf
 from uuid import uuid4
 
 import gevent
@@ -18,6 +19,7 @@ from gevent.pool import Pool
 from cyme.application.known import KnownApplications
 from cyme.application.launch import broker_of, direct_queue_of, explicit_spec, pool_of, source_of
 from cyme.application.locations import redirected_spec
+from cyme.brokers.control.answers import active_tasks, tasks_begun
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.brokers.urls import settled
@@ -190,16 +192,17 @@ class ReleaseChecks(UseCases):
         """Ask a worker which tasks it runs; return None if it does not answer."""
         record = self._find.owned(instance)
         control = self._brokers.control(self._find.broker_of(record))
-        active = control.ask([record.node], "active", {}, timeout_s=timeout_s / 2).get(record.node)
-        if not isinstance(active, list):
+        active = active_tasks(control, [record.node], timeout_s=timeout_s / 2).get(record.node)
+        if active is None:
             return None
         now = self._clock.wall()
         return tuple(
             TaskRun(
-                name=str(name), instance=instance, has_ended=False, runtime_s=max(0.0, now - at)
+                name=each.name, instance=instance, has_ended=False, runtime_s=max(0.0, now - at)
             )
-            for name, at in _starts(active)[:ACTIVE_MAX]
-        )
+            for each in active
+            if (at := each.began_at) is not None
+        )[:ACTIVE_MAX]
 
     @remote(writes=False)
     def tasks_hang_here(self, instance: str, task: str, *, timeout_s: float) -> bool | None:
@@ -212,8 +215,11 @@ class ReleaseChecks(UseCases):
             # Silence is the only sign that some pools give while a task runs.
             return None if pool_of(self._find.effective(record)).answers_when_busy else True
         counted_at = self._clock.wall()
-        active = control.ask([record.node], "active", {}, timeout_s=each_s).get(record.node)
-        return None if active is None else has_ended_none(stats, active, task, counted_at)
+        active = active_tasks(control, [record.node], timeout_s=each_s).get(record.node)
+        if active is None:
+            return None
+        running = sum(each.name == task and (each.began_at or inf) <= counted_at for each in active)
+        return 0 < tasks_begun(stats).get(task, 0) <= running
 
     # --- loading the new code -------------------------------------------------------------------
 
@@ -352,23 +358,6 @@ class ReleaseChecks(UseCases):
             if outcome.state.is_final:
                 return outcome.state, (outcome.traceback or "").strip().rpartition("\n")[2]
         return state, ""
-
-
-def has_ended_none(stats: Mapping[str, object], active: object, task: str, at: float) -> bool:
-    """Return whether all tasks of a name that a worker had started by ``at`` still run."""
-    total = stats.get("total")
-    begun = total.get(task) if isinstance(total, Mapping) else None
-    running = sum(name == task and start <= at for name, start in _starts(active))
-    return isinstance(begun, int) and 0 < begun <= running
-
-
-def _starts(active: object) -> list[tuple[object, float]]:
-    """Return the name and the start of each task in a worker's answer to ``active``."""
-    return [
-        (each.get("name"), start)
-        for each in (active if isinstance(active, list) else ())
-        if isinstance(each, Mapping) and isinstance(start := each.get("time_start"), float | int)
-    ]
 
 
 def _awaits_gate(release: Release, instance: str) -> bool:
