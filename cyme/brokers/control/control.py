@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from uuid import uuid4
 
+from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import DROP_S, connect, connection_to, leave
 from cyme.brokers.connection.declarations import (
@@ -27,7 +28,6 @@ from cyme.brokers.connection.declarations import (
     is_broadcast,
 )
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.answers import QUESTIONS, held_tasks, limits, queue_names, slots
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
 from cyme.models.inspection import Holding

@@ -15,10 +15,10 @@ from uuid import uuid4
 
 from kombu import Connection
 
+from cyme.brokers.answers import QUESTIONS, answer_of
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.answers import QUESTIONS, answer_of
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
 from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.control.strays import strays

@@ -10,13 +10,13 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from cyme.brokers.connection.serializers import Serialize
-from cyme.brokers.control.answers import (
+from cyme.brokers.answers import (
     answer_of,
     held_tasks,
     registered_tasks,
     tasks_begun,
 )
+from cyme.brokers.connection.serializers import Serialize
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.mailbox import PendingCommand, complete_replies, questions
 from cyme.brokers.interfaces import ProbeOf

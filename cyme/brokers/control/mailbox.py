@@ -20,10 +20,10 @@ from uuid import uuid4
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.message import Message
 
+from cyme.brokers.answers import QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.serializers import Serialized, written
-from cyme.brokers.control.answers import QUESTIONS
 from cyme.models.records import BrokerOptions
 from cyme.worker_protocol.commands import ANSWER_IN
 

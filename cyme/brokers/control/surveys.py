@@ -10,10 +10,7 @@ from dataclasses import fields
 from typing import Any, TypeGuard
 from uuid import uuid4
 
-from cyme.brokers.connection.calls import HANG_S, answering
-from cyme.brokers.connection.connections import LEAVE_S, connection_to
-from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.answers import (
+from cyme.brokers.answers import (
     held_tasks,
     missing_additions,
     queue_names,
@@ -21,6 +18,9 @@ from cyme.brokers.control.answers import (
     slots,
     tasks_begun,
 )
+from cyme.brokers.connection.calls import HANG_S, answering
+from cyme.brokers.connection.connections import LEAVE_S, connection_to
+from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask

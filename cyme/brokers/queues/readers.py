@@ -17,8 +17,8 @@ from typing import Any, Final
 import redis
 from amqp.exceptions import ChannelError, NotFound
 
-from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.interfaces import MISSING, QueueStatus
+from cyme.brokers.moments import moment_of
 from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.inspection import UNREACHABLE
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask

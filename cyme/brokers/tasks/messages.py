@@ -10,8 +10,8 @@ from typing import Any
 
 from kombu import Queue as Declaration
 
-from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.connection.serializers import Serialized
+from cyme.brokers.moments import moment_of
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.tasks import SENT_AT_HEADER, SendOptions, TaskRequest, WebhookRequest
 from cyme.text.urls import masked

@@ -35,7 +35,7 @@ from cyme.brokers.connection.connections import (
     take_in,
 )
 from cyme.brokers.connection.declarations import declare, is_broadcast
-from cyme.brokers.connection.moments import moment_of
+from cyme.brokers.moments import moment_of
 from cyme.brokers.tasks.messages import FANOUT
 from cyme.errors import BrokerRefused, BrokerUnavailable, CymeError
 from cyme.models.broker import RABBITMQ

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from cyme.application.launch import broker_of
-from cyme.brokers.control.answers import active_tasks
+from cyme.brokers.answers import active_tasks
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, Unavailable

@@ -19,7 +19,7 @@ from gevent.pool import Pool
 from cyme.application.known import KnownApplications
 from cyme.application.launch import broker_of, direct_queue_of, explicit_spec, pool_of, source_of
 from cyme.application.locations import redirected_spec
-from cyme.brokers.control.answers import active_tasks, tasks_begun
+from cyme.brokers.answers import active_tasks, tasks_begun
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.brokers.urls import settled

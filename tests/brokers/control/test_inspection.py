@@ -7,7 +7,7 @@ import kombu
 import pytest
 from celery import Celery
 
-from cyme.brokers.control.answers import answer_of
+from cyme.brokers.answers import answer_of
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.interpreter.programs import Interpreter
 from cyme.models.inspection import NEEDS_PASSWORD, Holding, StraySearch, WorkerAnswer

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.interfaces import Control
+from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.worker_protocol.additions import MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
