@@ -359,8 +359,7 @@ def queues_after(
 def queue_missing(app: str) -> InvalidRequest:
     """Return the error for a task without a queue in an app that has no application to route it."""
     return InvalidRequest.of(
-        "queue",
-        f"is required: the app {app!r} has no application that could route its tasks",
+        "queue", f"is required: the app {app!r} has no application that could route its tasks"
     )
 
 
