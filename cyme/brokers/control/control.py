@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from uuid import uuid4
 
+from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import DROP_S, connect, connection_to, leave
 from cyme.brokers.connection.declarations import (
@@ -27,9 +28,9 @@ from cyme.brokers.connection.declarations import (
     is_broadcast,
 )
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.answers import limits, queue_names, running_tasks, slots
-from cyme.brokers.control.mailbox import Mailbox, PendingCommand
+from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
+from cyme.models.inspection import Holding
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import Report, RunningTasks
 
@@ -90,33 +91,32 @@ class CeleryControl:
     def add_consumer(self, node: str, queue: Queue, *, timeout_s: float) -> None:
         # The worker declares a plain queue as its application declares missing queues.
         declaration = {} if queue.is_plain else declared(queue)
-        self._tell(node, "add_consumer", {**declaration, "queue": queue.name}, timeout_s)
+        self._command(node, "add_consumer", {**declaration, "queue": queue.name}, timeout_s)
 
     def cancel_consumer(self, node: str, queue: str, *, timeout_s: float) -> None:
-        self._tell(node, "cancel_consumer", {"queue": queue}, timeout_s)
+        self._command(node, "cancel_consumer", {"queue": queue}, timeout_s)
 
     def autoscale(self, node: str, minimum: int, maximum: int, *, timeout_s: float) -> None:
-        self._tell(node, "autoscale", {"max": maximum, "min": minimum}, timeout_s)
+        self._command(node, "autoscale", {"max": maximum, "min": minimum}, timeout_s)
 
     def stats(self, node: str, *, timeout_s: float) -> Mapping[str, object]:
-        answer = self._tell(node, "stats", {}, timeout_s)
+        answer = self._command(node, "stats", {}, timeout_s)
         return answer if isinstance(answer, dict) else {}
 
     def held(self, node: str, *, timeout_s: float) -> int:
-        kinds = [
-            PendingCommand(each, {}, frozenset({node}))
-            for each in ("active", "reserved", "scheduled")
-        ]
-        self._ask(kinds, timeout_s)
-        if not all(kind.is_answered for kind in kinds):
+        asked = questions([each.value for each in Holding], [node])
+        self._ask(asked, timeout_s)
+        if (replies := complete_replies(asked).get(node)) is None:
             raise DeadlineExceeded(
                 f"The worker {node} did not report its tasks within {timeout_s:g} s."
             )
-        answers = [answer for kind in kinds for answer in kind.answers.values()]
-        return sum(len(answer) for answer in answers if isinstance(answer, list))
+        return sum(len(held_tasks(replies[each], each)) for each in Holding)
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
-        return running_tasks(self._tell(node, "active", {}, timeout_s), time.time())
+        reply, now = self._command(node, "active", QUESTIONS["active"], timeout_s), time.time()
+        # A task without a start time has just begun.
+        ages_s = [now - (each.began_at or now) for each in held_tasks(reply, Holding.ACTIVE)]
+        return RunningTasks(len(ages_s), max([0.0, *ages_s]))
 
     def shutdown(self, nodes: Sequence[str], *, timeout_s: float) -> None:
         self._ask([PendingCommand("shutdown", {}, frozenset(nodes))], timeout_s)
@@ -162,7 +162,7 @@ class CeleryControl:
 
     # --- one call -------------------------------------------------------------------------------
 
-    def _tell(
+    def _command(
         self, node: str, command: str, arguments: Mapping[str, object], timeout_s: float
     ) -> object:
         """Return what a worker answers to a command."""

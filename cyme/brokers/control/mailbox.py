@@ -1,6 +1,6 @@
 """The remote control connection to a broker's workers, for commands, replies and echoes.
 
-The messages are those of ``celery.app.control``: ``kombu.pidbox`` says where they go. Laws:
+The messages are those of ``celery.app.control``: ``kombu.pidbox`` decides where they go. Laws:
 
 * questions go to the application's control exchange in a format that it accepts; workers answer
   in JSON (``cyme.inside.worker.control``);
@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from uuid import uuid4
@@ -20,6 +20,7 @@ from uuid import uuid4
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.message import Message
 
+from cyme.brokers.answers import QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.serializers import Serialized, written
@@ -68,6 +69,17 @@ class PendingCommand:
         return not self.collects_all and self.answers.keys() >= self.nodes
 
 
+def questions(names: Iterable[str], nodes: Sequence[str]) -> list[PendingCommand]:
+    """Return Celery's commands of these names for some workers."""
+    return [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in names]
+
+
+def complete_replies(asked: Sequence[PendingCommand]) -> dict[str, dict[str, object]]:
+    """Return the replies by node and command, if a worker sent all; a part would mislead."""
+    nodes = set.intersection(*(set(each.answers) for each in asked))
+    return {node: {each.command: each.answers[node] for each in asked} for node in nodes}
+
+
 class Mailbox:
     """A connection that sends remote control commands and receives their replies.
 
@@ -93,7 +105,7 @@ class Mailbox:
             delivery_mode="transient",
         )
         if connection.transport.driver_type == "amqp":
-            # The broker may still hold the queue for a connection that was lost. On Redis the name
+            # The broker may still keep the queue for a connection that was lost. On Redis the name
             # stays, so that the next connection removes answers that came too late.
             name = f"{name}.{uuid4().hex}"
             connection.transport_options.setdefault("on_blocked", self._on_blocked)
@@ -159,7 +171,9 @@ class Mailbox:
                     break
             waited_s += min(time.monotonic() - began, STEP_S_MAX)
         # Answers may be large, as those of a thousand workers are.
-        self._asked = {each: its for each, its in self._asked.items() if not its.is_answered}
+        self._asked = {
+            each: command for each, command in self._asked.items() if not command.is_answered
+        }
         if not echo.is_answered:
             silence = "it accepts messages and delivers none"
             raise TimeoutError(BLOCKED if self._is_blocked else silence)

@@ -240,7 +240,7 @@ def test_a_finding_that_lasts_raises_an_alert_until_a_diagnosis_lacks_it(lookout
     assert lookout.wait() == [AlertKind.QUEUE_STUCK]
     lookout.diagnosed = []
     lookout.wait(5.0)
-    assert [each.has_queues for each in lookout.watch.firing()] == [False]
+    assert [each.holds for each in lookout.watch.firing()] == [False]
     assert lookout.wait() == []
 
 
@@ -334,20 +334,20 @@ def test_the_reason_is_that_of_the_last_look(lookout):
     assert alert.reason == "57 messages wait, and no worker consumes from the queue"
 
 
-@pytest.mark.parametrize("holds", [True, False])
+@pytest.mark.parametrize("persists", [True, False])
 def test_what_was_reported_before_a_restart_goes_on_under_its_id_until_it_is_over(
-    lookout, has_queues
+    lookout, persists
 ):
     lookout.status(InstanceState.DISABLED)
     assert lookout.wait() == [AlertKind.INSTANCE_DISABLED]
-    (notices,) = lookout.watch.firing()
+    (fired,) = lookout.watch.firing()
     lookout.watch = lookout.of(Thresholds(100))
     lookout.watch.resume()
-    if not has_queues:
+    if not persists:
         lookout.status(InstanceState.RUNNING)
     lookout.wait(10)
     (resumed,) = lookout.watch.firing()
-    assert (resumed.id, resumed.since) == (notices.id, pytest.approx(notices.since))
+    assert (resumed.id, resumed.since) == (fired.id, pytest.approx(fired.since))
     lookout.status(InstanceState.RUNNING)
     assert lookout.wait(60) == []
     events = [each for each in lookout.house.journal.recent(99) if "alert" in each.data]
