@@ -146,7 +146,15 @@ WAYS: dict[str, Opened] = {
 }
 
 
-@pytest.fixture(params=WAYS)
+#: One way to each broker; the others are rare.
+USUAL_WAYS = ("prefixes", "exchanges and msgpack")
+
+
+@pytest.fixture(
+    params=[
+        each if each in USUAL_WAYS else pytest.param(each, marks=pytest.mark.rare) for each in WAYS
+    ]
+)
 def way(request, tmp_path):
     with WAYS[request.param](tmp_path, request) as opened:
         yield opened

@@ -19,6 +19,7 @@ DEMO_S = 100.0
 pytestmark = [pytest.mark.processes, pytest.mark.slow, pytest.mark.timeout(3 * DEMO_S)]
 
 
+@pytest.mark.rare
 def test_shows_the_response_and_keeps_the_directory_that_it_is_given(tmp_path):
     mine = tmp_path / "kept" / "mine.txt"
     mine.parent.mkdir()

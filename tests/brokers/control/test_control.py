@@ -4,6 +4,7 @@ import contextlib
 import gc
 import os
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -244,15 +245,22 @@ def test_twenty_callers_at_once_all_get_their_answer(control, workers):
 @pytest.mark.parametrize("is_connected", [False, True])
 def test_a_hung_broker_is_away_by_the_deadline(proxy, control_of, call, is_connected):
     control = control_of(proxy.url, wait_s=0.2)
+
+    def answers():  # A busy machine may miss so short a deadline.
+        with suppress(BrokerUnavailable):
+            ping(control)
+            return True
+        return False
+
     if is_connected:
-        ping(control)
+        eventually(answers)
     proxy.freeze()
     began = time.monotonic()
     with pytest.raises(BrokerUnavailable, match="cannot be reached"):
         call(control)
     assert time.monotonic() - began < 5
     proxy.thaw()
-    ping(control)
+    eventually(answers)
 
 
 def test_a_memory_alarm_is_named_as_the_reason_for_the_silence(proxy, control_of):
