@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.releases.use_cases import KEPT_MAX
+from cyme.features.releases.writer import KEPT_MAX
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.urls import MASK
 from tests.api.branch import ADMIN, OPERATOR, VIEWER

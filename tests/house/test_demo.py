@@ -16,10 +16,24 @@ from tests.waiting import eventually
 DEMO = [sys.executable, str(ROOT / "bin" / "demo")]
 DEMO_S = 100.0
 
-pytestmark = [pytest.mark.processes, pytest.mark.slow, pytest.mark.timeout(3 * DEMO_S)]
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.rare,
+    pytest.mark.slow,
+    pytest.mark.timeout(3 * DEMO_S),
+]
 
 
-@pytest.mark.rare
+@pytest.fixture(autouse=True)
+def _nothing_stays(tmp_path):
+    """End the branches of a demo that failed; they would run for ever."""
+    yield
+    for process in _processes_of(tmp_path):
+        with suppress(psutil.NoSuchProcess):
+            for each in (process, *process.children(recursive=True)):
+                each.kill()
+
+
 def test_shows_the_response_and_keeps_the_directory_that_it_is_given(tmp_path):
     mine = tmp_path / "kept" / "mine.txt"
     mine.parent.mkdir()
@@ -41,12 +55,12 @@ def test_shows_the_response_and_keeps_the_directory_that_it_is_given(tmp_path):
     assert _processes_of(tmp_path) == []
 
 
-@pytest.mark.rare
-def test_ctrl_c_on_a_terminal_ends_everything_and_leaves_nothing(tmp_path):
+def test_ctrl_c_on_a_terminal_ends_everything_and_leaves_nothing(tmp_path, request):
     in_temporary = {**os.environ, "TMPDIR": str(tmp_path)}
     ours, theirs = pty.openpty()
     os.set_blocking(ours, False)
     demo = subprocess.Popen(DEMO, env=in_temporary, stdin=theirs, stdout=theirs, stderr=theirs)
+    request.addfinalizer(demo.kill)
     os.close(theirs)
     seen = ""
 
