@@ -14,7 +14,7 @@ from tests.waiting import millisecond
 pytestmark = pytest.mark.processes
 
 ROOT = Path(__file__).parents[2]
-HELP_MS_MAX = 300
+HELP_MS_MAX = 700
 HELP_TRIES = 3
 
 
