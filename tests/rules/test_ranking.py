@@ -27,3 +27,7 @@ def test_only_live_and_suspect_branches_are_ranked_and_the_others_keep_their_ord
     branches = [replace(each, state=state) if each.id == "b" else each for each in BRANCHES]
     is_ranked = state in {BranchState.ALIVE, BranchState.SUSPECT}
     assert ranking("releases of shop", branches) == list("cbaed" if is_ranked else "caed")
+
+
+def test_only_a_branch_in_the_state_alive_is_alive():
+    assert [each for each in BranchState if BranchInfo(id="a", state=each).is_alive] == ["alive"]

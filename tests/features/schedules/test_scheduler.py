@@ -113,7 +113,10 @@ def test_two_clusters_of_one_name_take_turns_at_the_lease(ground, other):
     ground.clock.advance(3.0)
     seconds = range(1, int(ground.clock.wall() - WALL_S) + 1)
     wanted = [(name, WALL_S + due) for name in ("shop/s", "shop/theirs") for due in seconds]
-    eventually(lambda: sorted(ground.brokers[OLD].runs) == wanted)
+    runs = ground.brokers[OLD].runs
+    # The clock must go on: a holder shares its lease only after the other has asked for a while.
+    eventually(lambda: ground.clock.advance(0.1) or set(wanted) <= set(runs))
+    assert len(runs) == len(set(runs))
 
 
 def test_a_lease_that_is_never_shared_is_reported_once_runs_are_missed(ground):
