@@ -334,25 +334,25 @@ def test_the_reason_is_that_of_the_last_look(lookout):
     assert alert.reason == "57 messages wait, and no worker consumes from the queue"
 
 
-@pytest.mark.parametrize("holds", [True, False])
+@pytest.mark.parametrize("applies", [True, False])
 def test_what_was_reported_before_a_restart_goes_on_under_its_id_until_it_is_over(
-    lookout, has_queues
+    lookout, applies
 ):
     lookout.status(InstanceState.DISABLED)
     assert lookout.wait() == [AlertKind.INSTANCE_DISABLED]
-    (notices,) = lookout.watch.firing()
+    (alert,) = lookout.watch.firing()
     lookout.watch = lookout.of(Thresholds(100))
     lookout.watch.resume()
-    if not has_queues:
+    if not applies:
         lookout.status(InstanceState.RUNNING)
     lookout.wait(10)
     (resumed,) = lookout.watch.firing()
-    assert (resumed.id, resumed.since) == (notices.id, pytest.approx(notices.since))
+    assert (resumed.id, resumed.since) == (alert.id, pytest.approx(alert.since))
     lookout.status(InstanceState.RUNNING)
     assert lookout.wait(60) == []
     events = [each for each in lookout.house.journal.recent(99) if "alert" in each.data]
     assert events[-1].kind == "alert.resolved"
-    assert {each.data["id"] for each in events} == {notices.id}
+    assert {each.data["id"] for each in events} == {alert.id}
 
 
 def reverted(lookout, writer="b1", **fields):
