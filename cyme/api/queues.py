@@ -10,13 +10,7 @@ from typing import Annotated, Any
 import msgspec
 
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
-from cyme.api.inputs import (
-    DeletionParameters,
-    ListParameters,
-    Name,
-    QueueParameters,
-    whole,
-)
+from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParameters, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, Reply, cooperatively, reply
 from cyme.api.vitals import QueueVitalsReply

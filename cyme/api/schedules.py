@@ -113,9 +113,7 @@ class SchedulesResource(Resource):
         return self._listed(req, schedules)
 
     @operation(
-        "List the schedules of all apps",
-        "GET /cluster/schedules",
-        takes=ScheduleListParameters,
+        "List the schedules of all apps", "GET /cluster/schedules", takes=ScheduleListParameters
     )
     def list_all(self, req: ApiRequest) -> Sequence[ScheduleReply]:
         """List the schedules with the next and the last run of each.

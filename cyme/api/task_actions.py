@@ -212,10 +212,7 @@ class TaskActionsResource(Resource):
         return RetriedReply(task, [reply(TaskRetryReply, each) for each in retries])
 
     @operation(
-        "Cancel tasks",
-        "POST /cluster/tasks/cancel",
-        takes=CancelAllParameters,
-        statuses=(200, 202),
+        "Cancel tasks", "POST /cluster/tasks/cancel", takes=CancelAllParameters, statuses=(200, 202)
     )
     def cancel_all(self, req: ApiRequest) -> CancelledReply:
         """Cancel all unfinished tasks that match, or count them with ``dry_run``."""

@@ -22,6 +22,7 @@ from cyme.greenlets.threads import in_thread
 from cyme.models.application import ApplicationSource
 from cyme.models.records import Instance
 from cyme.store.records import RecordStore
+from cyme.text.words import first_few
 
 PERIOD_S: Final = 1.0
 
@@ -84,14 +85,9 @@ class Autoreload(PeriodicTask):
             self._applications.load(source)
         except WorkerStartFailed:  # which the watch of the code reports
             return
+        files = first_few([Path(path).name for path in changed], FILES_SHOWN_MAX)
         self._journal.record(
-            "app.code-changed", f"{_listed(changed)} changed, so its workers restart", app=app
+            "app.code-changed", f"{files} changed, so its workers restart", app=app
         )
         for instance in instances:
             self._restart(instance.name)
-
-
-def _listed(paths: Sequence[str]) -> str:
-    names = [Path(path).name for path in paths[:FILES_SHOWN_MAX]]
-    more = len(paths) - len(names)
-    return f"{', '.join(names)} and {more} more" if more else ", ".join(names)

@@ -55,7 +55,7 @@ class LoadedApplications(Protocol):
 
 
 class KnownApplications:
-    """An ``ApplicationLookup`` that returns the last good answers of the application of a spec.
+    """A ``FindApplication`` that returns the last good answers of the application of a spec.
 
     It is also a ``LoadedApplications`` that notes how each load ends. An application can only be
     loaded where its code is. The answers of other branches are kept here too, because any branch is

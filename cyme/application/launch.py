@@ -21,12 +21,7 @@ from hashlib import sha256
 
 from cyme.brokers.urls import result_url, settled, worker_settings
 from cyme.errors import InvalidRequest
-from cyme.models.application import (
-    Application,
-    ApplicationLookup,
-    ApplicationSource,
-    no_application,
-)
+from cyme.models.application import Application, ApplicationSource, FindApplication, no_application
 from cyme.models.names import direct_queue, node_name
 from cyme.models.parameters import check_options
 from cyme.models.pools import PATCHING_POOLS, Pool, pool_named, settings_of
@@ -129,7 +124,7 @@ def effective_spec(
     instance: Instance | None,
     app: App | None,
     default_broker: Broker | None,
-    lookup: ApplicationLookup = no_application,
+    lookup: FindApplication = no_application,
 ) -> WorkerSpec:
     """Return an instance's spec from Cyme's parameters, its application and the defaults.
 
@@ -154,7 +149,7 @@ def broker_of(
     instance: Instance | None,
     app: App | None,
     default_broker: Broker,
-    lookup: ApplicationLookup = no_application,
+    lookup: FindApplication = no_application,
 ) -> Broker:
     """Return the broker of an instance, or of an app alone, with its connection options."""
     specs = [record.spec for record in (instance, app) if record is not None]
@@ -180,13 +175,13 @@ def _broker_of(
 @lru_cache(maxsize=1024)
 def _options_in(extra_config: str) -> BrokerOptions:
     """Return the broker options in the ``extra_config`` of Cyme's own application."""
-    settings = dict(explicit_settings(extra_config))
+    settings = dict(settings_in(extra_config))
     transport = settings.get("broker_transport_options", "(json){}").removeprefix("(json)")
     exchange = settings.get("event_exchange", PLAIN.event_exchange).removeprefix("(string)")
     return BrokerOptions(transport=repr(json.loads(transport)), event_exchange=exchange)
 
 
-def explicit_settings(extra_config: str) -> Sequence[tuple[str, str]]:
+def settings_in(extra_config: str) -> Sequence[tuple[str, str]]:
     """Return the settings in ``extra_config``, in the form of Celery's command line."""
     try:
         return read_settings(extra_config).pairs
@@ -205,7 +200,7 @@ def source_of(own: WorkerSpec, python: str) -> ApplicationSource | None:
         env = {**env, BACKEND_VARIABLE: own.result_backend, **SETS_BACKEND}
     if names := unconfirmed(own):
         env = {**env, UNCONFIRMED_VARIABLE: " and ".join(names)}
-    settings = explicit_settings(own.extra_config or "")
+    settings = settings_in(own.extra_config or "")
     return ApplicationSource(
         celery_app=own.celery_app,
         python=own.python or python,

@@ -12,12 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from cyme.application.launch import (
-    effective_spec,
-    explicit_settings,
-    result_backend_of,
-    usual_settings,
-)
+from cyme.application.launch import effective_spec, result_backend_of, settings_in, usual_settings
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, BrokerOptions, WorkerSpec
 from cyme.text.masking import harmless_options
@@ -61,7 +56,7 @@ def settings_in_use(
         results = application.result_backend or ""
     broker, mine = spec.broker or default_broker, app.spec
     usual = {name: _text(value) for name, value in usual_settings(spec, application).items()}
-    given = explicit_settings(mine.extra_config or "")
+    given = settings_in(mine.extra_config or "")
     explicit = {name: masked_in(_text(value)) for name, value in given}
     values = {
         "broker_url": broker.masked_url,

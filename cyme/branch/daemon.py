@@ -41,13 +41,7 @@ def detach(arguments: Sequence[str]) -> int:
     receiver, sender = os.pipe()
     launcher = sys.orig_argv[1 : len(sys.orig_argv) - len(arguments)]
     word = [arguments[0]] if arguments[:1] == ["run"] else []
-    command = [
-        sys.executable,
-        *launcher,
-        *word,
-        f"{READY_FLAG}={sender}",
-        *arguments[len(word) :],
-    ]
+    command = [sys.executable, *launcher, *word, f"{READY_FLAG}={sender}", *arguments[len(word) :]]
     try:
         child = subprocess.Popen(  # noqa: S603 - the command that this process was started with
             command, stdin=subprocess.DEVNULL, pass_fds=(sender,), start_new_session=True

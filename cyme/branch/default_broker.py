@@ -64,9 +64,7 @@ def choose(
     if settings.broker is not None:
         _keep_for_others(embedded, records, clock, lifetimes)
         return DefaultBroker(
-            Broker(settings.broker),
-            settings.result_backend,
-            f"named by {loaded.sources['broker']}",
+            Broker(settings.broker), settings.result_backend, f"named by {loaded.sources['broker']}"
         )
     running = _run(embedded, records, clock, lifetimes)
     if running is None:

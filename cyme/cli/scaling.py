@@ -7,9 +7,9 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli.text.clean import one_line
-from cyme.cli.text.figures import counted
 from cyme.client.durations import duration_text
 from cyme.client.errors import NotFound, Unavailable
+from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session

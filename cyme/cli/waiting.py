@@ -11,6 +11,7 @@ from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.session import AWAY, Session
 from cyme.client.errors import NotFound
 from cyme.models.status import ChangeState, change_in
+from cyme.text.words import first_few
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -235,5 +236,4 @@ def _left(row: Row) -> str:
     if names is None:
         # The branch is unreachable, or runs an earlier version.
         return f"{row.get('instances')} instances" if row.get("instances") else ""
-    more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
-    return f"workers of {', '.join(names[:_NAMES_MAX])}{more}" if names else ""
+    return f"workers of {first_few(names, _NAMES_MAX)}" if names else ""

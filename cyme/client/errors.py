@@ -120,12 +120,7 @@ def _error(
     detail = str(problem.get("detail") or problem.get("title") or "")[:_DETAIL_CHARS_MAX]
     if not detail:
         detail = f"{url or 'The server'} answered {request or 'the request'} with {status}."
-    fields: dict[str, Any] = {
-        "status": status,
-        "problem": problem,
-        "request": request,
-        "url": url,
-    }
+    fields: dict[str, Any] = {"status": status, "problem": problem, "request": request, "url": url}
     kind = _BY_STATUS.get(status)
     if kind is BrokerRefused and not problem:
         kind = Unavailable  # a proxy reports that its branch is unavailable

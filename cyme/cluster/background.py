@@ -68,10 +68,7 @@ class RecordMerger:
     """
 
     def __init__(
-        self,
-        records: RecordStore,
-        refused: Callable[[Sequence[Record]], None],
-        log: RateLimitedLog,
+        self, records: RecordStore, refused: Callable[[Sequence[Record]], None], log: RateLimitedLog
     ) -> None:
         self._records = records
         self._refused = refused

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar, cast
 
-from cyme.application.launch import effective_spec, explicit_settings, explicit_spec
+from cyme.application.launch import effective_spec, explicit_spec, settings_in
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
@@ -129,7 +129,7 @@ class Judge:
 
     def _accepts_pickle(self, spec: WorkerSpec) -> bool | None:
         """Return whether a worker unpickles messages or results; None if that is not known."""
-        settings = dict(explicit_settings(spec.extra_config or ""))
+        settings = dict(settings_in(spec.extra_config or ""))
         if has_pickle(settings.get(name) for name in ("accept_content", "result_accept_content")):
             return True
         if spec.celery_app is None:

@@ -182,8 +182,8 @@ def _declaration(data: Mapping[str, Any]) -> Declaration:
 
 #: Returns the settings of the application that a spec names, or None if the spec names none or the
 #: settings are not known.
-ApplicationLookup = Callable[[WorkerSpec], Application | None]
+FindApplication = Callable[[WorkerSpec], Application | None]
 
 
 def no_application(_spec: WorkerSpec) -> None:
-    """An ``ApplicationLookup`` that knows no application."""
+    """A ``FindApplication`` that knows no application."""

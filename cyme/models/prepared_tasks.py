@@ -110,11 +110,7 @@ class PreparedTask:
         if countdown_s := self.headers.get(COUNTDOWN_HEADER):
             own["eta"] = datetime.fromtimestamp(now + countdown_s, UTC).isoformat()
         stored = {name: each for name, each in self.headers.items() if name != PLAN_HEADER}
-        return replace(
-            self,
-            headers={**stored, **own},
-            properties=properties,
-        )
+        return replace(self, headers={**stored, **own}, properties=properties)
 
     def as_text(self) -> str:
         """Return the message as JSON; ``prepared_task_of`` reads it."""

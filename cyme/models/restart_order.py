@@ -12,6 +12,7 @@ from enum import StrEnum
 
 from cyme.models.application import Application
 from cyme.models.records import WorkerSpec
+from cyme.text.words import first_few
 
 #: A reason names at most this many lifecycle hooks.
 HOOKS_NAMED_MAX = 3
@@ -40,7 +41,7 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         order = RestartOrder.STOP_FIRST if is_exclusive else RestartOrder.START_FIRST
         return RestartStrategy(order, "the parameter restart_order is set", is_exclusive)
     if application is not None and application.lifecycle_hooks:
-        hooks = _named(application.lifecycle_hooks)
+        hooks = first_few(application.lifecycle_hooks, HOOKS_NAMED_MAX)
         reason = f"a worker may own a port, a lock or a file through {hooks}"
         return RestartStrategy(RestartOrder.STOP_FIRST, reason, is_exclusive=True)
     if given.max_concurrency == 1:
@@ -51,8 +52,3 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         return RestartStrategy(RestartOrder.START_FIRST, "the application is not loaded yet")
     reason = "the application has no handlers of worker signals and no boot steps"
     return RestartStrategy(RestartOrder.START_FIRST, reason)
-
-
-def _named(hooks: tuple[str, ...]) -> str:
-    more = len(hooks) - HOOKS_NAMED_MAX
-    return ", ".join(hooks[:HOOKS_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

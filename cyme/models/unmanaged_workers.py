@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import partial
 from typing import Final
 
 from cyme.models.task_events import REFUSALS
+from cyme.text.words import counted, first_few
 
 #: A sentence names at most this many tasks or queues.
 NAMED_MAX: Final = 5
+_named = partial(first_few, most=NAMED_MAX)
 
 
 class Presence(StrEnum):
@@ -82,12 +85,11 @@ class UnmanagedWorker:
         refusals = [name for name in by_count if name in REFUSALS]
         errors = [name for name in by_count if name not in REFUSALS]
         sentences = (
-            refusals
-            and f"It discarded {_counted(self.discarded, 'message')} ({_named(refusals)}).",
+            refusals and f"It discarded {counted(self.discarded, 'message')} ({_named(refusals)}).",
             self.missing_tasks
             and f"It consumes from {_named(self.shared_queues)} and discards the tasks that it "
             f"has not registered: {_named(self.missing_tasks)}.",
-            errors and f"{_counted(self.failed, 'task')} failed on it ({_named(errors)}).",
+            errors and f"{counted(self.failed, 'task')} failed on it ({_named(errors)}).",
             self.state is Presence.SILENT and "It does not answer, so its queues are not known.",
             self.shared_queues
             and self.sends_events is False
@@ -97,12 +99,3 @@ class UnmanagedWorker:
             ),
         )
         return tuple(each for each in sentences if isinstance(each, str))
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"
-
-
-def _named(names: Sequence[str]) -> str:
-    more = len(names) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -24,13 +24,7 @@ Pairs = tuple[tuple[str, str], ...]
 CONCURRENCY_MAX = max(pool.concurrency_max for pool in POOLS.values())
 
 #: The sections of the page's form, in their order.
-GROUPS = WORK, CONNECTIONS, CELERY, PLACEMENT, CODE = (
-    "Work",
-    "Connections",
-    "Celery",
-    "Place",
-    "Code",
-)
+GROUPS = WORK, CONNECTIONS, CELERY, PLACE, CODE = ("Work", "Connections", "Celery", "Place", "Code")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -189,7 +183,7 @@ class WorkerSpec:
             Kind.LABELS,
             "Labels",
             "Such as zone=a,disk=ssd. The worker runs only on branches that have all of them.",
-            group=PLACEMENT,
+            group=PLACE,
             effect=Effect.PLACEMENT,
         ),
     )

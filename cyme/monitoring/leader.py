@@ -14,7 +14,7 @@ from functools import cache
 
 from cyme.application.launch import broker_of
 from cyme.brokers.keys import Access, broker_key
-from cyme.models.application import ApplicationLookup, no_application
+from cyme.models.application import FindApplication, no_application
 from cyme.models.branches import BranchInfo
 from cyme.models.records import App, BranchId, Broker, Instance
 from cyme.peers.ranking import ranking
@@ -24,7 +24,7 @@ def brokers_in_use(
     apps: Iterable[App],
     instances: Iterable[Instance],
     default: Broker,
-    lookup: ApplicationLookup = no_application,
+    lookup: FindApplication = no_application,
 ) -> tuple[Mapping[Access, Broker], Mapping[str, frozenset[BranchId]]]:
     """Return the brokers that apps and instances use.
 

@@ -9,7 +9,7 @@ from functools import cache
 
 from cyme.application.launch import broker_of, explicit_spec
 from cyme.brokers.keys import Access, broker_key, queues_at
-from cyme.models.application import ApplicationLookup, no_application
+from cyme.models.application import FindApplication, no_application
 from cyme.models.records import App, AppName, Broker, Instance, Queue
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.task_stats import TaskCount
@@ -56,7 +56,7 @@ def queues_by_broker(
     queues: Iterable[Queue],
     instances: Iterable[Instance],
     default: Broker,
-    lookup: ApplicationLookup = no_application,
+    lookup: FindApplication = no_application,
 ) -> Mapping[Access, BrokerQueues]:
     """Return the queues of all brokers.
 

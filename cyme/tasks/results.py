@@ -53,8 +53,7 @@ def _backend(app: Celery, url: str) -> Any:
         expires = app.conf.result_expires
         app = Celery("cyme.results", set_as_current=False)
         app.conf.update(
-            result_expires=expires,
-            **settings_at_broker(broker.transport_options, broker.ssl),
+            result_expires=expires, **settings_at_broker(broker.transport_options, broker.ssl)
         )
     return backend(app=app, url=backend_url, serializer="json")
 

@@ -16,12 +16,7 @@ class FakeWorkerLogs:
         self.texts[instance] = self.texts.get(instance, b"") + text
 
     def begin(
-        self,
-        instance: str,
-        *,
-        lines: int | None,
-        since: float | None,
-        whole: bool,
+        self, instance: str, *, lines: int | None, since: float | None, whole: bool
     ) -> LogPiece:
         """Return the last lines; a line begins with the seconds at which it was written."""
         if instance not in self.texts:

@@ -32,8 +32,14 @@ def counted(count: int, noun: str) -> str:
 def listed(names: Sequence[str]) -> str:
     """Join names for a sentence. Names beyond ``NAMES_MAX`` are only counted."""
     if len(names) > NAMES_MAX:
-        return f"{', '.join(names[:NAMES_MAX])} and {len(names) - NAMES_MAX} more"
+        return first_few(names, NAMES_MAX)
     return " and ".join(part for part in (", ".join(names[:-1]), *names[-1:]) if part)
+
+
+def first_few(names: Sequence[str], most: int) -> str:
+    """Join at most ``most`` names with commas, and count the others."""
+    more = len(names) - most
+    return ", ".join(names[:most]) + (f" and {more} more" if more > 0 else "")
 
 
 def does(names: Sequence[str], verb: str) -> str:

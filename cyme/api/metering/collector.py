@@ -213,8 +213,7 @@ def _of_scaling(service: Service) -> Iterator[Family]:
         app: [each.wait_s for each in own if each.wait_s is not None] for app, own in apps.items()
     }
     yield _family(
-        "cyme_scaling_wait_seconds",
-        [(app, max(each_s)) for app, each_s in waits.items() if each_s],
+        "cyme_scaling_wait_seconds", [(app, max(each_s)) for app, each_s in waits.items() if each_s]
     )
 
 

@@ -21,8 +21,7 @@ from cyme.supervisor.celery_multi.workers import CeleryMulti
 _POLL_S = 1.0
 
 _AWAKE = InstanceStatus(
-    state=InstanceState.UNKNOWN,
-    reason="its branch runs without HTTP, so its state is unknown",
+    state=InstanceState.UNKNOWN, reason="its branch runs without HTTP, so its state is unknown"
 )
 _GONE = InstanceStatus(
     state=InstanceState.STOPPED, reason="its branch does not run, and neither does its worker"

@@ -15,6 +15,7 @@ from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.importing.fleets import Imported, import_files
 from cyme.importing.services import Unreadable, absolute
+from cyme.text.words import first_few
 
 #: A note names at most this many of the services that it concerns.
 _ORIGINS_MAX = 6
@@ -92,9 +93,8 @@ def _report_notes(session: Session, imported: Imported) -> None:
         sections.setdefault(tuple(sources), []).append(note)
     for names, notes in sections.items():
         prefix = names[0].rpartition(": ")[0] + ": "
-        shown = [names[0], *(each.removeprefix(prefix) for each in names[1:_ORIGINS_MAX])]
-        more = len(names) - len(shown)
-        session.warn(", ".join(shown) + (f" and {more} more" if more else ""))
+        shown = [names[0], *(each.removeprefix(prefix) for each in names[1:])]
+        session.warn(first_few(shown, _ORIGINS_MAX))
         for note in notes:
             session.info(f"  - {note}")
 

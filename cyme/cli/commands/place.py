@@ -13,8 +13,8 @@ from cyme.cli.options import BRANCH, INSTANCE, LISTED, NOWAIT, OUTPUT, YES, comm
 from cyme.cli.printing import print_rows, print_written
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session
-from cyme.cli.text.figures import counted
 from cyme.cli.waiting import wait_until_empty
+from cyme.text.words import counted
 
 _MOVES = ResourceKind("moves", "instance", (), "instance", (
     column("instance", flexible=True),

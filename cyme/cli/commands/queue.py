@@ -34,6 +34,7 @@ from cyme.cli.text.clean import json_safe, one_line
 from cyme.client.errors import ClientError, NotFound, TaskPending
 from cyme.client.info import plain
 from cyme.client.tasks import Task, TaskResult, queue_url
+from cyme.text.words import counted
 
 _WAITING = kinds.ResourceKind("tasks", "task", (), "uuid", (
     kinds.column("uuid"),
@@ -295,12 +296,12 @@ def purge(session: Session, words: Sequence[str]) -> int:
         session.info(f"The queue {name} of the app {app} is empty.")
         _warn_of_taken(session, app, name)
         return Exit.OK
-    many = "an unknown number of messages" if depth is None else figures.counted(depth, "message")
+    many = "an unknown number of messages" if depth is None else counted(depth, "message")
     session.confirm(
         f"Delete {many} of the queue {name} of the app {app}", 2 if depth is None else depth
     )
     done = session.post(app, "queues", name, "purge", expect=depth)
-    session.info(f"Deleted {figures.counted(done['purged'], 'message')}.")
+    session.info(f"Deleted {counted(done['purged'], 'message')}.")
     _warn_of_taken(session, app, name)
     if session.given.output is not None:
         print_data(session, done)

@@ -29,10 +29,10 @@ from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import Wanted, instance
 from cyme.cli.scaling import clock_time, policy_text, wanted_lines
 from cyme.cli.session import Session, present
-from cyme.cli.text.figures import counted
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of
 from cyme.models.worker_options import own_without_beat, runs_beat
+from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row

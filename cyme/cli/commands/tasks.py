@@ -35,6 +35,7 @@ from cyme.cli.text import figures
 from cyme.client.info import Info, plain
 from cyme.client.schedules import Schedules
 from cyme.client.tasks import AppTasks
+from cyme.text.words import counted
 
 #: A retry reports its progress this often, in seconds.
 PROGRESS_S = 2.0
@@ -140,7 +141,7 @@ def take_over(session: Session, app_name: str, dry_run: bool) -> int:
     print_rows(session, _TAKEN, taken, nothing="Its application has no periodic tasks.")
     refused = sum(each["done"] == "refused" for each in taken)
     if refused:
-        session.info(f"Cyme cannot send {figures.counted(refused, 'periodic task')}.")
+        session.info(f"Cyme cannot send {counted(refused, 'periodic task')}.")
     if dry_run and taken:
         session.info("This was a dry run: nothing was changed.")
     return 1 if refused else 0
@@ -232,17 +233,16 @@ def retry(
 
     if uuids:
         return each_of(session, uuids, again)
-    counted = _ended(session, session.client.retry_tasks(dry_run=True, **chosen))
+    dry = _ended(session, session.client.retry_tasks(dry_run=True, **chosen))
     if dry_run:
-        return _print_retries(session, counted)
-    count = _sum(counted, "kept")
-    chords = f" ({_sum(counted, 'in_chord')} without their chord's callback)"
+        return _print_retries(session, dry)
+    count = _sum(dry, "kept")
+    chords = f" ({_sum(dry, 'in_chord')} without their chord's callback)"
     session.confirm(
-        f"Run {figures.counted(count, 'failed task')} "
-        f"again{chords if _sum(counted, 'in_chord') else ''}",
+        f"Run {counted(count, 'failed task')} again{chords if _sum(dry, 'in_chord') else ''}",
         count,
     )
-    begun = session.client.retry_tasks(rate=rate, **chosen) if count else counted
+    begun = session.client.retry_tasks(rate=rate, **chosen) if count else dry
     return _print_retries(session, begun if session.given.nowait else _ended(session, begun))
 
 
@@ -337,7 +337,7 @@ def cancel(
             forecast = matching(dry_run=True)
             most = forecast["count"] + forecast.get("unread", 0)
             bound = "up to " if forecast.get("unread") else ""
-            session.confirm(f"Cancel {bound}{_tasks(most)}", most)
+            session.confirm(f"Cancel {bound}{counted(most, 'task')}", most)
         results.append(matching(dry_run=dry_run))
         # The count is the command's result, unless another format has it.
         report = session.out if session.given.output is None else session.info
@@ -354,7 +354,7 @@ def _cancelled(result: Info, *, dry_run: bool, terminate: bool) -> str:
     """Return the counts of a cancel in words; a branch of release 0.1 has only the first."""
     count, ended, running = (result.get(each, 0) for each in ("count", "terminated", "running"))
     verb = "would be" if dry_run else "is" if count == 1 else "are"
-    sentences = [f"{_tasks(count)} {verb} cancelled."]
+    sentences = [f"{counted(count, 'task')} {verb} cancelled."]
     if ended:
         was = "would be" if dry_run else "was" if ended == 1 else "were"
         sentences.append(f"{ended} of them had started and {was} ended.")
@@ -386,7 +386,3 @@ def _cancelled_by_id(uuid: str, result: Info, *, terminate: bool) -> str:
         f"No waiting task was found for {uuid}. Workers discard the task or the group of that id "
         "if they receive it."
     )
-
-
-def _tasks(count: int) -> str:
-    return f"{count} task{'' if count == 1 else 's'}"

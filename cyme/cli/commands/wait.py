@@ -16,9 +16,10 @@ from cyme.cli.options import OUTPUT, WAIT_TIMEOUT, command, option
 from cyme.cli.reading import Wanted, rows_of
 from cyme.cli.releases import SEEN_S, check_outcome, open_release
 from cyme.cli.session import Session
-from cyme.cli.text.figures import counted, parsed
+from cyme.cli.text.figures import parsed
 from cyme.cli.text.tables import Row
 from cyme.client.errors import NotFound
+from cyme.text.words import counted
 
 _AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES)
 _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive", "disabled")

@@ -81,8 +81,3 @@ def seconds(duration: float) -> str:
     if duration < 1:
         return f"{duration * 1000:.0f}ms"
     return f"{duration:.2f}s" if duration < _MINUTE_S else age(duration)
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a count with its noun: ``1 task``, ``2 tasks``."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"

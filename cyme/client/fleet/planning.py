@@ -144,11 +144,7 @@ def _is_pruned(kind: Kind, wanted: FleetApp | None, prune: Prune) -> bool:
 
 
 def _changes(
-    kind: Kind,
-    app: str,
-    name: str,
-    now: Parameters | None,
-    wanted: Parameters,
+    kind: Kind, app: str, name: str, now: Parameters | None, wanted: Parameters
 ) -> Iterator[Change]:
     """Yield the changes for one object: its creation, or an update and a move as needed."""
     known, chosen = _PARAMETERS[kind]

@@ -20,12 +20,7 @@ from enum import Enum
 
 from cyme.cluster.protocol.actions import Abandon, NodeAction, Prepare, ReportEvent, Write
 from cyme.cluster.protocol.cluster_state import ClusterState, Configuration
-from cyme.cluster.protocol.ownership_policy import (
-    OwnershipPolicy,
-    Room,
-    settled,
-    takes,
-)
+from cyme.cluster.protocol.ownership_policy import OwnershipPolicy, Room, settled, takes
 from cyme.models.member import PRESENT
 from cyme.models.records import DEFAULT_SPEC, App, Instance, merged
 

@@ -12,11 +12,7 @@ from dataclasses import replace
 from cyme.cluster.protocol.actions import NodeAction, Write
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.migration import Migrations
-from cyme.cluster.protocol.ownership_policy import (
-    OwnershipPolicy,
-    Room,
-    settled,
-)
+from cyme.cluster.protocol.ownership_policy import OwnershipPolicy, Room, settled
 from cyme.cluster.protocol.takeover import Takeovers
 from cyme.models.records import Instance
 from cyme.timers import timer_s

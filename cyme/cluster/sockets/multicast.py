@@ -66,9 +66,8 @@ class Multicast:
     (``net.ipv4.igmp_max_memberships``), and a machine with containers may have more.
     """
 
-    def __init__(self, bound: str, port: int = PORT) -> None:
+    def __init__(self, bound: str) -> None:
         self._bound = bound
-        self._port = port
         self._sockets: dict[Interface, socket.socket] = {}
 
     def refresh(self) -> Sequence[socket.socket]:
@@ -79,7 +78,7 @@ class Multicast:
         new = present - self._sockets.keys()
         for interface in new:
             with suppress(OSError):  # retried by the next refresh
-                self._sockets[interface] = _opened(interface, self._port)
+                self._sockets[interface] = _opened(interface)
         return [self._sockets[interface] for interface in new & self._sockets.keys()]
 
     def send(self, datagram: bytes) -> int:
@@ -87,7 +86,7 @@ class Multicast:
         sent = 0
         for interface, udp in self._sockets.items():
             with suppress(OSError):
-                udp.sendto(datagram, _group(interface, self._port))
+                udp.sendto(datagram, _group(interface))
                 sent += 1
         return sent
 
@@ -97,13 +96,13 @@ class Multicast:
         self._sockets.clear()
 
 
-def _group(interface: Interface, port: int) -> tuple[str, int] | tuple[str, int, int, int]:
+def _group(interface: Interface) -> tuple[str, int] | tuple[str, int, int, int]:
     if interface.family == socket.AF_INET:
-        return GROUP, port
-    return GROUP_IPV6, port, 0, interface.index
+        return GROUP, PORT
+    return GROUP_IPV6, PORT, 0, interface.index
 
 
-def _opened(interface: Interface, port: int) -> socket.socket:
+def _opened(interface: Interface) -> socket.socket:
     """Return a socket on the port of the group, which many processes share."""
     udp: socket.socket = green.socket(interface.family, socket.SOCK_DGRAM)
     try:
@@ -115,7 +114,7 @@ def _opened(interface: Interface, port: int) -> socket.socket:
             udp.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, packed)
             group = socket.inet_aton(GROUP) + packed
             udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, group)
-            udp.bind((GROUP, port))
+            udp.bind((GROUP, PORT))
         else:
             udp.setsockopt(socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
@@ -125,7 +124,7 @@ def _opened(interface: Interface, port: int) -> socket.socket:
                 "@I", interface.index
             )
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, group)
-            udp.bind(("::", port))
+            udp.bind(("::", PORT))
     except OSError:
         udp.close()
         raise

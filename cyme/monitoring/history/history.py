@@ -177,10 +177,7 @@ class TaskHistory:
         if not (traceback or task.args or task.kwargs):
             return seen
         return replace(
-            seen,
-            traceback=traceback or None,
-            args=task.args or None,
-            kwargs=task.kwargs or None,
+            seen, traceback=traceback or None, args=task.args or None, kwargs=task.kwargs or None
         )
 
     # --- reading --------------------------------------------------------------------------------

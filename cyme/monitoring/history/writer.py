@@ -22,14 +22,7 @@ from typing import Final
 from cyme.monitoring import periods
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.charts import MINUTE_S, MINUTES
-from cyme.monitoring.history.schema import (
-    COLUMNS,
-    DETAILS,
-    ms_before,
-    packed_id,
-    sighting,
-    text_id,
-)
+from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
 from cyme.monitoring.positions import POSITION_MAX, first_position, moment_at, position_of
 from cyme.monitoring.task_lists import completed
 from cyme.monitoring.vitals import QueueVitals, TaskSighting

@@ -140,11 +140,7 @@ class CeleryMulti:
     """
 
     def __init__(
-        self,
-        directory: Path,
-        interpreter: Interpreter,
-        *,
-        log_limits: LogLimits | None = None,
+        self, directory: Path, interpreter: Interpreter, *, log_limits: LogLimits | None = None
     ) -> None:
         self._directory = directory
         self._interpreter = interpreter

@@ -184,9 +184,7 @@ def decide(case: Situation, memory: Memory) -> Decision:
     earlier = leaving(case, memory) if memory.leaving else Decision(memory)
     decision = _with_state_event(memory, _unfenced(case, earlier.memory))
     return Decision(
-        decision.memory,
-        (*earlier.actions, *decision.actions),
-        (*decision.events, *earlier.events),
+        decision.memory, (*earlier.actions, *decision.actions), (*decision.events, *earlier.events)
     )
 
 

@@ -152,7 +152,7 @@ def _not_answered_yet(case: Situation, memory: Memory) -> Decision:
     if took_s < timeout_s:
         return Decision(memory)
     why = case.observed.cause.explaining(
-        f"it did not answer remote control within {timeout_s:.0f} s of its start",
+        f"it did not answer remote control within {timeout_s:.0f} s of its start"
     )
     if case.observed.is_paused:
         return _abandon(case, memory, f"{why}, and its process is paused")

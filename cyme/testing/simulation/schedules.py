@@ -100,12 +100,7 @@ class Simulation:
         return len(self.taken)
 
     def _fault(
-        self,
-        kind: str,
-        now: float,
-        lasts_s: float,
-        branches: list[_Branch],
-        chance: Random,
+        self, kind: str, now: float, lasts_s: float, branches: list[_Branch], chance: Random
     ) -> None:
         """Inject a fault, usually into the branch that has the lease."""
         holders = [each for each in branches if each.token == self._holder]

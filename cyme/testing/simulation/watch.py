@@ -177,8 +177,7 @@ class Watch:
         epoch = 0 if known is None else known.epoch
         if taken_over.owner != life.machine.branch or taken_over.epoch > epoch + 1:
             raise Violation(
-                "a takeover is one step",
-                f"{life.name}, which knows {known}, writes {taken_over}",
+                "a takeover is one step", f"{life.name}, which knows {known}, writes {taken_over}"
             )
 
     def a_move_has_a_standby_worker(self, life: Life, taken_over: Instance) -> None:

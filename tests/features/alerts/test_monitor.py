@@ -335,9 +335,7 @@ def test_the_reason_is_that_of_the_last_look(lookout):
 
 
 @pytest.mark.parametrize("applies", [True, False])
-def test_what_was_reported_before_a_restart_goes_on_under_its_id_until_it_is_over(
-    lookout, applies
-):
+def test_what_was_reported_before_a_restart_goes_on_under_its_id_until_it_is_over(lookout, applies):
     lookout.status(InstanceState.DISABLED)
     assert lookout.wait() == [AlertKind.INSTANCE_DISABLED]
     (alert,) = lookout.watch.firing()
