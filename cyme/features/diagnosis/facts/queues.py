@@ -6,7 +6,7 @@ import json
 import time
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cache
 from typing import Final
 
@@ -44,7 +44,6 @@ _LATE: Final = "the broker did not answer in time"
 REMEMBERED_MAX: Final = 200
 
 
-@dataclass(eq=False, repr=False)
 class QueueFactFinder(UseCases):
     """Remembers each stray queue until it is empty.
 
@@ -137,7 +136,7 @@ class QueueFactFinder(UseCases):
             for name in remembered:
                 self._remembered.pop((asked.key, name), None)
         for each in found:
-            if each.place or asked.broker.kind.logs_missing_queues or each.name in remembered:
+            if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
                 self._remember(asked, each.name)
         return found
 
@@ -155,7 +154,7 @@ class QueueFactFinder(UseCases):
         for each in strays:
             is_ours = each.task in known_tasks or (asked.key, each.name) in self._remembered
             is_wanted = each.name in alike or (asked.is_about_all and is_ours)
-            if is_wanted and not (each.place or each.has_workers or each.name in names):
+            if is_wanted and not (each.location or each.has_workers or each.name in names):
                 depths[each.name] = depths.get(each.name, 0) + each.depth
                 self._remember(asked, each.name)
         consumers = 0 if asked.broker.kind.counts_consumers else None

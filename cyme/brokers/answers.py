@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from cyme.brokers.connection.moments import moment_of
+from cyme.brokers.interfaces import Control
+from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
-from cyme.models.workers import RunningTasks
 from cyme.worker_protocol.additions import MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
@@ -22,21 +22,19 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
 }
 
 #: ``registered`` lists a task as ``name [rate_limit=10/m]``.
-_REGISTERED = re.compile(r"(?P<name>\S+)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
+_REGISTERED = re.compile(r"(?P<name>.+?)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
 
 #: A UUID, with or without its dashes.
 _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
 
-def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
+def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
     """Return a worker's answer from its replies, which are keyed by command."""
-    active = [_held(each, Holding.ACTIVE) for each in _maps(told.get("active"))]
-    reserved = [_held(each, Holding.RESERVED) for each in _maps(told.get("reserved"))]
-    scheduled = list(_scheduled(told.get("scheduled")))
-    known = dict(_registered(told.get("registered")))
-    stats = told.get("stats")
+    active, reserved, scheduled = (held_tasks(replies.get(each), each) for each in Holding)
+    known = registered_tasks(replies.get("registered"))
+    stats = replies.get("stats")
     return WorkerAnswer(
-        queues=queue_names(told.get("active_queues")),
+        queues=queue_names(replies.get("active_queues")),
         tasks=(*active, *reserved, *scheduled)[:TASKS_MAX],
         reserved=len(reserved),
         scheduled=len(scheduled),
@@ -49,13 +47,13 @@ def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
     )
 
 
-def queue_names(told: object) -> tuple[str, ...]:
+def queue_names(reply: object) -> tuple[str, ...]:
     """Return the names and aliases in an answer to ``active_queues``; an error has none.
 
     A name that the worker made up, as for its end of a broadcast, is left out for its alias.
     """
     names: list[str] = []
-    for each in _maps(told):
+    for each in _maps(reply):
         name, alias = str(each.get("name") or ""), str(each.get("alias") or "")
         names += [alias] if alias and _MADE_UP.search(name) else [name, alias]
     return tuple(dict.fromkeys(filter(None, names)))
@@ -83,50 +81,65 @@ def slots(stats: object) -> int | None:
     return _number(stats, "pool", "max-concurrency") or None
 
 
-def running_tasks(active: object, now: float) -> RunningTasks:
-    """Summarize an answer to ``active``. A task without a start time has just begun."""
-    began = [task.get("time_start") for task in _maps(active)]
-    moments = [moment for moment in began if isinstance(moment, int | float)]
-    return RunningTasks(len(began), max(0.0, now - min(moments, default=now)))
+def tasks_begun(stats: object) -> dict[str, int]:
+    """Return how many tasks of each name a worker has begun, from its answer to ``stats``."""
+    total = stats.get("total") if isinstance(stats, Mapping) else None
+    pairs = total.items() if isinstance(total, Mapping) else ()
+    return {name: count for name, count in pairs if isinstance(count, int)}
 
 
-def _maps(told: object) -> Iterator[Mapping[str, object]]:
-    for each in told if isinstance(told, Sequence) else ():
+def registered_tasks(reply: object) -> dict[str, str]:
+    """Return the tasks in an answer to ``registered``, each with its rate limit if it has one."""
+    found = (_REGISTERED.match(str(each)) for each in (reply if isinstance(reply, list) else ()))
+    return {each["name"]: each["limit"] or "" for each in found if each}
+
+
+def held_tasks(reply: object, holding: Holding) -> list[HeldTask]:
+    """Return the tasks in an answer to ``active``, ``reserved`` or ``scheduled``."""
+    if holding is not Holding.SCHEDULED:
+        return [_held(each, holding) for each in _maps(reply)]
+    return [
+        _held(request, holding, each.get("eta"))
+        for each in _maps(reply)
+        if isinstance(request := each.get("request"), Mapping)
+    ]
+
+
+def active_tasks(
+    control: Control, nodes: Sequence[str], *, timeout_s: float
+) -> dict[str, list[HeldTask]]:
+    """Ask workers which tasks they run. A worker that is silent or refuses is left out."""
+    replies = control.ask(nodes, "active", QUESTIONS["active"], timeout_s=timeout_s)
+    return {
+        node: held_tasks(reply, Holding.ACTIVE)
+        for node, reply in replies.items()
+        if isinstance(reply, list)
+    }
+
+
+def _maps(reply: object) -> Iterator[Mapping[str, object]]:
+    for each in reply if isinstance(reply, Sequence) else ():
         if isinstance(each, Mapping):
             yield each
 
 
-def _held(told: Mapping[str, object], holding: Holding, eta: object = None) -> HeldTask:
-    delivery = told.get("delivery_info")
+def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> HeldTask:
+    delivery = reply.get("delivery_info")
     delivery = delivery if isinstance(delivery, Mapping) else {}
-    began, pid = told.get("time_start"), told.get("worker_pid")
+    began, pid = reply.get("time_start"), reply.get("worker_pid")
     return HeldTask(
-        uuid=str(told.get("id")),
-        name=str(told.get("name")),
+        uuid=str(reply.get("id")),
+        name=str(reply.get("name")),
         holding=holding,
         began_at=float(began) if isinstance(began, int | float) else None,
         eta=moment_of(eta),
         queue=str(delivery.get("routing_key") or ""),
-        is_acknowledged=told.get("acknowledged") is True,
+        is_acknowledged=reply.get("acknowledged") is True,
         pid=pid if isinstance(pid, int) else None,
     )
 
 
-def _scheduled(told: object) -> Iterator[HeldTask]:
-    for each in _maps(told):
-        request = each.get("request")
-        if isinstance(request, Mapping):
-            yield _held(request, Holding.SCHEDULED, each.get("eta"))
-
-
-def _registered(told: object) -> Iterator[tuple[str, str]]:
-    for each in told if isinstance(told, Sequence) else ():
-        found = _REGISTERED.match(str(each))
-        if found:
-            yield found["name"], found["limit"] or ""
-
-
-def _number(told: object, *path: str) -> int | None:
+def _number(reply: object, *path: str) -> int | None:
     for name in path:
-        told = told.get(name) if isinstance(told, Mapping) else None
-    return int(told) if isinstance(told, int | float) else None
+        reply = reply.get(name) if isinstance(reply, Mapping) else None
+    return int(reply) if isinstance(reply, int | float) else None
