@@ -352,7 +352,7 @@ def test_what_was_reported_before_a_restart_goes_on_under_its_id_until_it_is_ove
     assert lookout.wait(60) == []
     events = [each for each in lookout.house.journal.recent(99) if "alert" in each.data]
     assert events[-1].kind == "alert.resolved"
-    assert {each.data["id"] for each in events} == {notices.id}
+    assert {each.data["id"] for each in events} == {fired.id}
 
 
 def reverted(lookout, writer="b1", **fields):
