@@ -2,11 +2,13 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import dialog, press, queue_urls, told
 
 
+@pytest.mark.rare
 def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     workshop.put("/post/")
     workshop.put("/post/instances/reader/", is_enabled=False)
@@ -63,6 +65,7 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     assert workshop.get("/post/queues/") == ["taken"]
 
 
+@pytest.mark.rare
 def test_a_purge_that_would_take_more_than_was_shown_is_refused(workshop, open_page):
     workshop.put("/surge/")
     workshop.put("/surge/queues/hour/")
