@@ -77,6 +77,7 @@ def loaded_branch(timer_factor):
             cwd=Path(__file__).parents[2],
             stdin=subprocess.PIPE,
             pass_fds=[descriptor],
+            start_new_session=True,  # after Ctrl-C the tests still need it to end their branches
         )
         atexit.register(process.stdin.close)
         return listener.getsockname()
