@@ -75,7 +75,7 @@ class Worker:
     def reconnect(self):
         before = self.log.read_text().count("Connected to")
         self.proxy.cut()
-        eventually(lambda: self.log.read_text().count("Connected to") > before, WAIT_S)
+        eventually(lambda: self.log.read_text().count("Connected to") > before, 60)
 
     def set_limit(self, most):
         # Redis drops a command that comes before the worker has subscribed again.

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 from itertools import pairwise
 
 import pytest
@@ -92,7 +93,9 @@ def test_the_application_sends_each_run_once_whichever_branch_dies(start_branch,
         [it for it in branches if (it.name == holder) is so] for so in (True, False)
     )
     dying.kill()
-    more_runs(4)
+    # Only a run that is due later shows that the other branch has loaded the application.
+    moment = time.time() + 3
+    eventually(lambda: max(noted(room / "runs")) > moment, 60)
     (room / "farm.py").write_text("import missing")
     more_runs(14)  # longer than new code takes to be noticed
     (room / "farm.py").write_text(FARM)
