@@ -5,7 +5,7 @@ Any branch may have earlier workers of an instance, so all branches are asked.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from cyme.controller.branches import Branches
@@ -25,7 +25,6 @@ WORKERS_MAX: Final = 1_000
 TASKS_MAX: Final = 2_000
 
 
-@dataclass(eq=False, repr=False)
 class EarlierWorkers(UseCases):
     _branches: Branches
     _supervisor: Supervision
@@ -36,7 +35,7 @@ class EarlierWorkers(UseCases):
         found = self._peers.ask_all(
             everyone, self.earlier_workers_here, app=app, instance=instance, timeout_s=GATHER_S
         )
-        workers = [worker for its in found.values() for worker in its]
+        workers = [worker for listed in found.values() for worker in listed]
         return sorted(workers, key=lambda worker: (worker.since, worker.pid))
 
     @remote(writes=False)

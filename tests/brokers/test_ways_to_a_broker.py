@@ -146,7 +146,15 @@ WAYS: dict[str, Opened] = {
 }
 
 
-@pytest.fixture(params=WAYS)
+#: One way to each broker; the others are rare.
+USUAL_WAYS = ("prefixes", "exchanges and msgpack")
+
+
+@pytest.fixture(
+    params=[
+        each if each in USUAL_WAYS else pytest.param(each, marks=pytest.mark.rare) for each in WAYS
+    ]
+)
 def way(request, tmp_path):
     with WAYS[request.param](tmp_path, request) as opened:
         yield opened
@@ -159,7 +167,7 @@ def worker(way, directory, name):
         "PYTHONPATH": f"{APP_DIRECTORY}{os.pathsep}{Path(__file__).parents[2]}",
         "CYME_RESULT_BACKEND": "rpc://" if "amqp" in way.url else way.url,
         "CELERY_RESULT_BACKEND": "",
-        # Celery runs pickles as root only where it is told to.
+        # Celery runs pickles as root only if this variable allows it.
         "C_FORCE_ROOT": "1",
     }
     started = Worker(

@@ -44,8 +44,8 @@ def test_an_instance_moves_wherever_that_is_asked_and_both_sides_record_it(town,
         town["b2"].last_event().reason == "move from branch 'b1' to this branch requested by otto"
     )
     for _ in ("b3 may not have heard, and asks b1", "b3 has heard, and asks b2"):
-        told = town["b3"].operator.events.history("shop", "w1")
-        assert [(event.branch, event.kind) for event in told] == [
+        history = town["b3"].operator.events.history("shop", "w1")
+        assert [(event.branch, event.kind) for event in history] == [
             ("b1", "instance.created"),
             ("b1", "instance.handed-over"),
             ("b2", "instance.move-asked"),
@@ -91,7 +91,7 @@ def test_what_runs_away_from_its_home_stays_where_it_is_moved_to(town):
     assert not move(town, branch="b2", asked="b2").changed
 
 
-def test_a_pinned_instance_moves_only_where_it_is_told_to(town):
+def test_a_pinned_instance_moves_only_where_it_is_asked_to(town):
     assert pin(town, "b2").pinned
     with pytest.raises(Conflict, match="is pinned to branch 'b1'"):
         move(town)

@@ -96,7 +96,7 @@ def test_a_queue_is_paused_and_resumed_for_all_instances(house):
     assert house.service.find.app("shop").paused_queues == (), "one that is declared anew is not"
 
 
-def test_a_slip_in_the_name_of_a_queue_is_told(house):
+def test_a_slip_in_the_name_of_a_queue_is_reported(house):
     house.declare("mails")
     for create in (
         lambda: house.operator.instances.put("shop", "w1", {"queues": ["mials"]}),
@@ -128,7 +128,7 @@ def test_queues_that_an_application_declares_are_known_without_a_record(house):
     assert admin.consumers.add("shop", "w1", "news")
     assert house.service.find.queue("shop", "mail").exchange == "post"
     with pytest.raises(NotFound):
-        house.service.queues.told("shop", "mail")
+        house.service.queues.explicit("shop", "mail")
     with pytest.raises(Conflict, match="declares the queue 'mail'"):
         admin.queues.delete("shop", "mail")
     tried = house.service.dry_run(ADMIN).put_instance

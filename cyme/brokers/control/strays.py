@@ -18,7 +18,11 @@ from amqp.exceptions import AMQPError, ChannelError
 from kombu import Connection
 from kombu.exceptions import OperationalError
 
-from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.brokers.connection.connections import (
+    connect,
+    temporary_connection,
+)
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
 
@@ -43,17 +47,18 @@ def strays(
     connection: Connection, broker: Broker, name: str, search: StraySearch
 ) -> Iterator[StrayQueue]:
     """Yield the stray queues that contain messages; ``name`` names further connections."""
-    if connection.transport.driver_type == "redis":
+    if broker.kind is REDIS:
         found = _on_redis(connection.default_channel, broker, search)
     else:
-        found = _on_amqp(broker, name, search)
+        found = _by_name(broker, name, search)
     return (each for each in found if each.depth)
 
 
-def _on_amqp(broker: Broker, name: str, search: StraySearch) -> Iterator[StrayQueue]:
-    """Ask for queues by name: AMQP lists neither queues nor virtual hosts."""
+def _by_name(broker: Broker, name: str, search: StraySearch) -> Iterator[StrayQueue]:
+    """Ask for queues by name: only Redis lists its queues."""
     yield from _in_virtual_host(broker, name, broker.virtual_host, search.guesses)
-    for host in sorted({_DEFAULT_HOST, *search.virtual_hosts} - {broker.virtual_host}):
+    hosts = {_DEFAULT_HOST, *search.virtual_hosts} if broker.kind is RABBITMQ else set()
+    for host in sorted(hosts - {broker.virtual_host}):
         yield from _in_virtual_host(broker, name, host, search.queues)
 
 
@@ -62,10 +67,10 @@ def _in_virtual_host(
 ) -> Iterator[StrayQueue]:
     if not queues:
         return
-    place = "" if host == broker.virtual_host else f"the virtual host {host} of the same server"
-    connection = connection_to(broker, name)
-    connection.virtual_host = host
-    try:
+    location = "" if host == broker.virtual_host else f"the virtual host {host} of the same server"
+    # The user may not be allowed to look there.
+    with suppress(AMQPError, OperationalError), temporary_connection(broker, name) as connection:
+        connection.virtual_host = host
         connect(connection)
         channel = connection.channel()
         for queue in queues:
@@ -73,14 +78,10 @@ def _in_virtual_host(
                 found = channel.queue_declare(queue=queue, passive=True)
                 yield StrayQueue(
                     name=queue,
-                    place=place,
+                    location=location,
                     depth=found.message_count,
                     has_workers=found.consumer_count > 0,
                 )
-    except (AMQPError, OperationalError):
-        return  # this user may not look there
-    finally:
-        leave(connection, LEAVE_S)
 
 
 def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[StrayQueue]:
@@ -138,8 +139,8 @@ def _in_databases(
                 key = f"{channel.global_keyprefix or ''}{queue}"
                 if other.type(key) == b"list":
                     has_workers = bool(other.exists(binding)) and _is_listened(client, number)
-                    place = f"database {number} of the same server"
-                    yield _read(other, key, queue, place, has_workers)
+                    location = f"database {number} of the same server"
+                    yield _read(other, key, queue, location, has_workers)
         finally:
             pool.disconnect()
 
@@ -153,10 +154,10 @@ def _is_listened(client: Any, database: int) -> bool:
     return any(int(each["db"]) == database for each in subscribers)
 
 
-def _read(client: Any, key: str, queue: str, place: str, has_workers: bool) -> StrayQueue:
+def _read(client: Any, key: str, queue: str, location: str, has_workers: bool) -> StrayQueue:
     return StrayQueue(
         name=queue,
-        place=place,
+        location=location,
         depth=int(client.llen(key)),
         task=_task_in(client.lindex(key, -1)),
         has_workers=has_workers,

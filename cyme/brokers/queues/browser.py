@@ -27,11 +27,14 @@ from amqp.exceptions import ChannelError, NotFound
 from kombu import Connection
 
 from cyme.brokers.connection.calls import answering
-from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.brokers.connection.connections import (
+    connect,
+    temporary_connection,
+)
 from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
-from cyme.errors import NotSupported
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
 from cyme.worker_protocol.rabbitmq import differences, is_absent
@@ -78,27 +81,19 @@ class KombuBrowser:
     def browse(
         self, broker: Broker, queues: Collection[str], *, may_take: bool, timeout_s: float
     ) -> Iterator[QueuePass]:
-        deadline = time.monotonic() + timeout_s
-        connection = connection_to(broker, self._name)
-        try:
+        if broker.kind not in (RABBITMQ, REDIS):
+            raise broker.kind.refusal("Searches in queues")
+        deadline, names = time.monotonic() + timeout_s, sorted(queues)
+        with temporary_connection(broker, self._name) as connection:
             with answering(broker, CONNECT_S):
                 connect(connection)
-                reader = _reader(connection, sorted(queues), may_take, deadline)
+                reader = (
+                    _RedisReader(connection, names, deadline)
+                    if broker.kind is REDIS
+                    else _AmqpReader(connection, names, deadline, may_take=may_take)
+                )
             with closing(_Pass(reader, broker)) as tasks:
                 yield tasks
-        finally:
-            leave(connection, LEAVE_S)
-
-
-def _reader(
-    connection: Connection, queues: Sequence[str], may_take: bool, deadline: float
-) -> _AmqpReader | _RedisReader:
-    kind = connection.transport.driver_type
-    if kind == "amqp":
-        return _AmqpReader(connection, queues, deadline, may_take=may_take)
-    if kind == "redis":
-        return _RedisReader(connection, queues, deadline)
-    raise NotSupported(f"Cyme cannot read the queues of a {kind} broker.")
 
 
 class _Pass:
@@ -176,7 +171,7 @@ class _AmqpReader:
         for taken in self._taken:
             if taken.originals:
                 yield from self._copier.replace(taken.queue, taken.originals)
-            taken.channel.close()  # a classic queue puts each message back in its place
+            taken.channel.close()  # a classic queue puts each message back at its position
             yield
 
     def _read_queue(self, queue: str) -> Iterator[OpenTask | None]:

@@ -17,9 +17,9 @@ from typing import Any, Final
 import redis
 from amqp.exceptions import ChannelError, NotFound
 
-from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.interfaces import MISSING, QueueStatus
-from cyme.errors import NotSupported
+from cyme.brokers.moments import moment_of
+from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.inspection import UNREACHABLE
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
 from cyme.worker_protocol.rabbitmq import is_absent
@@ -39,8 +39,8 @@ AT_ONCE = 100
 #: The last elements of a list; those that are too large are left empty.
 READ_SCRIPT: Final = """
 local found = redis.call('LRANGE', KEYS[1], -ARGV[1], -1)
-for place, message in ipairs(found) do
-    if #message > tonumber(ARGV[2]) then found[place] = '' end
+for index, message in ipairs(found) do
+    if #message > tonumber(ARGV[2]) then found[index] = '' end
 end
 return found
 """
@@ -48,7 +48,7 @@ return found
 
 def statuses(
     channel: Any,
-    kind: str,
+    kind: BrokerKind,
     queues: Sequence[str],
     deadline: float,
     large: dict[str, float] | None = None,
@@ -56,18 +56,16 @@ def statuses(
     """Return the status of each queue that could be read before the deadline.
 
     Args:
-        kind: The transport's driver type, such as ``amqp`` or ``redis``.
         deadline: Monotonic seconds.
         large: When the oldest message of each Redis list was too large. The call updates it, and
             the caller keeps it for the next call.
     """
-    match kind:
-        case "amqp":
-            found = _by_amqp(channel, queues)
-        case "redis":
-            found = _by_redis(channel, queues, {} if large is None else large)
-        case _:
-            found = _by_size(channel, queues)
+    if kind is RABBITMQ:
+        found = _by_amqp(channel, queues)
+    elif kind is REDIS:
+        found = _by_redis(channel, queues, {} if large is None else large)
+    else:
+        found = _by_size(channel, queues)
     seen: dict[str, QueueStatus] = {}
     for queue, observed in found:
         seen[queue] = observed
@@ -79,15 +77,18 @@ def statuses(
 def _by_amqp(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueStatus]]:
     for queue in queues:
         try:
-            told = channel.queue_declare(queue=queue, passive=True)
+            declared = channel.queue_declare(queue=queue, passive=True)
         except NotFound as exc:
             error = MISSING if is_absent(exc) else f"{UNREACHABLE}: {exc.reply_text}"
             yield queue, QueueStatus(error=error)
         except ChannelError as exc:
-            told = exc.reply_text or exc
-            yield queue, QueueStatus(error=f"the broker does not report it: {told}")
+            reason = exc.reply_text or exc
+            yield queue, QueueStatus(error=f"the broker does not report it: {reason}")
         else:
-            yield queue, QueueStatus(depth=told.message_count, consumers=told.consumer_count)
+            yield (
+                queue,
+                QueueStatus(depth=declared.message_count, consumers=declared.consumer_count),
+            )
 
 
 def _by_redis(
@@ -117,21 +118,21 @@ def _lists(
             asking.llen(key)
         for key in fetched:
             asking.lindex(key, -1)
-        told = asking.execute(raise_on_error=False)
-    messages = dict(zip(fetched, told[len(keys) :], strict=True))
+        replies = asking.execute(raise_on_error=False)
+    messages = dict(zip(fetched, replies[len(keys) :], strict=True))
     for key, message in messages.items():
         if isinstance(message, str | bytes) and len(message) > MESSAGE_BYTES_MAX:
             large[key] = time.monotonic()
-    lists = zip(told[: len(keys)], map(messages.get, keys), strict=True)
+    lists = zip(replies[: len(keys)], map(messages.get, keys), strict=True)
     for queue in queues:
-        its_lists = list(islice(lists, len(channel.priority_steps)))
-        lengths = [length for length, _ in its_lists]
+        own_lists = list(islice(lists, len(channel.priority_steps)))
+        lengths = [length for length, _ in own_lists]
         wrong = next((each for each in lengths if not isinstance(each, int)), None)
         if wrong is not None:
             yield queue, QueueStatus(error=f"it cannot be read: {wrong}")
             continue
         moments = [
-            sent_at(headers_and_properties(oldest)[0]) for length, oldest in its_lists if length
+            sent_at(headers_and_properties(oldest)[0]) for length, oldest in own_lists if length
         ]
         # If the time is unknown for one list, it is unknown for the queue.
         known = [moment for moment in moments if moment is not None]
@@ -141,9 +142,9 @@ def _lists(
 
 def sent_at(headers: Mapping[str, Any]) -> float | None:
     """Return when a message was sent, in seconds since 1970 UTC; None without a valid header."""
-    told: Any = headers.get(SENT_AT_HEADER)
-    is_moment = type(told) in (float, int) and 0 < told <= sys.float_info.max
-    return float(told) if is_moment else None
+    header: Any = headers.get(SENT_AT_HEADER)
+    is_moment = type(header) in (float, int) and 0 < header <= sys.float_info.max
+    return float(header) if is_moment else None
 
 
 def headers_and_properties(message: object) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
@@ -162,13 +163,8 @@ def _by_size(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueSt
         yield queue, QueueStatus(depth=int(size))
 
 
-def waiting_tasks(channel: Any, kind: str, queue: str, count: int) -> Sequence[WaitingTask]:
-    """Return the first tasks of a queue, in the order in which workers take them."""
-    if kind != "redis":
-        raise NotSupported(
-            "On this broker, reading a waiting task marks it as redelivered. 'cyme why QUEUE' "
-            "shows what is known without reading the queue."
-        )
+def waiting_tasks(channel: Any, queue: str, count: int) -> Sequence[WaitingTask]:
+    """Return the first tasks of a queue on Redis, in the order in which workers take them."""
     found: list[WaitingTask] = []
     for step in channel.priority_steps:
         key = channel._q_for_pri(queue, step)  # noqa: SLF001 - as kombu's own _size

@@ -27,7 +27,6 @@ from kombu.transport.native_delayed_delivery import calculate_routing_key, level
 
 from cyme.brokers.connection.calls import BLOCKED, answering, unavailable
 from cyme.brokers.connection.connections import (
-    AMQP_SCHEMES,
     DROP_S,
     LEAVE_S,
     connection_to,
@@ -36,9 +35,10 @@ from cyme.brokers.connection.connections import (
     take_in,
 )
 from cyme.brokers.connection.declarations import declare, is_broadcast
-from cyme.brokers.connection.moments import moment_of
+from cyme.brokers.moments import moment_of
 from cyme.brokers.tasks.messages import FANOUT
 from cyme.errors import BrokerRefused, BrokerUnavailable, CymeError
+from cyme.models.broker import RABBITMQ
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import TTL_PROPERTY, PreparedTask
 from cyme.models.records import Broker
@@ -65,7 +65,7 @@ class TaskSender:
     def __init__(self, broker: Broker, connection_name: str, clock: Clock) -> None:
         self._broker = broker
         self._name = connection_name
-        self._is_amqp = broker.scheme in AMQP_SCHEMES
+        self._is_amqp = broker.kind is RABBITMQ
         self._clock = clock
         self._turn = BoundedSemaphore(1)
         self._connection: Connection | None = None
@@ -76,7 +76,7 @@ class TaskSender:
         self._declared: dict[str, float] = {}
 
     def send(self, task: PreparedTask, *queues: Declaration, timeout_s: float) -> None:
-        """Publish a task; the broker has it when this returns. ``TaskGateway`` says what is raised.
+        """Publish a task; the broker has it when this returns. ``TaskGateway`` lists the errors.
 
         Args:
             queues: Declared first unless they exist: the task's queue, and the reply queue for its
@@ -157,8 +157,8 @@ class TaskSender:
         if self._connection is None:
             self._connection = connection_to(self._broker, self._name, confirms=True)
             if self._is_amqp:
-                told = {"on_blocked": self._on_blocked, "on_unblocked": self._on_unblocked}
-                self._connection.transport_options |= told
+                callbacks = {"on_blocked": self._on_blocked, "on_unblocked": self._on_unblocked}
+                self._connection.transport_options |= callbacks
             self._open_channel()
 
     def _open_channel(self) -> None:

@@ -11,9 +11,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from cyme.application.launch import broker_of
+from cyme.brokers.answers import active_tasks
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, CymeError, Unavailable
+from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
 from cyme.features.releases.facts import ReleaseChecks, enabled, without_secrets
 from cyme.features.releases.rules.rollout import Fleet, is_loaded, next_step, stranded
 from cyme.features.releases.rules.task_comparison import (
@@ -81,7 +82,6 @@ class _Memory:
     compared: tuple[Release | None, float, Comparison] = (None, 0.0, Comparison())
 
 
-@dataclass(eq=False, repr=False)
 class ReleaseDriver(UseCases):
     _release_checks: ReleaseChecks
     _release_writer: ReleaseWriter
@@ -190,7 +190,7 @@ class ReleaseDriver(UseCases):
     def _shut_down(self, app: App, release: Release, instance: Instance) -> bool:
         """Shut a stranded worker down, unless its branch died before it restarted that worker."""
         new = replace(app, spec=release.after.spec)
-        broker = broker_of(instance, new, self._default_broker, self._records.find_application)
+        broker = broker_of(instance, new, self._default_broker, self._records.application)
         control = self._brokers.control(broker)
         with suppress(CymeError):  # a worker that hangs does not answer
             uptime_s = control.stats(instance.node, timeout_s=ASK_S).get("uptime")
@@ -230,12 +230,13 @@ class ReleaseDriver(UseCases):
         )
         if reports.failed_with(Conflict):  # those branches know a later step
             self._catch_up(app.name)
+        older = reports.failed_with(NotSupported)
         return Fleet(
             driver=self._records.branch_id,
             instances=instances,
             reports=dict(reports),
-            silent=frozenset(present - reports.keys() - reports.too_old),
-            older=reports.too_old,
+            silent=frozenset(present - reports.keys() - older),
+            older=older,
         )
 
     # --- tasks ----------------------------------------------------------------------------------
@@ -338,13 +339,12 @@ class ReleaseDriver(UseCases):
         for each in fleet.instances:
             if each.name in busy:
                 nodes.setdefault(self._find.broker_of(each), {})[each.node] = each.name
-        running: dict[str | None, set[object]] = {}
+        running: dict[str | None, set[str]] = {}
         for broker, names in nodes.items():
             with suppress(CymeError):
                 control = self._brokers.control(broker)
-                for node, active in control.ask([*names], "active", {}, timeout_s=ASK_S).items():
-                    if isinstance(active, list):
-                        running[names[node]] = {t.get("id") for t in active if isinstance(t, dict)}
+                for node, active in active_tasks(control, [*names], timeout_s=ASK_S).items():
+                    running[names[node]] = {each.uuid for each in active}
         return [
             task
             for task in tasks

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from cyme.application.launch import effective_spec, pool_of
 from cyme.controller.statuses import InstanceStatuses
@@ -20,7 +20,6 @@ KEPT_MAX = 50
 _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 
-@dataclass(eq=False, repr=False)
 class ReleaseWriter(UseCases):
     _statuses: InstanceStatuses
 
@@ -65,7 +64,7 @@ class ReleaseWriter(UseCases):
         return any(
             each.spec.max_concurrency is None
             and not pool_of(
-                effective_spec(each, after, None, self._records.find_application)
+                effective_spec(each, after, None, self._records.application)
             ).can_autoscale
             for each in self._records.instances_of(after.name)
         )

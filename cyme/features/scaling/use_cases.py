@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -30,7 +30,6 @@ from cyme.store.scaling import mark_of, mark_record, scaling_of
 SCALER: Final = Caller(Role.ADMIN, "the scaler")
 
 
-@dataclass(eq=False, repr=False)
 class Scalings(UseCases):
     _branches: Branches
     _instances: Instances
@@ -60,7 +59,7 @@ class Scalings(UseCases):
         if_match: int | None = None,
         timeout_s: float,
     ) -> Written[Policy]:
-        """Set the policy of an app; ``cyme.models.scaling.changed`` says how."""
+        """Set the policy of an app; ``cyme.models.scaling.changed`` defines how."""
         require(caller, Role.OPERATOR, "scale apps")
         deadline = self._deadlines.after(timeout_s)
         with self._holding(app, deadline):

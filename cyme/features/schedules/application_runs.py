@@ -15,7 +15,6 @@ import logging
 from collections import OrderedDict
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 import gevent
@@ -63,7 +62,6 @@ NOTED_MAX: Final = 10_000
 NOTE_S: Final = 5.0
 
 
-@dataclass(eq=False, repr=False)
 class ApplicationRuns(UseCases):
     _applications: Applications
     _gateway: TaskGateway
@@ -218,7 +216,7 @@ class ApplicationRuns(UseCases):
             except CymeError:
                 self._retry_at[app.name] = now + RETRY_S  # the code loaded before stays in use
         source = applications.sender_of(app, timeout_s)
-        application = self._records.find_application(applications.spec_in_use(None, app))
+        application = self._records.application(applications.spec_in_use(None, app))
         return AppCode(app.name, source, hash(application and application.files))
 
     # --- at the event leader ---------------------------------------------------------------------

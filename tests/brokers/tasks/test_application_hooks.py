@@ -149,7 +149,7 @@ def test_a_dry_run_opens_no_connection_and_writes_no_file(load, tmp_path, backen
     assert [each.name for each in tmp_path.iterdir()] == ["shop.py"]
 
 
-def test_a_task_is_sent_once_and_the_answer_says_whether_it_was(load, acts):
+def test_a_task_is_sent_once_and_the_answer_reports_whether_it_was(load, acts):
     shop = load(SHOP)
 
     def send(name):
@@ -191,7 +191,7 @@ def test_new_code_replaces_a_resident_application_only_if_it_loads(load, acts, r
     source = load(SHOP)._source
     clock = SystemClock()
     resident = ResidentApplication(
-        lambda its: ApplicationTasks(its, Interpreter(Path("/"), {}), clock), clock
+        lambda own_source: ApplicationTasks(own_source, Interpreter(Path("/"), {}), clock), clock
     )
     request.addfinalizer(resident.stop)
     first = resident.updated(source, 1, 60)
@@ -208,6 +208,7 @@ def test_new_code_replaces_a_resident_application_only_if_it_loads(load, acts, r
         resident.loaded(source, 4, 60)
 
 
+@pytest.mark.rare
 def test_an_interpreter_that_ends_while_it_sends_is_not_asked_again(load, acts):
     shop = load(SHOP + "signals.after_task_publish.connect(lambda **_: os._exit(1), weak=False)")
     with pytest.raises(BrokerUnavailable, match="could not confirm that it sent the task"):
@@ -215,12 +216,13 @@ def test_an_interpreter_that_ends_while_it_sends_is_not_asked_again(load, acts):
     assert [each["id"] for each in acts()] == ["t"]
 
 
+@pytest.mark.rare
 def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time(
     load, acts, request
 ):
     source, clock = load(SHOP + "act('loaded')\nimport time; time.sleep(1)")._source, SystemClock()
     resident = ResidentApplication(
-        lambda its: ApplicationTasks(its, Interpreter(Path("/"), {}), clock), clock
+        lambda own_source: ApplicationTasks(own_source, Interpreter(Path("/"), {}), clock), clock
     )
     request.addfinalizer(resident.stop)
     with pytest.raises(BrokerUnavailable, match=STILL_LOADING):
@@ -229,6 +231,7 @@ def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time
     assert acts() == ["loaded"]
 
 
+@pytest.mark.rare
 def test_a_row_of_django_is_sent_through_the_hooks_with_its_own_options(load, django, acts):
     day = json.dumps([{"__type__": "date", "__value__": "2027-01-02"}])
     row = {"name": "row", "task": "once", "args": day, "queue": "rows", "headers": '{"a": 1}'}

@@ -6,6 +6,7 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import UnreceivedTask
 from cyme.features.diagnosis.rules.seen import late_starts_in, lost, refused_in, unreceived
+from cyme.models.broker import REDIS
 from cyme.models.inspection import StrayQueue
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEvent, TaskEventKind
@@ -26,7 +27,7 @@ TO_EXCHANGE = {"unreceived": (UnreceivedTask(uuid="t9", name="mail"),), "known_t
 TO_QUEUE = {"unreceived": (UnreceivedTask(uuid="t9", name="mail", queue="orders"),)}
 DENIED = "ACCESS_REFUSED - access to exchange 'orders' in vhost '/' refused for user 'shop'"
 PRIORITY = StrayQueue(
-    name="orders", place="the priority list 'orders:5'", depth=3, task="mail", is_priority=True
+    name="orders", location="the priority list 'orders:5'", depth=3, task="mail", is_priority=True
 )
 
 EXPIRED = tuple(UnreceivedTask(uuid=each, name="mail", queue="orders", sent_s=60) for each in "abc")
@@ -66,7 +67,7 @@ STUCK = {
         ),
     ),
     "the user may not read the queue": (
-        facts(worker(said={"queues": ()}, refused={"orders": DENIED}), queue={"consumers": 0}),
+        facts(worker(has={"queues": ()}, refused={"orders": DENIED}), queue={"consumers": 0}),
         Cause.NO_CONSUMER, f"RabbitMQ does not let w1 use the queue orders: {DENIED}.",
     ),
     "the sender has other priority steps": (
@@ -84,7 +85,7 @@ STUCK = {
         Cause.BROKER_AWAY, "The key of the queue orders in Redis is not a list",
     ),
     "an ETA lies beyond the visibility timeout": (
-        idle(worker("w1", scheduled(8 * 3600.0)), driver="redis"),
+        idle(worker("w1", scheduled(8 * 3600.0)), kind=REDIS),
         Cause.VISIBILITY_TIMEOUT, "mail waits 8 h more for its ETA, and Redis will deliver it",
     ),
     "the first task of a name does not end": (

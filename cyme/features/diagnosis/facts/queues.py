@@ -6,7 +6,7 @@ import json
 import time
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cache
 from typing import Final
 
@@ -44,12 +44,11 @@ _LATE: Final = "the broker did not answer in time"
 REMEMBERED_MAX: Final = 200
 
 
-@dataclass(eq=False, repr=False)
 class QueueFactFinder(UseCases):
     """Remembers each stray queue until it is empty.
 
-    AMQP cannot list queues. A stray that one question has found is therefore checked by all later
-    ones, so that the status reports it too.
+    Only a thorough question guesses names on a broker that logs missing queues. A stray that one
+    question has found is therefore checked by all later ones, so that the status reports it too.
     """
 
     _watching: QueueMonitor
@@ -79,7 +78,7 @@ class QueueFactFinder(UseCases):
         else:
             wanted = asked.there.queues if asked.queues is None else asked.queues
             fresh = set(sorted(wanted, key=_direct_last)[:QUEUES_MAX])
-        if asked.queues is None and (asked.is_thorough or not asked.broker.is_amqp):
+        if asked.queues is None and _may_guess(asked):
             fresh |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
         for name in sorted(fresh):
             # Stop at the deadline, so that there is time left to report a broker that hangs.
@@ -117,7 +116,7 @@ class QueueFactFinder(UseCases):
         wanted = asked.there.queues if asked.queues is None else asked.queues
         queues = sorted(wanted, key=lambda name: (name not in remembered, _direct_last(name)))
         queues = [name for name in queues[:QUEUES_MAX] if not _direct_last(name)[0]]
-        if asked.broker.is_amqp and not asked.is_thorough:
+        if not _may_guess(asked):
             queues = [name for name in queues if name in remembered]
         sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
         # RabbitMQ logs each unknown name, so typos are tried only for queues without work.
@@ -137,7 +136,7 @@ class QueueFactFinder(UseCases):
             for name in remembered:
                 self._remembered.pop((asked.key, name), None)
         for each in found:
-            if each.place or asked.broker.is_amqp or each.name in remembered:
+            if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
                 self._remember(asked, each.name)
         return found
 
@@ -155,10 +154,10 @@ class QueueFactFinder(UseCases):
         for each in strays:
             is_ours = each.task in known_tasks or (asked.key, each.name) in self._remembered
             is_wanted = each.name in alike or (asked.is_about_all and is_ours)
-            if is_wanted and not (each.place or each.has_workers or each.name in names):
+            if is_wanted and not (each.location or each.has_workers or each.name in names):
                 depths[each.name] = depths.get(each.name, 0) + each.depth
                 self._remember(asked, each.name)
-        consumers = 0 if asked.broker.is_amqp else None
+        consumers = 0 if asked.broker.kind.counts_consumers else None
         return [
             *(replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues),
             *(QueueFacts(name=name, depth=n, consumers=consumers) for name, n in depths.items()),
@@ -172,24 +171,24 @@ class QueueFactFinder(UseCases):
     def _virtual_hosts(self, broker: Broker) -> tuple[str, ...]:
         """Return the virtual hosts of a server that the cluster or an application names."""
         named = [self._default_broker]
-        for app in self._records.apps() if broker.is_amqp else ():
-            its = self._records.find_application(app.spec)
-            named += filter(None, (self._find.broker_of(app), its.broker if its else None))
+        for app in self._records.apps():
+            loaded = self._records.application(app.spec)
+            named += filter(None, (self._find.broker_of(app), loaded.broker if loaded else None))
         server = broker.hostname, broker.port
         hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}
         return tuple(sorted(hosts)[:QUEUES_MAX])
 
     def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
-        app = self._records.app(row.app)
-        arguments = self._arguments(app, row.name) if app and asked.broker.is_amqp else {}
+        app, kind = self._records.app(row.app), asked.broker.kind
+        arguments = self._arguments(app, row.name) if app and kind.has_queue_arguments else {}
         length_max, ttl_ms = arguments.get("x-max-length"), arguments.get("x-message-ttl")
         ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
         return QueueFacts(
             name=row.name,
             app=row.app,
             depth=row.depth,
-            # Redis does not count consumers, so the row only repeats Cyme's own count.
-            consumers=row.consumers if asked.broker.is_amqp else None,
+            # Unless the broker counts consumers, the row only repeats Cyme's own count.
+            consumers=row.consumers if kind.counts_consumers else None,
             # On RabbitMQ the age is an estimate, which does not count expired messages.
             oldest_s=min(row.oldest_s, ttl_s) if row.oldest_s and ttl_s else row.oldest_s,
             in_rate=row.in_rate,
@@ -219,6 +218,11 @@ class QueueFactFinder(UseCases):
             raise
         except CymeError as exc:
             return QueueVitals(app=app, name=name, broker="", error=exc.detail)
+
+
+def _may_guess(asked: Asked) -> bool:
+    """Return whether the broker may be asked for queues that probably do not exist."""
+    return asked.is_thorough or not asked.broker.kind.logs_missing_queues
 
 
 def _is_doubtful(row: QueueVitals) -> bool:

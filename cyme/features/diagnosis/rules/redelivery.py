@@ -28,36 +28,36 @@ DELIVERIES_MIN: Final = 3
 LOOPS_MIN: Final = 10
 
 #: Maximum number of tasks that the evidence lists.
-_TOLD_MAX: Final = 5
+_SHOWN_MAX: Final = 5
 
 
 def consumer_timeout(case: Case) -> Verdict:
     """RabbitMQ ended a delivery that was not acknowledged in time."""
-    if case.facts.driver != "amqp":
+    if not case.facts.kind.has_consumer_timeout:
         return None
-    told = [each for each in case.workers if each.timeouts]
+    timed_out = [each for each in case.workers if each.timeouts]
     held = [
         (worker, task)
         for worker in case.consuming
         for task in worker.active
         if not task.is_acknowledged and case.facts.age(task.began_at) > CONSUMER_TIMEOUT_S
     ]
-    if not told and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
+    if not timed_out and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
         held = []  # the type of the queue is not known, so a long task alone is no evidence
-    if not (told or held):
-        return "no delivery exceeded RabbitMQ's consumer_timeout"
-    worker = told[0] if told else held[0][0]
+    if not (timed_out or held):
+        return f"no delivery exceeded {case.facts.kind.name}'s consumer_timeout"
+    worker = timed_out[0] if timed_out else held[0][0]
     tasks = [task for _, task in held] or list(worker.active)
     return Finding(
         cause=Cause.CONSUMER_TIMEOUT,
         reason=(
-            f"RabbitMQ redelivers tasks that {worker.instance} does not acknowledge within the "
-            "consumer_timeout."
+            f"{case.facts.kind.name} redelivers tasks that {worker.instance} does not acknowledge "
+            "within the consumer_timeout."
         ),
         evidence=(
             *(
                 Evidence(f"{each.instance} logged {counted(each.timeouts, 'such timeout')}")
-                for each in told
+                for each in timed_out
             ),
             *(Evidence(_unacknowledged(case, task)) for task in tasks[:1]),
         ),
@@ -66,9 +66,9 @@ def consumer_timeout(case: Case) -> Verdict:
             "Also set consumer_timeout = 86400000 in rabbitmq.conf, or acknowledge long tasks "
             "early (task_acks_late=False)."
         ),
-        instances=names(told) or (worker.instance,),
+        instances=names(timed_out) or (worker.instance,),
         tasks=tuple(each.uuid for each in tasks[:1]),
-        is_certain=bool(told),
+        is_certain=bool(timed_out),
     )  # fmt: skip
 
 
@@ -78,28 +78,27 @@ def _unacknowledged(case: Case, task: HeldTask) -> str:
 
 
 def visibility_timeout(case: Case) -> Verdict:
-    """Redis delivers a task again while a worker still has it."""
-    if case.facts.driver != "redis":
+    """The broker delivers a task again while a worker still has it."""
+    if not case.facts.kind.has_visibility_timeout:
         return None
     # Count only the workers' own answers, because a killed worker's events still show its tasks.
-    told = [each.answer.tasks for each in case.consuming if each.answer is not None]
-    copies = Counter(task.uuid for tasks in told for task in tasks)
+    lists = [each.answer.tasks for each in case.consuming if each.answer is not None]
+    copies = Counter(task.uuid for tasks in lists for task in tasks)
     often = {each.uuid: each.deliveries for each in case.facts.tasks}
     for worker in case.consuming:
         limit_s = _limit_s(worker)
         for task in worker.tasks:
             if task.is_acknowledged or not case.came_by(task):
                 continue
-            held_s = _held_s(case, task)
             deliveries = max(often.get(task.uuid, 1), copies[task.uuid])
-            if held_s > limit_s or copies[task.uuid] > 1:
-                return _redelivered(worker, task, held_s, deliveries)
-    return "no task exceeds the visibility_timeout of Redis"
+            if _held_s(case, task) > limit_s or copies[task.uuid] > 1:
+                return _redelivered(case, worker, task, deliveries)
+    return f"no task exceeds the visibility_timeout of {case.facts.kind.name}"
 
 
 def _limit_s(worker: WorkerFacts) -> float:
-    told = worker.answer.visibility_timeout_s if worker.answer else None
-    return told or VISIBILITY_TIMEOUT_S
+    reported = worker.answer.visibility_timeout_s if worker.answer else None
+    return reported or VISIBILITY_TIMEOUT_S
 
 
 def _held_s(case: Case, task: HeldTask) -> float:
@@ -109,7 +108,8 @@ def _held_s(case: Case, task: HeldTask) -> float:
     return case.facts.age(task.began_at)
 
 
-def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries: int) -> Finding:
+def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: int) -> Finding:
+    broker, held_s = case.facts.kind.name, _held_s(case, task)
     waits = task.holding is Holding.SCHEDULED
     does = (
         f"waits {duration(held_s)} more for its ETA"
@@ -118,9 +118,9 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
     )
     times = f"it was delivered {deliveries} times"
     limit = f"its visibility_timeout is {duration(_limit_s(worker))}"
-    reason = f"Redis delivers {task.name} again while {worker.instance} still has it: {limit}."
+    reason = f"{broker} delivers {task.name} again while {worker.instance} still has it: {limit}."
     if waits and deliveries == 1:
-        reason = f"{task.name} {does}, and Redis will deliver it again before it ends: {limit}."
+        reason = f"{task.name} {does}, and {broker} will deliver it again before it ends: {limit}."
     return Finding(
         cause=Cause.VISIBILITY_TIMEOUT,
         reason=reason,
@@ -206,11 +206,11 @@ def tasks_stranded(case: Case) -> Verdict:
         cause=Cause.TASKS_STRANDED,
         reason=(
             f"{instance} ended with {counted(len(tasks), 'task')} of {case.queue.name} "
-            f"unacknowledged; Redis delivers them again in {duration(left_s)}."
+            f"unacknowledged; {case.facts.kind.name} delivers them again in {duration(left_s)}."
         ),
         evidence=tuple(
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
-            for each in tasks[:_TOLD_MAX]
+            for each in tasks[:_SHOWN_MAX]
         ),
         remedy=Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,)),
         advice=(
