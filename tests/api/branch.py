@@ -6,6 +6,7 @@ import pytest
 from falcon import testing
 
 from cyme.api.app import create_app
+from cyme.branch.offline.stand_ins import NoApplications
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
@@ -33,7 +34,7 @@ class FakeBranch(House):
             default_broker=Broker("amqp://guest:guest@127.0.0.1:5672//"),
             default_result_backend=None,
             machine=None,
-            learning=None,
+            known_applications=NoApplications(),
             alerts=lambda: self.alerts,
         )
 
