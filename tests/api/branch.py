@@ -33,7 +33,6 @@ class FakeBranch(House):
             ),
             default_broker=Broker("amqp://guest:guest@127.0.0.1:5672//"),
             default_result_backend=None,
-            machine=None,
             known_applications=NoApplications(),
             alerts=lambda: self.alerts,
         )
