@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeVar, cast
 
-from cyme.errors import CymeError, DeadlineExceeded, NotSupported, OwnerUnreachable, ProtocolError
+from cyme.errors import CymeError, DeadlineExceeded, NotSupported, OwnerUnreachable
 from cyme.greenlets.gather import Results, for_all
 from cyme.models.branches import ABSENT, BranchInfo
 from cyme.models.cluster import Members
@@ -169,21 +169,11 @@ class Peers:
         self._served |= {name: target for name in CALLS if hasattr(type(target), name)}
 
     def perform(self, method: str, arguments: Mapping[str, object], *, timeout_s: float) -> object:
-        """Run a call for another branch, and return its result or raise its error.
-
-        Raises:
-            NotSupported: There is no such call.
-            ProtocolError: The call takes other arguments.
-        """
+        """Run a call for another branch, with its decoded arguments."""
         if method not in self._served:
             raise NotSupported(
                 f"Branch {self.here!r} does not know the call {method[:NAME_CHARS_MAX]!r}. Run the "
                 "same version of Cyme everywhere."
-            )
-        call = CALLS[method]
-        if not call.required <= arguments.keys() <= call.arguments.keys():
-            raise ProtocolError(
-                f"{method} takes {', '.join(sorted(call.arguments))}, but received other arguments."
             )
         ours_s = timeout_s - min(ANSWER_S_MAX, timeout_s * ANSWER_PART)
         return getattr(self._served[method], method)(timeout_s=ours_s, **arguments)

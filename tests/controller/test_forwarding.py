@@ -43,9 +43,6 @@ def test_only_what_is_in_the_table_is_performed(town):
     for method in ("stop", "later", "put_app", "_commit", "nothing"):
         with pytest.raises(NotSupported, match="Branch 'b1' does not know the call"):
             perform(method, {})
-    for arguments in ({}, {"name": "w1", "wait_s": 1.0, "more": 1}):
-        with pytest.raises(ProtocolError, match="wait_here takes name, wait_s"):
-            perform("wait_here", arguments)
 
 
 def test_who_asks_hears_why_before_it_gives_up(town, monkeypatch):

@@ -7,10 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import gevent
-
 from cyme.errors import InvalidRequest
 from cyme.features.limits.rules import KIND, limits_in, workers_file
+from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import App, Policy, Record
 from cyme.store.files import replace_file
@@ -22,28 +21,24 @@ logger = logging.getLogger(__name__)
 RETRY_S: Final = 5.0
 
 
-class LimitFiles:
-    """A ``Part``. It has a greenlet only while a file is out of date."""
-
+class LimitFiles(PeriodicTask):
     def __init__(self, directory: Path, records: RecordStore) -> None:
+        super().__init__(self._write_outdated, period_s=self._pause_s, what="writing limits")
         self._directory = directory
         self._records = records
         self._written: dict[str, str | None] = {}
         self._outdated: set[str] = set()
-        self._writer: gevent.Greenlet[..., None] | None = None
 
     def start(self) -> None:
         """Bring all files up to date before any worker starts, and follow the records."""
         self._records.listen(self._on_records)
         self._written = dict.fromkeys(path.stem for path in self._directory.glob("*.json"))
-        for app in {*self._written, *(each.name for each in self._records.apps())}:
-            if not self._write(app):
-                self._note(app)
+        self._outdated = {*self._written, *(each.name for each in self._records.apps())}
+        self._write_outdated()
+        super().start()
 
-    def stop(self, timeout_s: float) -> None:
-        if self._writer is not None:
-            self._writer.join(min(timeout_s, 1.0))
-            self._writer.kill()
+    def _pause_s(self) -> float | None:
+        return RETRY_S if self._outdated else None
 
     def _on_records(self, records: Sequence[Record], _is_own: bool) -> None:
         for record in records:
@@ -57,15 +52,11 @@ class LimitFiles:
 
     def _note(self, app: str) -> None:
         self._outdated.add(app)
-        if self._writer is None or self._writer.dead:
-            self._writer = gevent.spawn(self._write_outdated)
+        self.wake()
 
     def _write_outdated(self) -> None:
-        while self._outdated:
-            app = self._outdated.pop()
-            if not self._write(app):
-                self._outdated.add(app)
-                gevent.sleep(RETRY_S)
+        apps, self._outdated = self._outdated, set()
+        self._outdated.update([app for app in apps if not self._write(app)])
 
     def _write(self, app: str) -> bool:
         if not self._is_limited(app):

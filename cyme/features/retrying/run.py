@@ -10,7 +10,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
@@ -82,10 +82,11 @@ class TaskRetry:
     cancelled: int = 0  # tasks that match and were cancelled; they are left out
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class RetryRun:
     """One retry of one or many tasks. ``TaskRetry`` documents the counters.
 
-    Args:
+    Attributes:
         wanted: The ids of the tasks to run again.
         unreported: Given kept tasks, returns those whose failure no event has reported, each with
             whether it certainly has not run since. The uncertain ones become ``in_doubt``.
@@ -96,31 +97,19 @@ class RetryRun:
         on_sent: Called before a task is sent, and again with False if no queue accepted it.
     """
 
-    def __init__(
-        self,
-        tasks: TaskGateway,
-        broker: Broker,
-        clock: Clock,
-        *,
-        wanted: Collection[str],
-        unreported: Callable[[Sequence[FailedTask]], Mapping[str, bool]] | None = None,
-        is_wanted: Callable[[FailedTask, KeptDetails], bool] = lambda _task, _details: False,
-        since: float = 0.0,
-        has_succeeded: Callable[[str], bool],
-        rate: float,
-        on_sent: Callable[[str, bool], None] = lambda _uuid, _is_sent: None,
-    ) -> None:
-        self._tasks = tasks
-        self.broker = broker
-        self._clock = clock
-        self.wanted = set(wanted)
-        self._unreported = unreported
-        self._is_wanted = is_wanted
-        self._since = since
-        self._has_succeeded = has_succeeded
-        self._rate = rate
-        self._on_sent = on_sent
-        self._due_at = clock.monotonic()
+    tasks: TaskGateway
+    broker: Broker
+    clock: Clock
+    wanted: set[str]
+    unreported: Callable[[Sequence[FailedTask]], Mapping[str, bool]] | None
+    is_wanted: Callable[[FailedTask, KeptDetails], bool]
+    since: float
+    has_succeeded: Callable[[str], bool]
+    rate: float
+    on_sent: Callable[[str, bool], None]
+
+    def __post_init__(self) -> None:
+        self._due_at = self.clock.monotonic()
         self._is_over = False
         self._moved_at: float | None = None
         #: The failure time of each task that has been handled, by id.
@@ -152,7 +141,7 @@ class RetryRun:
             try:
                 self._go_through()
             except BrokerUnavailable:
-                now = self._clock.monotonic()
+                now = self.clock.monotonic()
                 if self._moved_at is None or now - self._moved_at > AWAY_S_MAX:
                     raise
                 dealt_with = self._sent | self.refused | self.unsure
@@ -160,8 +149,8 @@ class RetryRun:
                 gevent.sleep(AWAY_RETRY_S)
 
     def _go_through(self) -> None:
-        ends_at = self._clock.monotonic() + PASS_S_MAX
-        with self._tasks.failed_tasks(self.broker) as kept:
+        ends_at = self.clock.monotonic() + PASS_S_MAX
+        with self.tasks.failed_tasks(self.broker) as kept:
             self._pass = kept
             try:
                 self._is_over = self._deal_with_all(kept, ends_at)
@@ -174,22 +163,22 @@ class RetryRun:
                 self._sent |= kept.sent
                 self.refused |= kept.refused
                 for uuid in kept.refused:
-                    self._on_sent(uuid, False)
+                    self.on_sent(uuid, False)
                 self.unsure |= kept.unsure
 
     def _deal_with_all(self, kept: FailedTasks, ends_at: float) -> bool:
         """Process kept tasks until ``ends_at``; return whether the pass is complete."""
-        began = self._clock.monotonic()
+        began = self.clock.monotonic()
         for task in self._with_unreported(kept):
             self._deal_with(task, kept)
-            self._moved_at = self._clock.monotonic()
-            if self._unreported is None and len(self._seen) == len(self.wanted):
+            self._moved_at = self.clock.monotonic()
+            if self.unreported is None and len(self._seen) == len(self.wanted):
                 return True
             if self._moved_at >= ends_at:
                 return False
             if self._moved_at - began >= SLICE_S:
                 gevent.sleep(PAUSE_S)
-                began = self._clock.monotonic()
+                began = self.clock.monotonic()
         return True
 
     def _with_unreported(self, kept: FailedTasks) -> Iterator[FailedTask]:
@@ -197,26 +186,26 @@ class RetryRun:
         tasks = iter(kept)
         while some := list(islice(tasks, LOOKED_UP_AT_A_TIME)):
             others = [each for each in some if each.id not in self.wanted]
-            unreported = self._unreported(others) if self._unreported and others else {}
+            unreported = self.unreported(others) if self.unreported and others else {}
             for task in some:
-                if task.id in unreported and self._is_wanted(task, kept.details(task)):
+                if task.id in unreported and self.is_wanted(task, kept.details(task)):
                     (self.wanted if unreported[task.id] else self.in_doubt).add(task.id)
                 yield task
 
     def _deal_with(self, task: FailedTask, kept: FailedTasks) -> None:
         if task.id in self._seen:
             self._meet_again(task, kept)
-        elif task.id in self.wanted and task.failed_at >= self._since:
+        elif task.id in self.wanted and task.failed_at >= self.since:
             self._seen[task.id] = task.failed_at
             if kept.details(task).is_in_chord:
                 self.in_chord.add(task.id)
-            if self._rate:
+            if self.rate:
                 self._wait_for_turn(kept)
-                self._on_sent(task.id, True)  # before the send, as a worker may be quick
+                self.on_sent(task.id, True)  # before the send, as a worker may be quick
                 kept.send(task)
-        elif self._has_succeeded(task.id):
+        elif self.has_succeeded(task.id):
             self.succeeded.add(task.id)
-            if self._rate:
+            if self.rate:
                 kept.drop(task)
 
     def _meet_again(self, task: FailedTask, kept: FailedTasks) -> None:
@@ -226,8 +215,8 @@ class RetryRun:
             kept.drop(task)
 
     def _wait_for_turn(self, kept: FailedTasks) -> None:
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         if self._due_at - now >= AHEAD_S:
             kept.wait(self._due_at - now)
         # Catch up after delays, so that a busy machine keeps the rate.
-        self._due_at = max(self._due_at, now - LATE_S_MAX) + 1 / self._rate
+        self._due_at = max(self._due_at, now - LATE_S_MAX) + 1 / self.rate

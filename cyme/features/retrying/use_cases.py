@@ -289,10 +289,10 @@ class TaskRetries(UseCases):
         namespace_of = self._records.namespace_of
         plans = [each for each in everywhere if shares_queues(each.broker, broker, namespace_of)]
         run = self._running[retry.id] = RetryRun(
-            self._gateway,
-            broker,
-            self._clock,
-            wanted=() if uuid is None else (uuid,),
+            tasks=self._gateway,
+            broker=broker,
+            clock=self._clock,
+            wanted=set() if uuid is None else {uuid},
             unreported=partial(self._unreported, retry.began_at) if uuid is None else None,
             is_wanted=partial(self._is_wanted, wanted, plans),
             since=0.0 if uuid is None else wanted.since or 0.0,
