@@ -269,7 +269,6 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     alerts = AlertMonitor(
         AlertSources(
             records=records,
-            members=cluster.members,
             peers=cluster.peers,
             status_of=supervisor.status,
             trouble_of=supervisor.trouble,

@@ -259,13 +259,7 @@ def _failures(session: Session, wanted: Wanted) -> list[Row]:
     )  # fmt: skip
     if not found["is_complete"]:
         session.warn("There are too many failures to list them all; choose fewer with --since.")
-    by_id = {str(row["id"]): row for row in found["groups"]}
-    for name in wanted.names:
-        if name not in by_id:
-            raise CommandFailed(
-                f"No failed task belongs to {name!r}.{did_you_mean(name, by_id)}", Exit.NOT_FOUND
-            )
-    return [by_id[name] for name in wanted.names or by_id]
+    return _named(found["groups"], "id", wanted.names, "No failed task belongs to")
 
 
 def _releases(session: Session, wanted: Wanted) -> list[Row]:
@@ -292,14 +286,7 @@ def _events(session: Session, wanted: Wanted) -> list[Row]:
 def _tokens(session: Session, wanted: Wanted) -> list[Row]:
     branch = wanted.branch or here(session)
     rows: list[Row] = session.get("branches", branch, "tokens")
-    by_name = {str(row["name"]): row for row in rows}
-    for name in wanted.names:
-        if name not in by_name:
-            raise CommandFailed(
-                f"The branch {branch!r} has no token named {name!r}.{did_you_mean(name, by_name)}",
-                Exit.NOT_FOUND,
-            )
-    return [by_name[name] for name in wanted.names] or rows
+    return _named(rows, "name", wanted.names, f"The branch {branch!r} has no token named")
 
 
 def _alerts(session: Session, wanted: Wanted) -> list[Row]:
@@ -320,14 +307,8 @@ def _adoptions(session: Session, wanted: Wanted) -> list[Row]:
 
 def _unmanaged_workers(session: Session, wanted: Wanted) -> list[Row]:
     rows: list[Row] = session.get("cluster", "unmanaged-workers")
-    nodes = [str(row["node"]) for row in rows]
-    for name in wanted.names:
-        if name not in nodes:
-            raise CommandFailed(
-                f"There is no unmanaged worker {name!r}.{did_you_mean(name, nodes)}", Exit.NOT_FOUND
-            )
     if wanted.names:
-        return [row for row in rows if row["node"] in wanted.names]
+        return _named(rows, "node", wanted.names, "There is no unmanaged worker")
     return [row for row in rows if session.given.app in {None, *row["apps"]}]
 
 
@@ -366,6 +347,15 @@ def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
 def here(session: Session) -> str:
     """Return the id of the connected branch."""
     return str(session.get("cluster")["branch"])
+
+
+def _named(rows: Sequence[Row], key: str, names: Sequence[str], missing: str) -> list[Row]:
+    """Return the rows of some names, or all. ``missing`` begins the error for an unknown name."""
+    known = [str(row[key]) for row in rows]
+    for name in names:
+        if name not in known:
+            raise CommandFailed(f"{missing} {name!r}.{did_you_mean(name, known)}", Exit.NOT_FOUND)
+    return [row for name in names for row in rows if str(row[key]) == name] or list(rows)
 
 
 def _of_app(app: str | None) -> tuple[str, ...]:

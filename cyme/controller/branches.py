@@ -92,13 +92,6 @@ class Branches(UseCases):
         """Return whether this branch leaves its workers alone until it learns what it owns."""
         return not self._members.is_unfenced()
 
-    def check_unfenced(self) -> None:
-        if self.is_fenced():
-            raise Unavailable(
-                f"Branch {self.branch_id!r} has just started or was suspended, and is "
-                "synchronizing with the cluster. Try again."
-            )
-
     # --- placement -------------------------------------------------------------------------------
 
     def place(

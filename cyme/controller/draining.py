@@ -265,7 +265,7 @@ class Draining(UseCases):
                 f"Branch {branch!r} is {info.state}, and only a branch that has failed or left "
                 "can be deleted. Drain it, stop it on its machine, and then delete it."
             )
-        self._branches.check_unfenced()
+        self._check_unfenced()
         moves = self._evacuation(id_, with_pinned=force)
         action = f"deletion of branch {branch!r} requested"
         self._writes.record("branch.delete-asked", caller, action, branch=id_)

@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from cyme.controller.branches import Branches
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
@@ -26,7 +25,6 @@ TASKS_MAX: Final = 2_000
 
 
 class EarlierWorkers(UseCases):
-    _branches: Branches
     _supervisor: Supervision
 
     def list(self, *, app: str | None = None, instance: str | None = None) -> list[EarlierWorker]:
@@ -86,7 +84,7 @@ class EarlierWorkers(UseCases):
     @remote(writes=True)
     def end_earlier_worker_here(self, instance: str, pid: int, *, caller: Caller) -> None:
         require(caller, Role.OPERATOR, "end workers")
-        self._branches.check_unfenced()
+        self._check_unfenced()
         for worker in self.earlier_workers_here(None, instance):
             if worker.pid == pid:
                 self._supervisor.end_earlier_worker(instance, pid)

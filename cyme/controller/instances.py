@@ -175,7 +175,7 @@ class Instances(UseCases):
     def _pinned(self, instance: Instance, pinned: bool | None) -> Instance:
         if pinned and instance.home != instance.owner:
             # A home takes back even a pinned instance, so this branch becomes the home.
-            self._branches.check_unfenced()
+            self._check_unfenced()
             instance = replace(instance, home=instance.owner, epoch=instance.epoch + 1)
         return instance if pinned is None else replace(instance, pinned=pinned)
 

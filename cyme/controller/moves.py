@@ -52,7 +52,7 @@ class Moves(UseCases):
         require(caller, Role.OPERATOR, "move instances")
         instance = self._find.instance(name, app)
         if instance.owner != self._records.branch_id and self._peers.is_absent(instance.owner):
-            self._branches.check_unfenced()
+            self._check_unfenced()
             deadline = self._deadlines.after(timeout_s)
             moved = self._hand_over(instance, self._target(instance, branch), caller, deadline)
             return Written(moved, created=False, changed=True)
@@ -71,7 +71,7 @@ class Moves(UseCases):
         self, name: str, app: str, *, branch: str | None, caller: Caller, timeout_s: float
     ) -> Written[Instance]:
         deadline = self._deadlines.after(timeout_s)
-        self._branches.check_unfenced()
+        self._check_unfenced()
         with _only(self._moving, name, "is being moved"):
             instance = self._find.owned(name, app)
             target = self._target(instance, branch)
@@ -121,7 +121,7 @@ class Moves(UseCases):
     ) -> Instance:
         """Become an instance's owner; ``context`` has the caller's app and queue records."""
         deadline = self._deadlines.after(timeout_s)
-        self._branches.check_unfenced()
+        self._check_unfenced()
         self._owners.merge([*context, instance])
         known = self._find.instance(instance.name, instance.app)
         if known.owner == self._records.branch_id:

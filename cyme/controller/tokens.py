@@ -63,8 +63,7 @@ class Tokens(UseCases):
     ) -> TokenMade:
         require(caller, Role.ADMIN, _ACTION)
         require(caller, role, f"create a token with the role {role.label}")
-        kept = self._token_store
-        made = in_thread(lambda: kept.put(name, role, secret))
+        made = in_thread(lambda: self._token_store.put(name, role, secret))
         if made.created:
             action = f"token {name!r} with the role {role.label} created"
             self._writes.record("token.created", caller, action, name=name, role=role.label)
@@ -87,6 +86,5 @@ class Tokens(UseCases):
     @remote(writes=True)
     def revoke_token_here(self, name: str, *, caller: Caller) -> None:
         require(caller, Role.ADMIN, _ACTION)
-        kept = self._token_store
-        in_thread(lambda: kept.revoke(name))
+        in_thread(lambda: self._token_store.revoke(name))
         self._writes.record("token.revoked", caller, f"token {name!r} revoked", name=name)

@@ -8,6 +8,7 @@ from typing import dataclass_transform
 from cyme.controller.lookup import Lookup
 from cyme.controller.owners import Owners
 from cyme.controller.writes import Writes
+from cyme.errors import Unavailable
 from cyme.events.log import Journal
 from cyme.greenlets.deadlines import Deadlines
 from cyme.models.clock import Clock
@@ -60,3 +61,10 @@ class UseCases:
     def _can_write(self) -> bool:
         """Return whether this branch has current records, and can store changes of them."""
         return self._members.is_unfenced() and self._records.storage_fault() is None
+
+    def _check_unfenced(self) -> None:
+        if not self._members.is_unfenced():
+            raise Unavailable(
+                f"Branch {self._peers.here!r} has just started or was suspended, and is "
+                "synchronizing with the cluster. Try again."
+            )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from cyme.errors import NotSupported, OwnerUnreachable
@@ -18,15 +19,11 @@ ANSWER_PART: Final = 0.2
 T = TypeVar("T")
 
 
+@dataclass(frozen=True, slots=True)
 class EventLeaders:
-    """``leader_of`` returns the event leader of a broker; None if no branch can lead."""
-
-    def __init__(
-        self, peers: Peers, deadlines: Deadlines, leader_of: Callable[[Broker], BranchId | None]
-    ) -> None:
-        self._peers = peers
-        self._deadlines = deadlines
-        self._leader_of = leader_of
+    _peers: Peers
+    _deadlines: Deadlines
+    _leader_of: Callable[[Broker], BranchId | None]  # None if no branch can lead
 
     def of(self, brokers: Iterable[Broker]) -> list[BranchId]:
         """Return the leaders of some brokers. This branch stands in where there is none."""
@@ -55,8 +52,7 @@ class EventLeaders:
     ) -> T:
         """Ask the leader of a broker, like ``Peers.ask``. Without it, this branch does the work."""
         [leader], deadline = self.of([broker]), self._deadlines.after(timeout_s)
-        is_alive = any(each.id == leader and each.is_alive for each in self._peers.infos())
-        if leader != self._peers.here and is_alive:
+        if leader != self._peers.here and (info := self._peers.info(leader)) and info.is_alive:
             may_have_run = False
             try:
                 self._peers.check_answers(leader, timeout_s=ANSWER_PART * timeout_s)

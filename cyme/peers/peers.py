@@ -48,9 +48,12 @@ class Peers:
 
     # --- who is there ----------------------------------------------------------------------------
 
+    def info(self, branch: str) -> BranchInfo | None:
+        return self._members.info(branch)
+
     def infos(self) -> list[BranchInfo]:
         """Return all known branches, including this one and those that are absent."""
-        return [info for each in self._members.ids() if (info := self._members.info(each))]
+        return [info for each in self._members.ids() if (info := self.info(each))]
 
     def others(self) -> list[BranchId]:
         """Return the other branches that have not failed or left."""
@@ -61,12 +64,12 @@ class Peers:
 
     def is_absent(self, branch: str) -> bool:
         """Return whether a branch is unknown, has failed or has left."""
-        info = self._members.info(branch)
+        info = self.info(branch)
         return info is None or info.is_absent
 
     def check_present(self, branch: BranchId, advice: str = "Start it, and try again.") -> None:
         if branch != self.here and self.is_absent(branch):
-            info = self._members.info(branch)
+            info = self.info(branch)
             why = "is unknown" if info is None else f"has {ABSENT[info.state]}"
             raise OwnerUnreachable(
                 f"This request needs branch {branch!r}, which {why}. Nothing was sent to it. "

@@ -137,7 +137,7 @@ class Service:
         self.queues = Queues(context, applications, judge)
         self.consumers = Consumers(context, applications)
         self.workers = WorkerCommands(context, self.instances, supervisor, parts.brokers)
-        self.earlier_workers = EarlierWorkers(context, branches, supervisor)
+        self.earlier_workers = EarlierWorkers(context, supervisor)
         self.moves = Moves(context, branches, supervisor)
         self.draining = Draining(context, branches, self.moves, background, supervisor)
         self.leftovers = Leftovers(context, self.apps, self.queues, background)

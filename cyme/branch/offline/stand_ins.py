@@ -11,8 +11,7 @@ from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.workers import EarlierWorker, Process, TaskHolders, WorkerProgress
-from cyme.monitoring.vitals import InstanceVitals
+from cyme.models.workers import Process, WorkerProgress
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.workers import CeleryMulti
@@ -121,8 +120,7 @@ class OfflineSupervisor(OnlyOnline):
         names = {each.name for each in self._records.instances_owned()}
         return sorted(names.difference(staying))
 
-    def vitals(self) -> Sequence[InstanceVitals]:
-        return ()
+    vitals = earlier_workers = tuple
 
     def progress(self, instance: str) -> WorkerProgress:
         return WorkerProgress(instance=instance)
@@ -130,14 +128,10 @@ class OfflineSupervisor(OnlyOnline):
     def limit_stop(self, *_: object, **__: object) -> bool:
         return False
 
-    def uptimes(self, *_: object, **__: object) -> Mapping[str, float]:
+    def uptimes(self, *_: object) -> Mapping[str, Any]:
         return {}
 
-    def task_holders(self, *_: object, **__: object) -> Mapping[str, TaskHolders]:
-        return {}
-
-    def earlier_workers(self) -> Sequence[EarlierWorker]:
-        return ()
+    task_holders = uptimes
 
     def obstacle(self, *_: object, **__: object) -> str:
         return ""

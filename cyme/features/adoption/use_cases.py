@@ -122,14 +122,9 @@ class Adoptions(UseCases):
         )
 
     def _seen(self, caller: Caller) -> Sequence[Candidate]:
-        ask = self.candidates_here
-        return [
-            *chain(
-                *self._peers.ask_all(
-                    self._peers.present(), ask, caller=caller, timeout_s=ASK_S
-                ).values()
-            )
-        ]
+        branches, call = self._peers.present(), self.candidates_here
+        found = self._peers.ask_all(branches, call, caller=caller, timeout_s=ASK_S)
+        return list(chain(*found.values()))
 
     # --- on the branch of the worker's machine ---------------------------------------------------
 
@@ -179,8 +174,7 @@ class Adoptions(UseCases):
 
     def _workers(self) -> Sequence[ForeignWorker]:
         is_managed = self._unmanaged_workers.is_managed
-        found = self._foreign_workers.find()
-        return [each for each in found if not is_managed(each.node)]
+        return [each for each in self._foreign_workers.find() if not is_managed(each.node)]
 
     def _open(self, process: Process) -> Adoption | None:
         found = (each for each in self._adoption_file.all() if each.state in _UNDER_WAY)

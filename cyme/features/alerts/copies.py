@@ -18,7 +18,6 @@ from typing import Final
 from cyme.errors import ProtocolError
 from cyme.models.alerts import NEWER_KINDS, Alert
 from cyme.models.branches import BranchState
-from cyme.models.cluster import Members
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
@@ -48,10 +47,7 @@ class AlertCopies:
     ``resolved`` returns the ids of the alerts that this branch has resolved.
     """
 
-    def __init__(
-        self, members: Members, peers: Peers, resolved: Callable[[], Collection[object]]
-    ) -> None:
-        self._members = members
+    def __init__(self, peers: Peers, resolved: Callable[[], Collection[object]]) -> None:
         self._peers = peers
         self._here = peers.here
         self._resolved = resolved
@@ -64,7 +60,7 @@ class AlertCopies:
         copied = tuple(
             replace(alert, reason=alert.reason[:REASON_CHARS_MAX]) for alert in alerts[:COPIED_MAX]
         )
-        me = self._members.info(self._here)
+        me = self._peers.info(self._here)
         incarnation = me.incarnation if me is not None else 0
         given = frozenset(alert.id for alert in copied), incarnation
         others = {life for life in self._present() if life[0] != self._here}
@@ -97,12 +93,12 @@ class AlertCopies:
         return self._peers.is_first(key, lambda info: (info.id, info.boot) in holders)
 
     def _is_away(self, branch: BranchId) -> bool:
-        info = self._members.info(branch)
+        info = self._peers.info(branch)
         return info is None or (info.is_absent and info.heard_s >= AWAY_S)
 
     def _is_reported_elsewhere(self, alert: Alert) -> bool:
         """Return whether another branch now reports the alert with the same id."""
-        info = self._members.info(alert.subject) if alert.is_shared else None
+        info = self._peers.info(alert.subject) if alert.is_shared else None
         return info is not None and info.state is BranchState.FAILED
 
     def _present(self) -> frozenset[_Life]:

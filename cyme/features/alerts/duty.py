@@ -32,7 +32,7 @@ class AlertMonitor(PeriodicTask):
         self._targets = targets
         self._me = sources.records.branch_id
         self._book = AlertBook(cluster, self._me)
-        self._copies = AlertCopies(sources.members, sources.peers, self._resolved)
+        self._copies = AlertCopies(sources.peers, self._resolved)
 
     def start(self) -> None:
         self._targets.start()

@@ -18,9 +18,8 @@ from cyme.features.diagnosis.rules.alerting import DIAGNOSED
 from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.load_failures import LoadFailure
-from cyme.models.records import App, BranchId, Broker, Instance, Release, Schedule
+from cyme.models.records import App, Broker, Instance, Release, Schedule
 from cyme.models.releases import OPEN, has_gone_wrong
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_options import runs_beat
@@ -75,7 +74,6 @@ class AlertSources:
     """
 
     records: RecordStore
-    members: Members
     peers: Peers
     status_of: Callable[[str], InstanceStatus]
     trouble_of: Callable[[str], str]
@@ -106,7 +104,6 @@ class Observed:
         self._is_open = is_open
         self._records = sources.records
         self._me = sources.records.branch_id
-        self._branches = {info.id: info for info in sources.members.view().branches}
         self._rows = {(row.app, row.name): row for row in sources.queues()}
         # If applications reach one URL in several ways, a way that works counts. If a broker has
         # several logins, a refused login counts.
@@ -180,7 +177,7 @@ class Observed:
 
     def _reports(self, release: Release) -> bool:
         """Return whether this branch wrote a release last, or stands in for the one that did."""
-        writer = self._branches.get(BranchId(release.stamp.origin))
+        writer = self._sources.peers.info(release.stamp.origin)
         if writer is not None and writer.state in RANKED:
             return writer.id == self._me
         return self._sources.peers.is_first(f"releases of {release.app}")
@@ -215,7 +212,7 @@ class Observed:
         )
 
     def _of_branches(self) -> Iterator[Condition]:
-        for info in self._branches.values():
+        for info in self._sources.peers.infos():
             if info.state is BranchState.FAILED and self._is_reporter_of(info.id):
                 yield Condition(
                     AlertKey(AlertKind.BRANCH_FAILED, info.id),

@@ -181,8 +181,8 @@ class ApplicationRuns(UseCases):
         owners = [instance.owner for instance in self._records.instances_of(app.name)]
         every = dict.fromkeys([self._senders.get(app.name, here), here, *owners])
         every |= dict.fromkeys(self._members.ids())
-        infos = {branch: self._members.info(branch) for branch in every}
-        return [each for each, info in infos.items() if each == here or (info and info.is_alive)]
+        alive = {info.id for info in self._peers.infos() if info.is_alive}
+        return [each for each in every if each == here or each in alive]
 
     # --- at a branch that has the application ----------------------------------------------------
 

@@ -52,7 +52,6 @@ class Lookout:
         house = self.house
         sources = AlertSources(
             records=house.records,
-            members=house.members,
             peers=house.peers,
             status_of=house.supervisor.status,
             trouble_of=house.supervisor.trouble,
