@@ -7,6 +7,7 @@ While their views differ, two branches may both be, so a step must be safe to ta
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
@@ -16,7 +17,6 @@ from gevent.pool import Pool
 
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.clock import Clock
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 
@@ -43,7 +43,6 @@ class Duty:
 
     name: str
     peers: Peers
-    clock: Clock
     standby_s: float
     is_due: Callable[[str], bool]
     is_able: Callable[[], bool]
@@ -76,11 +75,11 @@ class Duty:
 
     def _pause_s(self) -> float | None:
         due = [at for app, at in self._due_at.items() if app not in self._running]
-        return max(0.0, min(due) - self.clock.monotonic()) if due else None
+        return max(0.0, min(due) - time.monotonic()) if due else None
 
     def _dispatch(self) -> None:
         for app, due_at in list(self._due_at.items()):
-            if app in self._running or due_at > self.clock.monotonic():
+            if app in self._running or due_at > time.monotonic():
                 continue
             if self.is_due(app):
                 self._running.add(app)
@@ -101,6 +100,6 @@ class Duty:
         except Exception:  # the top of a greenlet; the next round tries again
             logger.exception("a step of the %s of %s failed", self.name, app)
         finally:
-            self._due_at[app] = min(self._due_at[app], self.clock.monotonic() + pause_s)
+            self._due_at[app] = min(self._due_at[app], time.monotonic() + pause_s)
             self._running.discard(app)
             self._loop.wake()

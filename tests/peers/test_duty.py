@@ -1,7 +1,6 @@
 import gevent
 import pytest
 
-from cyme.branch.system_clock import SystemClock
 from cyme.errors import Unavailable
 from cyme.models.branches import BranchInfo
 from cyme.peers.duty import Duty
@@ -21,7 +20,6 @@ class Work:
         self.duty = Duty(
             name="releases",
             peers=Peers(FakeMembers(BranchInfo(id="a"), BranchInfo(id="b")), "a"),
-            clock=SystemClock(),
             standby_s=0.001,
             is_due=lambda _: self.is_due,
             is_able=lambda: self.is_able,

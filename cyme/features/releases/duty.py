@@ -94,7 +94,6 @@ class ReleaseDriver(UseCases):
         self.duty = Duty(
             name="releases",
             peers=self._peers,
-            clock=self._clock,
             standby_s=STANDBY_S,
             is_due=self._needs_driver,
             is_able=self._can_write,

@@ -108,7 +108,6 @@ class Scaler(UseCases):
         self.duty = Duty(
             name="scaling",
             peers=self._peers,
-            clock=self._clock,
             standby_s=IDLE_S,
             is_due=self._is_due,
             is_able=self._can_write,
