@@ -84,6 +84,7 @@ def embedded(home, command):
     command("broker", "stop", *STATE)
 
 
+@pytest.mark.rare
 def test_a_person_at_a_terminal_sees_what_happens_and_how_to_go_on(embedded, terminal, command):
     process = subprocess.Popen(
         [sys.executable, "-m", "cyme", ":0", "-i", "branch1", "-D", "branch", *STATE],

@@ -13,6 +13,7 @@ from tests.system.branches import Branch
 Cluster = tuple[Branch, Branch]
 
 
+@pytest.mark.rare
 def test_a_branch_is_drained_and_undrained(cluster, open_page):
     page = open_page(cluster[0], "/admin/branches")
     line = page.get_by_role("row", name=re.compile("branch2"))

@@ -1,11 +1,13 @@
 """The limits on the screen of an app."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press
 from tests.browser.chromium import DESKTOP, PHONE, overflow_px, violations
 
 
+@pytest.mark.rare
 def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page, axe, target):
     workshop.put("/bound/")
     workshop.put("/bound/queues/hooks/")

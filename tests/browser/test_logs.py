@@ -14,6 +14,7 @@ def _lines(page):
     return page.locator(".log-line").count()
 
 
+@pytest.mark.rare
 def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
     workshop.put("/diary/")
     workshop.put("/diary/queues/days/")

@@ -7,6 +7,7 @@ from tests.browser.actions import WORKER_MS, dialog, log_in, press
 from tests.browser.chromium import violations
 
 
+@pytest.mark.rare
 def test_a_release_shows_its_values_and_the_way_back(workshop, open_page, axe):
     workshop.put("/rolled/", env={"TOKEN": "very-secret"})
     workshop.put("/rolled/instances/rolled1/")

@@ -40,6 +40,7 @@ def test_a_policy_is_set_and_turned_off(workshop, open_page, axe):
     assert workshop.instance("tide", "tide-auto-1")["scaling"] is None
 
 
+@pytest.mark.rare
 @pytest.mark.timeout(180)
 def test_plus_and_minus_last_for_an_hour(workshop, open_page):
     workshop.put("/hourly/", pool="threads")

@@ -34,6 +34,7 @@ def scheduled(branch, app, **schedules):
         )
 
 
+@pytest.mark.rare
 def test_a_schedule_is_created_and_what_is_wrong_is_told_at_its_field(workshop, open_page, axe):
     scheduled(workshop, "rota")
     page = open_page(workshop, "/admin/schedules?app=rota")

@@ -34,6 +34,7 @@ SCREENS = {
 KINDS = {"", "instances", "logs", "events", "about"}
 
 
+@pytest.mark.rare
 def test_every_screen_has_its_address_and_no_barrier(cluster, open_page, axe):
     page = open_page(cluster[0], "/admin/none/at/all")
     found = {}

@@ -15,6 +15,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.rare
 def test_a_viewer_learns_why_nothing_can_be_changed(workshop, open_page):
     workshop.put("/seen/")
     workshop.put("/seen/queues/sea/")

@@ -138,6 +138,7 @@ def on(*pools):
     return mark
 
 
+@pytest.mark.rare
 @on(*POOLS)
 def test_every_event_of_a_busy_worker_arrives_once_and_in_order(scene, pool):
     with scene.running(pool, wait_s=1.0):

@@ -95,6 +95,7 @@ def test_a_worker_learns_from_the_refusal_of_global_qos(rabbitmq_url, connection
         has_logged(worker, "ran first")
 
 
+@pytest.mark.rare
 def test_a_running_worker_takes_on_a_quorum_queue_and_keeps_its_connection(
     rabbitmq_url, connection, tmp_path
 ):

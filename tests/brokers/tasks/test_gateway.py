@@ -146,6 +146,7 @@ def test_a_connection_lost_while_somebody_waits_is_replaced(make_gateway, proxy,
     assert waiter.get(timeout=20).state is TaskState.SUCCESS
 
 
+@pytest.mark.rare
 def test_a_send_over_a_connection_that_was_lost_works(
     make_gateway, proxy, work, target, monkeypatch
 ):

@@ -63,6 +63,7 @@ def test_a_result_stays_with_the_broker_until_it_is_kept(make_gateway, work, tar
     eventually(lambda: waiting_replies(connection, gateway.branch) == 0)
 
 
+@pytest.mark.rare
 def test_a_broker_that_hangs_while_results_are_awaited_is_left_at_the_missing_heartbeat(
     make_gateway, proxy, work, target, monkeypatch
 ):

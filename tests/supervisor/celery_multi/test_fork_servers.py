@@ -151,6 +151,7 @@ def test_a_pool_patches_before_the_application_is_imported(shop, pool):
         assert (report["is_patched"], [report["loaded_by"]]) == (True, shop.servers())
 
 
+@pytest.mark.rare
 def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
     assert shop.why_cold() == ""
     (shop.directory / "new.log").touch()

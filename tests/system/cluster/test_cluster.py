@@ -139,6 +139,7 @@ def test_the_instances_of_a_dead_machine_run_elsewhere_until_it_is_back_but_for_
     assert moved.member("branch") != taken_by
 
 
+@pytest.mark.rare
 def test_workers_that_outlive_their_branch_are_left_alone_and_adopted(three):
     one, two, other = three
     owned_by(two, "orphan")
@@ -265,6 +266,7 @@ def test_other_clusters_and_other_secrets_do_not_meet(three):
         other.clean_up()
 
 
+@pytest.mark.rare
 def test_a_drained_branch_hands_its_instances_over(three):
     one, two, last = three
     owned_by(one, "w1")

@@ -41,6 +41,7 @@ def client_of(branches):
     return Client(first, urls=others, token=tokens)
 
 
+@pytest.mark.rare
 def test_a_program_manages_a_cluster(pair, target, redis_url):
     with client_of(pair) as client:
         stream = client.stream(app="shop", timeout_s=3 * DEADLINE_S).connect()

@@ -21,6 +21,7 @@ def publish(post, body, **options):
         producer.publish(body, exchange="", routing_key=post.queue, **options)
 
 
+@pytest.mark.rare
 def test_refused_messages_are_listed_and_run_after_the_cause_is_fixed(post):
     def headers(uuid, **more):
         return {"id": uuid, "task": "post.mail", **more}

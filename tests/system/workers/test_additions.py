@@ -36,6 +36,7 @@ app.conf.update(task_serializer="pickle", accept_content=["json", "pickle"])
 """
 
 
+@pytest.mark.rare
 def test_commands_name_the_additions_that_a_worker_lacks(open_post, tmp_path):
     later = later_celery.without("_limit_post_eta", tmp_path)
     post = open_post(env={"PYTHONPATH": later}, disabled_additions=["limits", "failed-tasks"])

@@ -129,6 +129,7 @@ def test_an_application_that_shuts_itself_off_is_managed_all_the_same(branch, tm
     requests(branch, "hermit", f"{target.url}/hello")
 
 
+@pytest.mark.rare
 def test_a_restart_stops_no_worker_whose_new_code_is_broken(branch, tmp_path):
     code = tmp_path / "deployed.py"
     code.write_text("from celery import Celery\napp = Celery('deployed')\n")
