@@ -10,6 +10,7 @@ import binascii
 import logging
 import time
 from collections.abc import Callable, Mapping
+from dataclasses import KW_ONLY, dataclass
 from typing import Any
 
 from cyme.api.operations import ApiRequest
@@ -29,25 +30,21 @@ _ANYBODY = Caller(Role.OPERATOR, "local", has_token=False)
 _CREDENTIALS = ("HTTP_AUTHORIZATION", "HTTP_COOKIE", "REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO")
 
 
+@dataclass(eq=False, repr=False)
 class Authenticator:
     """Finds the caller of a request.
 
     With ``open_access`` a caller without a token is an operator who sees no secrets.
     """
 
-    def __init__(
-        self,
-        authenticate: Authenticate,
-        sessions: Sessions,
-        *,
-        open_access: bool,
-        monotonic: Callable[[], float] = time.monotonic,
-    ) -> None:
-        self.authenticate = authenticate
-        self.sessions = sessions
-        self.open_access = open_access
+    authenticate: Authenticate
+    sessions: Sessions
+    _: KW_ONLY
+    open_access: bool
+    monotonic: Callable[[], float] = time.monotonic
+
+    def __post_init__(self) -> None:
         self.unknown_tokens = 0  # the number of requests with an unknown token
-        self._monotonic = monotonic
         self._rate_limit = RateLimit(1, _LOGGED_PER_S)
 
     def caller(self, env: Mapping[str, Any]) -> Caller:
@@ -84,7 +81,7 @@ class Authenticator:
     def count_unknown(self, env: Mapping[str, Any]) -> None:
         """Count a request with an unknown token, and log it within a rate limit."""
         self.unknown_tokens += 1
-        if self._rate_limit.take(self._monotonic()):
+        if self._rate_limit.take(self.monotonic()):
             address, count = env.get("REMOTE_ADDR", "?"), self.unknown_tokens
             logger.warning(
                 "%s sent an unknown token (%d such requests since the start)", address, count

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -30,42 +31,36 @@ PERIOD_S: Final = 1.0
 FILES_SHOWN_MAX: Final = 3
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class Autoreload(PeriodicTask):
     """Looks for changed code as long as a branch runs.
 
-    Args:
+    Attributes:
         python: The interpreter of workers for which none was named.
         restart: Restarts the worker of an instance gracefully.
     """
 
-    def __init__(
-        self,
-        *,
-        records: RecordStore,
-        applications: LoadedApplications,
-        python: str,
-        restart: Callable[[str], None],
-        journal: Journal,
-    ) -> None:
+    records: RecordStore
+    applications: LoadedApplications
+    python: str
+    restart: Callable[[str], None]
+    journal: Journal
+
+    def __post_init__(self) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for changed code")
-        self._records = records
-        self._applications = applications
-        self._python = python
-        self._restart = restart
-        self._journal = journal
         self._running: dict[ApplicationSource, Moments] = {}  # the files that workers started with
         self._latest: dict[ApplicationSource, Moments] = {}
 
     def poll(self) -> None:
         """Look once, and restart the workers whose code has changed and can be loaded."""
         instances: dict[ApplicationSource, list[Instance]] = defaultdict(list)
-        for instance in self._records.instances_owned():
-            spec = wanted_spec(self._records, instance, self._records.app(instance.app))
-            source = source_of(spec, self._python)
+        for instance in self.records.instances_owned():
+            spec = wanted_spec(self.records, instance, self.records.app(instance.app))
+            source = source_of(spec, self.python)
             if source is not None:
                 instances[source].append(instance)
         for source, users in instances.items():
-            application = self._applications.known(source)
+            application = self.applications.known(source)
             if application is not None:
                 self._compare(source, dict(application.files), users)
 
@@ -82,12 +77,10 @@ class Autoreload(PeriodicTask):
         self._running[source] = now
         app = instances[0].app
         try:
-            self._applications.load(source)
+            self.applications.load(source)
         except WorkerStartFailed:  # which the watch of the code reports
             return
         files = first_few([Path(path).name for path in changed], FILES_SHOWN_MAX)
-        self._journal.record(
-            "app.code-changed", f"{files} changed, so its workers restart", app=app
-        )
+        self.journal.record("app.code-changed", f"{files} changed, so its workers restart", app=app)
         for instance in instances:
-            self._restart(instance.name)
+            self.restart(instance.name)

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
 from cyme.application.last_good_file import Failure, LastGoodFile
@@ -15,11 +15,10 @@ from cyme.application.released import is_held, next_spec, wanted_spec
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.clock import Clock
+from cyme.models.latest import Latest
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.store.records import RecordStore
-
-_T = TypeVar("_T")
 
 _SOURCES_MAX = 4096
 
@@ -77,15 +76,16 @@ class KnownApplications:
         self._records, self._file = records, file
         self._source = lru_cache(_SOURCES_MAX)(partial(source_of, python=python))
         self._code = LastGoodCode(self._source)
-        self._failures: dict[ApplicationSource, Failure] = {}
-        self._heard_at: dict[ApplicationSource, float] = {}
+        self._failures: Latest[ApplicationSource, Failure] = Latest(FAILURES_MAX)
+        self._heard_at: Latest[ApplicationSource, float] = Latest(HEARD_MAX)
         self._breaks = 0  # how many loads were given up
         self._saved: tuple[int, Mapping[ApplicationSource, Failure]] = (0, {})
 
     def follow_records(self) -> None:
         """Read the file, and follow the records from now on."""
         if self._file is not None:
-            good, self._failures = self._file.read()
+            good, failures = self._file.read()
+            self._failures.update(failures)
             self._code.restore(good)
             for app, name in good:
                 if (self._records.instance(name) if name else self._records.app(app)) is None:
@@ -187,9 +187,7 @@ class KnownApplications:
         if self._source(good.spec) != source:
             self._code.adopt(_user(instance, app), good)
             return
-        self._heard_at.pop(source, None)
         self._heard_at[source] = self._clock.monotonic()
-        _trim(self._heard_at, HEARD_MAX)
         # Code that loads on another machine may still fail on this one.
         owned = {(each.app, each.name) for each in self._records.instances_owned()}
         for user in self._code.users_of(source):
@@ -238,7 +236,6 @@ class KnownApplications:
                 before = self._failures.pop(source, None)
                 since = self._clock.wall() if before is None else before.since
                 self._failures[source] = Failure(exc.detail, since)
-                _trim(self._failures, FAILURES_MAX)
             raise
         self._failures.pop(source, None)
         return application
@@ -295,8 +292,3 @@ def _user(instance: Instance | None, app: App | None) -> User:
     if instance is not None:
         return instance.app, instance.name
     return ("" if app is None else app.name), ""
-
-
-def _trim(table: dict[ApplicationSource, _T], size_max: int) -> None:
-    while len(table) > size_max:
-        del table[next(iter(table))]

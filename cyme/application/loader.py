@@ -25,6 +25,7 @@ from cyme.errors import WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import Application, ApplicationSource, application_of
+from cyme.models.latest import Latest
 from cyme.models.parameters import uncontrolled
 from cyme.store.files import replace_file
 from cyme.text.masking import masked_text, secrets_of
@@ -54,9 +55,9 @@ class ApplicationLoader:
     def __init__(self, directory: Path, interpreter: Interpreter) -> None:
         self._directory = directory
         self._interpreter = interpreter
-        self._known: dict[ApplicationSource, Application] = {}
+        self._known: Latest[ApplicationSource, Application] = Latest(KNOWN_MAX)
         #: Answers that are newer than the known ones, each with its serialized form.
-        self._checked: dict[ApplicationSource, tuple[Application, str]] = {}
+        self._checked: Latest[ApplicationSource, tuple[Application, str]] = Latest(KNOWN_MAX)
         self._unknown: set[ApplicationSource] = set()
         #: Sources whose stored answers come from an earlier Cyme, and lack some fields.
         self._incomplete: set[ApplicationSource] = set()
@@ -122,8 +123,6 @@ class ApplicationLoader:
                 f"The application {source.celery_app!r} cannot run on its own broker: {reason}, "
                 "or set the parameter broker"
             )
-        while len(self._checked) >= KNOWN_MAX:
-            del self._checked[next(iter(self._checked))]
         self._checked[source] = application, repr(dict(answer))
         return application
 
@@ -159,8 +158,6 @@ class ApplicationLoader:
     # --- stored settings ------------------------------------------------------------------------
 
     def _keep_in_mind(self, source: ApplicationSource, application: Application) -> None:
-        while len(self._known) >= KNOWN_MAX:
-            del self._known[next(iter(self._known))]
         self._known[source] = application
         self._unknown.discard(source)
 

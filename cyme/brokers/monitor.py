@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, cast
 
@@ -97,40 +97,33 @@ class Watched:
     limits_wanted: bool = False
 
 
+@dataclass(eq=False, repr=False)
 class BrokerMonitor:
     """One broker: its connection, its polling greenlet and its observed state."""
 
-    def __init__(
-        self,
-        broker: Broker,
-        control: Control,
-        *,
-        clock: Clock,
-        journal: Journal,
-        interval_s: float,
-        stretch: Callable[[], float],
-        on_status_update: Callable[[], None],
-    ) -> None:
-        self.broker = broker
-        self._control = control
-        self._clock = clock
-        self._journal = journal
-        self._interval_s = interval_s
-        self._stretch = stretch
-        self._on_status_update = on_status_update
+    broker: Broker
+    control: Control
+    _: KW_ONLY
+    clock: Clock
+    journal: Journal
+    interval_s: float
+    stretch: Callable[[], float]
+    on_status_update: Callable[[], None]
+
+    def __post_init__(self) -> None:
         self._turn = BoundedSemaphore(1)
         self._watched = Watched()
         #: The current observed state of the broker.
-        self.view = BrokerView(None, clock.monotonic())
+        self.view = BrokerView(None, self.clock.monotonic())
         self._answers: dict[str, PollAnswer] = {}
         #: When the next poll is due: of all nodes, of doubted nodes, and of urgent nodes.
         self._next_full = self._next_check = self._next_urgent = 0.0
         self._full_polls = self._polls = self._failures = self._failed_in_row = 0
-        self.used_at = clock.monotonic()
+        self.used_at = self.clock.monotonic()
         self._polling = PeriodicTask(
             self._poll_if_due,
             period_s=self._left_s,
-            what=f"watching broker {broker.masked_url}",
+            what=f"watching broker {self.broker.masked_url}",
             is_due=True,
         )
         self.start = self._polling.start
@@ -144,12 +137,12 @@ class BrokerMonitor:
     def stop(self) -> None:
         """Stop polling at once and close the connection."""
         self._polling.stop(POLL_TIMEOUT_S)
-        self._control.close()
+        self.control.close()
 
     def watch(self, watched: Watched) -> None:
         """Set the nodes to poll. A change of the urgent nodes takes effect at once."""
         before, self._watched = self._watched, watched
-        self.used_at = self._clock.monotonic()
+        self.used_at = self.clock.monotonic()
         if watched.limits_wanted:
             self._next_full = 0.0
         if watched.urgent != before.urgent or watched.limits_wanted > before.limits_wanted:
@@ -167,10 +160,10 @@ class BrokerMonitor:
 
     def call(self, method: str, *arguments: Any, timeout_s: float, **named: Any) -> object:
         """Call a ``Control`` method in turn. Raises ``DeadlineExceeded`` if no turn comes."""
-        self.used_at = self._clock.monotonic()
+        self.used_at = self.clock.monotonic()
         with self._in_turn(timeout_s + TURN_S):
             try:
-                answer = getattr(self._control, method)(*arguments, timeout_s=timeout_s, **named)
+                answer = getattr(self.control, method)(*arguments, timeout_s=timeout_s, **named)
             except BrokerUnavailable:
                 if self.view.up:
                     self._next_check = 0.0  # a poll decides whether the broker is down
@@ -200,18 +193,18 @@ class BrokerMonitor:
         due = min(self._next_full, self._next_check)
         if self._watched.urgent and self.view.up:
             due = min(due, self._next_urgent)
-        return max(0.0, due - self._clock.monotonic())
+        return max(0.0, due - self.clock.monotonic())
 
     def _poll_if_due(self) -> None:
-        now, watched = self._clock.monotonic(), self._watched
+        now, watched = self.clock.monotonic(), self._watched
         if now >= self._next_full:
             with_limits = watched.limits_wanted or self._full_polls % LIMITS_EVERY_POLLS == 0
             self._full_polls += 1
-            self._next_full = now + self._interval_s * max(1.0, self._stretch())
-            self._next_check = now + self._interval_s
+            self._next_full = now + self.interval_s * max(1.0, self.stretch())
+            self._next_check = now + self.interval_s
             self._poll(watched.nodes, POLL_TIMEOUT_S, with_limits=with_limits)
         elif now >= self._next_check:
-            self._next_check = now + self._interval_s
+            self._next_check = now + self.interval_s
             self._poll(watched.doubted, POLL_TIMEOUT_S)
         elif watched.urgent and now >= self._next_urgent:
             self._poll(watched.urgent, URGENT_TIMEOUT_S)
@@ -220,8 +213,8 @@ class BrokerMonitor:
         self._polls += 1
         try:
             with self._in_turn():
-                asked_at = self._clock.monotonic()
-                reports = self._control.poll(
+                asked_at = self.clock.monotonic()
+                reports = self.control.poll(
                     nodes, with_limits=with_limits and bool(nodes), timeout_s=timeout_s
                 )
         except BrokerUnavailable as exc:
@@ -232,7 +225,7 @@ class BrokerMonitor:
                 return
             self._is_down(exc)
             retry_s = min(RETRY_S_MAX, max(1.0, self._failed_in_row - ATTEMPTS))
-            self._next_full = self._next_check = self._clock.monotonic() + retry_s
+            self._next_full = self._next_check = self.clock.monotonic() + retry_s
         else:
             self._is_up()
             self._failed_in_row = 0
@@ -240,24 +233,24 @@ class BrokerMonitor:
                 report = reports.get(node)
                 late_s = 0.0 if report is None else report.late_s
                 self._answers[node] = PollAnswer(asked_at - late_s, report)
-        self._next_urgent = self._clock.monotonic() + URGENT_PERIOD_S
-        self._on_status_update()
+        self._next_urgent = self.clock.monotonic() + URGENT_PERIOD_S
+        self.on_status_update()
 
     def _is_up(self) -> None:
         if self.view.up:
             return
         revived = self.view.up is False
-        self.view = BrokerView(True, self._clock.monotonic(), revived=revived)
+        self.view = BrokerView(True, self.clock.monotonic(), revived=revived)
         if revived:
-            self._journal.record("broker.revived", f"broker {self.broker.masked_url} answers again")
-        self._on_status_update()
+            self.journal.record("broker.revived", f"broker {self.broker.masked_url} answers again")
+        self.on_status_update()
 
     def _is_down(self, exc: BrokerUnavailable) -> None:
         if self.view.up is False:
             return
-        self.view = BrokerView(False, self._clock.monotonic(), exc.detail, fault=exc.reason)
-        self._journal.record("broker.lost", exc.detail)
-        self._on_status_update()
+        self.view = BrokerView(False, self.clock.monotonic(), exc.detail, fault=exc.reason)
+        self.journal.record("broker.lost", exc.detail)
+        self.on_status_update()
 
 
 class ControlInTurn:
@@ -276,7 +269,7 @@ class ControlInTurn:
 class Brokers:
     """All brokers in use, keyed by their URL and the application's broker options.
 
-    Args:
+    Attributes:
         control_of: Makes the control of a broker, which connects at its first call.
         journal: Records outages.
         interval_s: Seconds between two polls of a broker's workers.

@@ -29,29 +29,12 @@ PAUSE_S = 0.1
 RETRY_S = 5.0
 
 
-class BackgroundCalls:
-    """A bounded pool of greenlets."""
-
-    def __init__(self, at_once_max: int, log: RateLimitedLog) -> None:
-        self._pool = Pool(at_once_max)
-        self._log = log
-
-    @property
-    def full(self) -> bool:
-        return bool(self._pool.full())
-
-    def run(self, perform: Callable[..., None], *arguments: object) -> None:
-        """Start a call in the background. If the pool is full, drop it; the caller must retry."""
-        if self.full:
-            self._log.warn("too many concurrent operations", perform.__name__)
-            return
-        self._pool.spawn(_guarded, perform, *arguments)
-
-    def join(self, timeout_s: float) -> None:
-        self._pool.join(timeout=timeout_s)
-
-    def stop(self, timeout_s: float) -> None:
-        self._pool.kill(timeout=timeout_s)
+def run_in(pool: Pool, drops: RateLimitedLog, perform: Callable[..., None], *given: object) -> None:
+    """Start a call in the background. If the pool is full, drop it; the caller must retry."""
+    if pool.full():
+        drops.warn("too many concurrent operations", perform.__name__)
+    else:
+        pool.spawn(_guarded, perform, *given)
 
 
 def _guarded(perform: Callable[..., None], *arguments: object) -> None:

@@ -22,8 +22,9 @@ from typing import Any
 import gevent
 from gevent.event import AsyncResult
 from gevent.event import Event as Signalled
+from gevent.pool import Pool
 
-from cyme.cluster.background import BackgroundCalls, KnownAddresses, RecordMerger
+from cyme.cluster.background import KnownAddresses, RecordMerger, run_in
 from cyme.cluster.clock_differences import ClockDifferences
 from cyme.cluster.codec import wire
 from cyme.cluster.codec.calls import decode, encode
@@ -134,9 +135,9 @@ class Driver:
         self._log = RateLimitedLog(logger, clock)
         self._merger = RecordMerger(records, self.node.on_not_merged, self._log)
         self._addresses = KnownAddresses(remember, self._log)
-        self._examinations = BackgroundCalls(EXAMINATIONS_MAX, self._log)
-        self._writes = BackgroundCalls(WRITES_MAX, self._log)
-        self._rpc = RpcServer(self._on_performed, clock, self._log)
+        self._examinations = Pool(EXAMINATIONS_MAX)
+        self._writes = Pool(WRITES_MAX)
+        self._rpc = RpcServer(self._on_performed, clock)
         self.serve = self._rpc.begin
         self._calls: dict[str, AsyncResult[Settle]] = {}
         self._taken: dict[str, AsyncResult[str]] = {}
@@ -191,16 +192,12 @@ class Driver:
         self.do(self.node.left(self.now()))
         if self._ticking is not None:
             self._ticking.kill(timeout=PART_STOP_TIMEOUT_S)
-        for stop in (
-            self._stamping.stop,
-            self._merger.stop,
-            self._rpc.stop,
-            self._examinations.stop,
-            self._writes.stop,
-            self._addresses.stop,
-            self._links.stop,
-        ):
+        for stop in (self._stamping.stop, self._merger.stop, self._rpc.stop):
             stop(PART_STOP_TIMEOUT_S)
+        self._examinations.kill(timeout=PART_STOP_TIMEOUT_S)
+        self._writes.kill(timeout=PART_STOP_TIMEOUT_S)
+        self._addresses.stop(PART_STOP_TIMEOUT_S)
+        self._links.stop(PART_STOP_TIMEOUT_S)
 
     # --- requests from other parts --------------------------------------------------------------
 
@@ -324,15 +321,17 @@ class Driver:
     # --- actions --------------------------------------------------------------------------------
 
     def _table_of_performers(self) -> dict[type, Callable[[Any], None]]:
-        links, in_background = self._links, self._writes.run
+        links, log = self._links, self._log
         return {
             Publish: lambda action: self._send(links.publish, self._timed(action.message)),
             Send: lambda action: self._send(partial(links.send, action.endpoint), action.message),
             SendBack: lambda action: self._send(partial(links.reply, action.link), action.message),
             Listen: lambda action: links.listen(action.endpoints),
             MergeRecords: lambda action: self._merger.take(action.records),
-            Write: lambda action: in_background(self._write, action.instance),
-            Examine: lambda action: self._examinations.run(self._find_out, action.instance),
+            Write: lambda action: run_in(self._writes, log, self._write, action.instance),
+            Examine: lambda action: run_in(
+                self._examinations, log, self._find_out, action.instance
+            ),
             Prepare: lambda action: self._prepare(action.instance),
             Abandon: self._abandon,
             Settle: self._settle,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import KW_ONLY, dataclass, replace
 
 import gevent
 
@@ -21,29 +21,24 @@ from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 
 
+@dataclass(eq=False, repr=False)
 class ClusterMembers:
     """The branches of the cluster, as the node knows them.
 
     ``keep_drained`` saves whether this branch is drained, so that it survives a restart.
     """
 
-    def __init__(
-        self,
-        driver: Driver,
-        *,
-        name: str,
-        records: RecordStore,
-        clock: Clock,
-        keep_drained: Callable[[bool], None],
-    ) -> None:
-        self._driver = driver
-        self._node = driver.node
-        self._cluster = driver.node.cluster
-        self._name = name
-        self._records = records
-        self._clock = clock
-        self._keep_drained = keep_drained
-        self._started_at = clock.monotonic()
+    driver: Driver
+    _: KW_ONLY
+    name: str
+    records: RecordStore
+    clock: Clock
+    keep_drained: Callable[[bool], None]
+
+    def __post_init__(self) -> None:
+        self._node = self.driver.node
+        self._cluster = self.driver.node.cluster
+        self._started_at = self.clock.monotonic()
 
     # --- membership -----------------------------------------------------------------------------
 
@@ -65,14 +60,14 @@ class ClusterMembers:
     def view(self) -> ClusterView:
         statements = self._cluster.statements()
         return ClusterView(
-            name=self._name,
+            name=self.name,
             branch=self._cluster.me,
             digest=f"{self._cluster.table.digest:016x}",
             fenced=self._cluster.fenced,
             branches=tuple(self._info(statement) for statement in statements),
             epochs={
                 statement.branch: sum(
-                    instance.epoch for instance in self._records.instances_owned(statement.branch)
+                    instance.epoch for instance in self.records.instances_owned(statement.branch)
                 )
                 for statement in statements
             },
@@ -87,7 +82,7 @@ class ClusterMembers:
         state = self._cluster.state(owner)
         # An unknown branch has been silent at least since this branch started.
         heard_at = self._cluster.heard_at(owner) or self._started_at
-        age_s = max(0.0, self._clock.monotonic() - heard_at)
+        age_s = max(0.0, self.clock.monotonic() - heard_at)
         status_update = self._cluster.status_update(instance.name)
         is_current = status_update is not None and (status_update.branch, status_update.epoch) == (
             owner,
@@ -111,7 +106,7 @@ class ClusterMembers:
         """Return the status of an instance whose branch is absent, using its last update if any."""
         owner = instance.owner
         state = self._cluster.state(owner)
-        since = self._clock.wall() - (self._clock.monotonic() - self._cluster.state_since(owner))
+        since = self.clock.wall() - (self.clock.monotonic() - self._cluster.state_since(owner))
         why_not = self._node.ownership.why_not_taken_over(instance.name)
         if state is not None:
             fate = f"its branch {owner!r} has {state}"
@@ -142,10 +137,10 @@ class ClusterMembers:
         )
 
     def is_unfenced(self) -> bool:
-        return self._driver.is_unfenced()
+        return self.driver.is_unfenced()
 
     def _info(self, statement: Statement) -> BranchInfo:
-        now, wall = self._clock.monotonic(), self._clock.wall()
+        now, wall = self.clock.monotonic(), self.clock.wall()
         me = statement.branch == self._cluster.me
         since = self._started_at if me else self._cluster.state_since(statement.branch)
         profile = statement.profile
@@ -185,7 +180,7 @@ class ClusterMembers:
         if timeout_s <= 0:
             raise DeadlineExceeded("There was no time left to ask another branch; try again.")
         encoded = calls.encode(dict(arguments))
-        return _outcome(branch, call, self._driver.call(branch, call, encoded, timeout_s=timeout_s))
+        return _outcome(branch, call, self.driver.call(branch, call, encoded, timeout_s=timeout_s))
 
     # --- actions --------------------------------------------------------------------------------
 
@@ -197,7 +192,7 @@ class ClusterMembers:
             DeadlineExceeded: The move has not finished in time. It continues.
         """
         try:
-            why_not = self._driver.take(instance, timeout_s=timeout_s)
+            why_not = self.driver.take(instance, timeout_s=timeout_s)
         except gevent.Timeout:
             raise DeadlineExceeded(
                 f"The worker of {instance.name!r} is not running on {self._cluster.me!r} yet. The "
@@ -208,17 +203,17 @@ class ClusterMembers:
                 f"The worker of {instance.name!r} did not start on {self._cluster.me!r}: "
                 f"{why_not}. The instance stays where it is."
             )
-        return self._records.instance(instance.name) or instance
+        return self.records.instance(instance.name) or instance
 
     def delete(self, branch: BranchId) -> None:
-        self._driver.do(self._node.delete_branch(self._driver.now(), branch))
+        self.driver.do(self._node.delete_branch(self.driver.now(), branch))
 
     def drain(self, drained: bool, *, remembered: bool = True) -> None:
         """Set whether this branch is drained; if ``remembered``, this survives a restart."""
         if remembered:
-            self._keep_drained(drained)
+            self.keep_drained(drained)
         profile: Profile = replace(self._cluster.profile, drained=drained)
-        self._driver.do(self._node.change_profile(self._driver.now(), profile))
+        self.driver.do(self._node.change_profile(self.driver.now(), profile))
 
 
 def _outcome(branch: str, call: str, settled: Settle) -> object:

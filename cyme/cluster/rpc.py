@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from cyme.cluster.background import BackgroundCalls
+from gevent.pool import Pool
+
 from cyme.cluster.codec.calls import decode_arguments, encode, encode_error
 from cyme.cluster.protocol.actions import Perform
 from cyme.errors import NotSupported, Overloaded, Unavailable
-from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
 from cyme.peers.remote import CALLS
 
@@ -22,15 +22,13 @@ class RpcServer:
     whether it was read-only.
     """
 
-    def __init__(
-        self, answer: Callable[[str, bool, bytes, bool], None], clock: Clock, log: RateLimitedLog
-    ) -> None:
+    def __init__(self, answer: Callable[[str, bool, bytes, bool], None], clock: Clock) -> None:
         self._answer = answer
         self._clock = clock
         self._use_cases: Callable[..., object] | None = None
-        self._writes = BackgroundCalls(PERFORMING_MAX, log)
+        self._writes = Pool(PERFORMING_MAX)
         # Reads have their own pool, because they may wait for long and must not delay writes.
-        self._reads = BackgroundCalls(PERFORMING_MAX, log)
+        self._reads = Pool(PERFORMING_MAX)
 
     def begin(self, use_cases: Callable[..., object]) -> None:
         self._use_cases = use_cases
@@ -38,22 +36,22 @@ class RpcServer:
     def finish(self, timeout_s: float) -> None:
         """Refuse further calls, and wait up to ``timeout_s`` for the writes in progress."""
         self._use_cases = None
-        self._writes.join(timeout_s)
+        self._writes.join(timeout=timeout_s)
 
     def stop(self, timeout_s: float) -> None:
-        self._writes.stop(timeout_s)
-        self._reads.stop(timeout_s)
+        self._writes.kill(timeout=timeout_s)
+        self._reads.kill(timeout=timeout_s)
 
     def take(self, asked: Perform) -> None:
         """Begin to perform a call, or answer at once that there are too many."""
         described = CALLS.get(asked.method)
         reads = described is not None and not described.writes
         background = self._reads if reads else self._writes
-        if background.full:
+        if background.full():
             busy = Overloaded("The branch is handling too many calls. Try again.")
             self._answer(asked.call, False, encode_error(busy), reads)
         else:
-            background.run(self._serve, asked, reads)
+            background.spawn(self._serve, asked, reads)
 
     def _serve(self, asked: Perform, reads: bool) -> None:
         try:

@@ -55,21 +55,16 @@ class Proposal(Generic[R]):
         allow_change(caller, self.differing)
 
 
+@dataclass(eq=False, repr=False)
 class Judge:
     """Judges changes against the records of this branch.
 
     ``changed_schedule`` applies changes to a schedule, and raises their faults.
     """
 
-    def __init__(
-        self,
-        records: RecordStore,
-        default_broker: Broker,
-        changed_schedule: Callable[..., Schedule],
-    ) -> None:
-        self._records = records
-        self._default_broker = default_broker
-        self._changed_schedule = changed_schedule
+    _records: RecordStore
+    _default_broker: Broker
+    _changed_schedule: Callable[..., Schedule]
 
     def app(self, before: App, changes: Mapping[str, object], caller: Caller) -> Proposal[App]:
         check_name("app", before.name)

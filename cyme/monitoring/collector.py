@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 import gevent
@@ -68,6 +68,7 @@ TaskFollower = Callable[[SeenTask, TaskEvent], None]
 _Source = tuple[str, tuple[object, ...]]
 
 
+@dataclass(eq=False, repr=False)
 class Collected:
     """The ``EventSink`` of a broker. It keeps one ledger for all listeners of the broker.
 
@@ -75,48 +76,42 @@ class Collected:
         left_at: When this branch stopped listening (monotonic seconds); None while it listens.
     """
 
-    def __init__(
-        self,
-        broker: Broker,
-        clock: Clock,
-        followers: Sequence[TaskFollower],
-        shows_arguments: Callable[[str], bool],
-        secrets_of: Callable[[str], Collection[str]],
-    ) -> None:
-        self.broker = broker
+    broker: Broker
+    clock: Clock
+    followers: Sequence[TaskFollower]
+    shows_arguments: Callable[[str], bool]
+    secrets_of: Callable[[str], Collection[str]]
+
+    def __post_init__(self) -> None:
         self.ledger = TaskLedger()
         self.left_at: float | None = None
-        self.shows_arguments = shows_arguments
-        self._secrets_of = secrets_of
-        self._clock = clock
-        self._followers = followers
         self._is_lost = False
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
-        now = self._clock.wall()
+        now = self.clock.wall()
         for event in map(self._masked, events):
             task = self.ledger.take(event, now)
             if task is not None and isinstance(event, TaskEvent):
-                for follow in self._followers:
+                for follow in self.followers:
                     follow(task, event)
 
     def _masked(self, event: TaskEvent | WorkerEvent) -> TaskEvent | WorkerEvent:
         """Mask the worker's secrets in an exception, which every caller may read."""
         if not isinstance(event, TaskEvent) or not event.exception:
             return event
-        exception = masked_text(event.exception, self._secrets_of(event.node))
+        exception = masked_text(event.exception, self.secrets_of(event.node))
         return structs.replace(event, exception=exception)
 
     def on_shed(self, events: int) -> None:
         self.ledger.shed += events
-        self.ledger.missed_at = self._clock.wall()
+        self.ledger.missed_at = self.clock.wall()
 
     def on_unreadable(self, messages: int) -> None:
         self.ledger.unreadable += messages
 
     def on_connected(self) -> None:
         self._is_lost = False
-        self.ledger.missed_at = self._clock.wall()
+        self.ledger.missed_at = self.clock.wall()
         logger.info("listening to the events of workers on %s", self.broker.masked_url)
 
     def on_lost(self, reason: str) -> None:
@@ -149,25 +144,24 @@ class _Ledgers(Mapping[str, TaskLedger]):
         return sum(1 for _ in self)
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class Collecting(PeriodicTask):
     """Keeps the ledgers of the brokers for which this branch is the event leader.
 
-    Args:
+    Attributes:
         followers: Called with each task event and the updated task.
     """
 
-    def __init__(
-        self,
-        *,
-        listener_of: ListenerOf,
-        records: RecordStore,
-        peers: Peers,
-        clock: Clock,
-        default_broker: Broker,
-        followers: Sequence[TaskFollower],
-        shows_arguments: Callable[[str], bool],
-        secrets_of: Callable[[str], Collection[str]],
-    ) -> None:
+    listener_of: ListenerOf
+    records: RecordStore
+    peers: Peers
+    clock: Clock
+    default_broker: Broker
+    followers: Sequence[TaskFollower]
+    shows_arguments: Callable[[str], bool]
+    secrets_of: Callable[[str], Collection[str]]
+
+    def __post_init__(self) -> None:
         super().__init__(
             self.judge,
             period_s=self._soon_s,
@@ -175,14 +169,6 @@ class Collecting(PeriodicTask):
             is_due=True,
             gather_s=SETTLE_S,
         )
-        self._listener_of = listener_of
-        self._records = records
-        self._peers = peers
-        self._clock = clock
-        self._default_broker = default_broker
-        self._followers = followers
-        self._shows_arguments = shows_arguments
-        self._secrets_of = secrets_of
         self._collected: dict[str, Collected] = {}
         self._listeners: dict[_Source, tuple[Broker, Part]] = {}
         self._seen_collecting: dict[BranchId, float] = {}
@@ -190,9 +176,9 @@ class Collecting(PeriodicTask):
         self._owners: Mapping[str, frozenset[BranchId]] = {}
         self._is_outdated = True
         self._applications: list[Application | None] = []
-        self._changed_at = clock.monotonic()
-        self._forgot_at = clock.monotonic()
-        records.listen(self._on_records)  # callers ask for the leader even before the start
+        self._changed_at = self.clock.monotonic()
+        self._forgot_at = self.clock.monotonic()
+        self.records.listen(self._on_records)  # callers ask for the leader even before the start
 
     # --- lifecycle ------------------------------------------------------------------------------
 
@@ -203,7 +189,7 @@ class Collecting(PeriodicTask):
 
     def _on_records(self, _records: Sequence[Record], _here: bool) -> None:
         self._is_outdated = True
-        self._changed_at = self._clock.monotonic()
+        self._changed_at = self.clock.monotonic()
         self.wake()
 
     def _soon_s(self) -> float:
@@ -216,7 +202,7 @@ class Collecting(PeriodicTask):
 
     def _is_reading(self) -> bool:
         """Return whether a changed application is being read, so its broker is not known yet."""
-        return None in self._applications and self._clock.monotonic() < self._changed_at + READ_S
+        return None in self._applications and self.clock.monotonic() < self._changed_at + READ_S
 
     # --- event leaders --------------------------------------------------------------------------
 
@@ -234,31 +220,29 @@ class Collecting(PeriodicTask):
 
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
-        key = self._records.namespace_of(key)
-        return leader_of(key, self._peers.infos(), self._owners.get(key, frozenset()))
+        key = self.records.namespace_of(key)
+        return leader_of(key, self.peers.infos(), self._owners.get(key, frozenset()))
 
     def _refresh(self) -> None:
         if self._is_outdated:
             self._is_outdated = False
             self._brokers, self._owners = brokers_in_use(
-                self._records.apps(),
-                self._records.instances(),
-                self._default_broker,
-                self._records.application,
+                self.records.apps(),
+                self.records.instances(),
+                self.default_broker,
+                self.records.application,
             )
 
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
         loaded = [
-            self._records.application(app.spec)
-            for app in self._records.apps()
-            if app.spec.celery_app
+            self.records.application(app.spec) for app in self.records.apps() if app.spec.celery_app
         ]
         if list(map(id, loaded)) != list(map(id, self._applications)):
             # An application was loaded, and may name another broker than the assumed one.
             self._applications, self._is_outdated = loaded, True
         self._refresh()
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         mine: dict[_Source, Broker] = {}
         for (key, _), broker in self._by_namespace():
             branch = self._leader(key)
@@ -269,7 +253,7 @@ class Collecting(PeriodicTask):
             is_better = source not in mine or (
                 mine[source].options == PLAIN and broker_key(broker) == broker_key(mine[source])
             )
-            if branch == self._records.branch_id and is_better:
+            if branch == self.records.branch_id and is_better:
                 mine[source] = broker
         for source in list(mine)[LISTENERS_MAX:]:
             del mine[source]
@@ -285,7 +269,7 @@ class Collecting(PeriodicTask):
 
         If a broker has nodes, the URL also lists the other names, so it works while one is down.
         """
-        namespace_of = self._records.namespace_of
+        namespace_of = self.records.namespace_of
         others = [
             ((namespace_of(key), options), broker)
             for (key, options), broker in self._brokers.items()
@@ -306,12 +290,10 @@ class Collecting(PeriodicTask):
     def _listen(self, source: _Source, broker: Broker) -> None:
         collected = self._collected.setdefault(
             source[0],
-            Collected(
-                broker, self._clock, self._followers, self._shows_arguments, self._secrets_of
-            ),
+            Collected(broker, self.clock, self.followers, self.shows_arguments, self.secrets_of),
         )
         collected.broker = broker
-        listener = self._listener_of(broker, collected)
+        listener = self.listener_of(broker, collected)
         self._listeners[source] = broker, listener
         listener.start()
 
@@ -335,13 +317,13 @@ class Collecting(PeriodicTask):
         if now - self._forgot_at >= FORGET_S:
             self._forgot_at = now
             for each in self._collected.values():
-                each.ledger.forget(self._clock.wall())
+                each.ledger.forget(self.clock.wall())
 
     # --- ledgers --------------------------------------------------------------------------------
 
     def ledgers(self) -> Mapping[str, TaskLedger]:
         ledgers = {key: each.ledger for key, each in self._collected.items()}
-        return _Ledgers(ledgers, self._records.namespace_of)
+        return _Ledgers(ledgers, self.records.namespace_of)
 
     def listening(self) -> frozenset[str]:
         """Return the keys of the brokers that this branch listens to now."""
@@ -349,7 +331,7 @@ class Collecting(PeriodicTask):
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
-        if collected := self._collected.get(self._records.namespace_of(key)):
+        if collected := self._collected.get(self.records.namespace_of(key)):
             collected.take([event])
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any, Final
 
 from cyme.errors import CymeError
@@ -41,38 +42,30 @@ _NOBODY: Final = TaskHolders(uptime_s=None)
 LateTasks = Callable[[str, frozenset[str]], Collection[str]]
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class LostTasks(PeriodicTask):
     """Finds the tasks that a worker left behind when it ended."""
 
-    def __init__(
-        self,
-        *,
-        collecting: Collecting,
-        records: RecordStore,
-        members: Members,
-        peers: Peers,
-        clock: Clock,
-        workers: LocalWorkers,
-        late_tasks: LateTasks,
-    ) -> None:
+    collecting: Collecting
+    records: RecordStore
+    members: Members
+    peers: Peers
+    clock: Clock
+    workers: LocalWorkers
+    late_tasks: LateTasks
+
+    def __post_init__(self) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for lost tasks")
-        self._collecting = collecting
-        self._records = records
-        self._members = members
-        self._clock = clock
-        self._peers = peers
-        self._workers = workers
-        self._late_tasks = late_tasks
-        peers.serve(workers)
+        self.peers.serve(self.workers)
 
     def poll(self) -> None:
         """Check once, and record the outcome of the tasks whose worker has ended."""
-        for key, ledger in self._collecting.ledgers().items():
-            if key in self._collecting.listening():
+        for key, ledger in self.collecting.ledgers().items():
+            if key in self.collecting.listening():
                 self._poll(key, ledger)
 
     def _poll(self, key: str, ledger: TaskLedger) -> None:
-        now = self._clock.wall()
+        now = self.clock.wall()
         quiet = [task for task in ledger.recents.held() if now - task.heard_at > QUIET_S]
         holders = self._holders({task.worker for task in quiet})
         listed = {uuid for each in holders.values() for uuid in each.listed}
@@ -97,7 +90,7 @@ class LostTasks(PeriodicTask):
             if task.heard_at < ledger.missed_at:
                 ledger.recents.forget(task.uuid)
             else:
-                self._collecting.enter(key, end_of(task, now, acks_late=task.uuid in late))
+                self.collecting.enter(key, end_of(task, now, acks_late=task.uuid in late))
 
     def _late(self, tasks: Sequence[SeenTask]) -> Collection[str]:
         """Return the ids of the tasks that are acknowledged only when they are done."""
@@ -105,11 +98,11 @@ class LostTasks(PeriodicTask):
         for task in tasks:
             if task.kind is TaskEventKind.STARTED and (app := self._app_of(task)):
                 by_app[app].add(task.name)
-        late = {app: self._late_tasks(app, frozenset(names)) for app, names in by_app.items()}
+        late = {app: self.late_tasks(app, frozenset(names)) for app, names in by_app.items()}
         return {task.uuid for task in tasks if task.name in late.get(self._app_of(task), ())}
 
     def _record_of(self, task: SeenTask) -> Instance | None:
-        return self._records.instance_or_tombstone(task.worker.partition("@")[0])
+        return self.records.instance_or_tombstone(task.worker.partition("@")[0])
 
     def _app_of(self, task: SeenTask) -> str:
         record = self._record_of(task)
@@ -117,7 +110,7 @@ class LostTasks(PeriodicTask):
 
     def _pids_of(self, task: SeenTask) -> Collection[int]:
         record = self._record_of(task)
-        return self._members.pids(record) if record is not None else ()
+        return self.members.pids(record) if record is not None else ()
 
     def _holders(self, nodes: set[str]) -> Mapping[str, TaskHolders]:
         """Return which tasks workers may have, by node name. Unknown workers are left out.
@@ -128,7 +121,7 @@ class LostTasks(PeriodicTask):
         found: dict[str, TaskHolders] = {}
         for node in nodes:
             name, _, branch = node.rpartition("@")
-            record, info = self._records.instance_or_tombstone(name), self._members.info(branch)
+            record, info = self.records.instance_or_tombstone(name), self.members.info(branch)
             if record is None or info is None:
                 continue
             if info.state is BranchState.ALIVE:
@@ -138,9 +131,9 @@ class LostTasks(PeriodicTask):
                 found[node] = _NOBODY
         for branch, names in by_branch.items():
             with suppress(CymeError):  # the next round asks again
-                holders = self._peers.ask(
+                holders = self.peers.ask(
                     branch,
-                    self._workers.task_holders_here,
+                    self.workers.task_holders_here,
                     self._ask_old_branch,
                     instances=tuple(sorted(names)),
                     timeout_s=CALL_TIMEOUT_S,
@@ -149,5 +142,5 @@ class LostTasks(PeriodicTask):
         return found
 
     def _ask_old_branch(self, branch: BranchId, **arguments: Any) -> Mapping[str, TaskHolders]:
-        uptimes = self._peers.ask(branch, self._workers.uptimes_here, **arguments)
+        uptimes = self.peers.ask(branch, self.workers.uptimes_here, **arguments)
         return {name: TaskHolders(uptime_s) for name, uptime_s in uptimes.items()}

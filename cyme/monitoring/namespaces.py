@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -32,28 +33,23 @@ NAMES_MAX: Final = 64
 _LOOPBACK: Final = ("localhost", "127.", "::1")
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class Namespaces(PeriodicTask):
     """Keeps the namespace of each broker's key.
 
-    Args:
+    Attributes:
         identify: Returns an id for each broker that answers. It is the same within a namespace.
     """
 
-    def __init__(
-        self,
-        *,
-        identify: Callable[[Sequence[Broker]], Mapping[Broker, str]],
-        records: RecordStore,
-        clock: Clock,
-        default_broker: Broker,
-    ) -> None:
+    identify: Callable[[Sequence[Broker]], Mapping[Broker, str]]
+    records: RecordStore
+    clock: Clock
+    default_broker: Broker
+
+    def __post_init__(self) -> None:
         super().__init__(
             self.look, period_s=LOOK_S, what="comparing brokers", is_due=True, gather_s=SETTLE_S
         )
-        self._identify = identify
-        self._records = records
-        self._clock = clock
-        self._default_broker = default_broker
         self._loaded: list[object] | None = None  # None after records have changed
         self._brokers: Mapping[str, Broker] = {}
         self._ask_at = 0.0
@@ -62,7 +58,7 @@ class Namespaces(PeriodicTask):
         self._namespaces: Mapping[str, str] = {}
 
     def start(self) -> None:
-        self._records.listen(self._on_records)
+        self.records.listen(self._on_records)
         super().start()
 
     def namespace_of(self, key: str) -> str:
@@ -77,7 +73,7 @@ class Namespaces(PeriodicTask):
     def look(self) -> None:
         """Ask the brokers if there are new names, or if the last answers are old."""
         self._refresh()
-        if self._clock.monotonic() >= self._ask_at:
+        if self.clock.monotonic() >= self._ask_at:
             self._ask()
         self._namespaces = {
             key: min(used, key=self._rank)
@@ -87,14 +83,12 @@ class Namespaces(PeriodicTask):
         }
 
     def _refresh(self) -> None:
-        apps, lookup = self._records.apps(), self._records.application
+        apps, lookup = self.records.apps(), self.records.application
         known: list[object] = [lookup(app.spec) for app in apps if app.spec.celery_app]
         if self._loaded is not None and list(map(id, known)) == list(map(id, self._loaded)):
             return
         self._loaded = known
-        in_use, owners = brokers_in_use(
-            apps, self._records.instances(), self._default_broker, lookup
-        )
+        in_use, owners = brokers_in_use(apps, self.records.instances(), self.default_broker, lookup)
         brokers = {key: broker for (key, _), broker in in_use.items()}
         if brokers != self._brokers:
             self._ask_at = 0.0
@@ -108,7 +102,7 @@ class Namespaces(PeriodicTask):
         groups: list[frozenset[str]] = []
         pause_s = AGAIN_S
         for keys in (each for each in alike.values() if len(each) > 1):
-            words = self._identify(list(keys)[:NAMES_MAX])
+            words = self.identify(list(keys)[:NAMES_MAX])
             silent = {key for broker, key in keys.items() if broker not in words}
             pause_s = UNANSWERED_S if silent else pause_s
             for word in set(words.values()):
@@ -118,7 +112,7 @@ class Namespaces(PeriodicTask):
                 groups.append(group.union(*before))
                 silent -= groups[-1]
             groups += [each for each in self._groups if each <= silent]
-        self._groups, self._ask_at = groups, self._clock.monotonic() + pause_s
+        self._groups, self._ask_at = groups, self.clock.monotonic() + pause_s
 
     def _rank(self, key: str) -> tuple[bool, bool, str]:
         """Order a namespace's names so that the branch that leads the first can reach them all.

@@ -6,10 +6,11 @@ as long as the diagnosis needs them.
 
 from __future__ import annotations
 
-from collections import OrderedDict, deque
+from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
+from cyme.models.latest import Latest
 from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
 from cyme.monitoring.recent_tasks import SeenTask
 
@@ -68,8 +69,8 @@ class Outcomes:
     """
 
     def __init__(self) -> None:
-        self.by_name: OrderedDict[str, NameOutcomes] = OrderedDict()
-        self.not_run: OrderedDict[str, SeenTask] = OrderedDict()
+        self.by_name: Latest[str, NameOutcomes] = Latest(NAMES_MAX)
+        self.not_run: Latest[str, SeenTask] = Latest(NOT_RUN_MAX)
 
     def take(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
         """Record an event of a task."""
@@ -78,8 +79,6 @@ class Outcomes:
         self.not_run.pop(task.uuid, None)
         if task.is_over and (is_refused or is_broken or task.exception == EXPIRED):
             self.not_run[task.uuid] = task
-            if len(self.not_run) > NOT_RUN_MAX:
-                self.not_run.popitem(last=False)
         if task.name and not is_refused:
             self._count(task, kind, now)
 
@@ -110,6 +109,4 @@ class Outcomes:
             self.by_name.move_to_end(name)
         else:
             self.by_name[name] = NameOutcomes()
-            if len(self.by_name) > NAMES_MAX:
-                self.by_name.popitem(last=False)
         return self.by_name[name]

@@ -6,7 +6,7 @@ A broker that hangs delays only the callers that ask for its queues.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Final
 
 from gevent.event import Event as Signalled
@@ -57,29 +57,24 @@ class _Watched:
     history: QueueHistory = field(default_factory=QueueHistory)
 
 
+@dataclass(eq=False, repr=False)
 class BrokerQueuePoller(PeriodicTask):
     """The queues of one broker."""
 
-    def __init__(
-        self,
-        broker: Broker,
-        probe: QueueProbe,
-        *,
-        clock: Clock,
-        consumption: Callable[[BrokerQueues], Mapping[str, Consumption]],
-        reserved: Callable[[BrokerQueues], Mapping[str, int]],
-    ) -> None:
+    broker: Broker
+    probe: QueueProbe
+    _: KW_ONLY
+    clock: Clock
+    consumption: Callable[[BrokerQueues], Mapping[str, Consumption]]
+    reserved: Callable[[BrokerQueues], Mapping[str, int]]
+
+    def __post_init__(self) -> None:
         super().__init__(
             self._poll_if_due,
             period_s=lambda: max(0.1, self._due_s()),
-            what=f"looking at the queues of {broker.masked_url}",
+            what=f"looking at the queues of {self.broker.masked_url}",
             is_due=True,
         )
-        self.broker = broker
-        self.probe = probe
-        self._clock = clock
-        self._consumption = consumption
-        self._reserved = reserved
         self._is_busy = False
         self._is_asked = False
         #: Set unless a request waits for its poll.
@@ -109,7 +104,7 @@ class BrokerQueuePoller(PeriodicTask):
 
     def want(self) -> None:
         """Poll now unless the last poll is fresh, and poll more often for a while."""
-        now = self._wanted_at = self._clock.monotonic()
+        now = self._wanted_at = self.clock.monotonic()
         has_new = any(name not in self._known for name in self._watched_names())
         if has_new or now - self._observed_at >= FRESH_S:
             self._is_asked = True
@@ -118,7 +113,7 @@ class BrokerQueuePoller(PeriodicTask):
 
     def rows(self) -> Iterable[QueueVitals]:
         """Return the results of the last poll, with a row for each app that knows a queue."""
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         for number, (name, apps) in enumerate(self.queues.queues.items()):
             why = _NOT_YET if number < QUEUES_MAX else _TOO_MANY
             known = self._known.get(name) or _Watched(self._unseen(name, why))
@@ -136,7 +131,7 @@ class BrokerQueuePoller(PeriodicTask):
         self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float
     ) -> QueueVitals:
         statuses = self._statuses([queue], timeout_s)
-        self._note(statuses, self._reserved(self.queues) if with_reserved else None)
+        self._note(statuses, self.reserved(self.queues) if with_reserved else None)
         return replace(self._known[queue].row, app=app, age_s=0.0)
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
@@ -160,7 +155,7 @@ class BrokerQueuePoller(PeriodicTask):
                 self.looked.set()
 
     def _due_s(self) -> float:
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         period_s = BUSY_PERIOD_S if self._is_busy else IDLE_PERIOD_S
         if now - self._wanted_at < WANTED_S:
             period_s = WANTED_PERIOD_S
@@ -168,7 +163,7 @@ class BrokerQueuePoller(PeriodicTask):
 
     def poll(self) -> None:
         """Poll all queues. A queue that cannot be read gets an error."""
-        self._observed_at = self._clock.monotonic()
+        self._observed_at = self.clock.monotonic()
         self._look_at(self._watched_names())
 
     def _watched_names(self) -> list[str]:
@@ -185,7 +180,7 @@ class BrokerQueuePoller(PeriodicTask):
             error = exc.detail
         self._note(
             {name: statuses.get(name) or QueueStatus(error=error) for name in names},
-            self._reserved(self.queues) if statuses else None,
+            self.reserved(self.queues) if statuses else None,
         )
 
     def _statuses(self, names: list[str], timeout_s: float) -> Mapping[str, QueueStatus]:
@@ -202,8 +197,8 @@ class BrokerQueuePoller(PeriodicTask):
         self, statuses: Mapping[str, QueueStatus], reserved: Mapping[str, int] | None
     ) -> None:
         """Record a poll. Without ``reserved``, the counts of the previous poll stay."""
-        consumption = self._consumption(self.queues)
-        now, wall = self._clock.monotonic(), self._clock.wall()
+        consumption = self.consumption(self.queues)
+        now, wall = self.clock.monotonic(), self.clock.wall()
         for name, observed in statuses.items():
             row = self._unseen(name, observed.error)
             known = self._known.setdefault(name, _Watched(row))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
@@ -57,26 +58,35 @@ STOP_S: Final = 2.0
 _CONSUMING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 
+def brokers_and_queues(
+    records: RecordStore, default: Broker
+) -> tuple[Mapping[Access, Broker], Mapping[Access, BrokerQueues]]:
+    """Return the brokers that the records use, and the queues on each."""
+    apps, instances, lookup = records.apps(), records.instances(), records.application
+    brokers, _ = brokers_in_use(apps, instances, default, lookup)
+    declared = (queue for app in apps for queue in records.queues_of(app.name))
+    return brokers, queues_by_broker(apps, declared, instances, default, lookup)
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
 class QueueMonitor(PeriodicTask):
     """Watches queues and reports their figures.
 
-    Args:
+    Attributes:
         ledgers: Returns the ledgers of task events, by the keys of their brokers.
         inspections: Asks workers for their reserved tasks; without it, only events count.
     """
 
-    def __init__(
-        self,
-        *,
-        probe_of: ProbeOf,
-        records: RecordStore,
-        leads: Callable[[Broker], bool],
-        clock: Clock,
-        default_broker: Broker,
-        state_of: Callable[[Instance], InstanceState],
-        ledgers: Callable[[], Mapping[str, TaskLedger]] = dict,
-        inspections: Inspections | None = None,
-    ) -> None:
+    probe_of: ProbeOf
+    records: RecordStore
+    leads: Callable[[Broker], bool]
+    clock: Clock
+    default_broker: Broker
+    state_of: Callable[[Instance], InstanceState]
+    ledgers: Callable[[], Mapping[str, TaskLedger]] = dict
+    inspections: Inspections | None = None
+
+    def __post_init__(self) -> None:
         super().__init__(
             self.judge,
             period_s=JUDGE_S,
@@ -84,20 +94,12 @@ class QueueMonitor(PeriodicTask):
             is_due=True,
             gather_s=GATHER_S,
         )
-        self._probe_of = probe_of
-        self._records = records
-        self._leads = leads
-        self._clock = clock
-        self._default_broker = default_broker
-        self._state_of = state_of
-        self._ledgers = ledgers
-        self._inspections = inspections
         self._watched: dict[Access, BrokerQueuePoller] = {}
 
     # --- lifecycle ------------------------------------------------------------------------------
 
     def start(self) -> None:
-        self._records.listen(self._on_records)
+        self.records.listen(self._on_records)
         super().start()
 
     def stop(self, timeout_s: float) -> None:
@@ -112,19 +114,10 @@ class QueueMonitor(PeriodicTask):
 
     def judge(self) -> None:
         """Start watching the brokers that this branch leads, and stop watching the others."""
-        apps, instances, lookup = (
-            self._records.apps(),
-            self._records.instances(),
-            self._records.application,
-        )
-        brokers, _ = brokers_in_use(apps, instances, self._default_broker, lookup)
-        declared = (queue for app in apps for queue in self._records.queues_of(app.name))
-        queues = with_all_consumers(
-            queues_by_broker(apps, declared, instances, self._default_broker, lookup),
-            self._records.namespace_of,
-        )
+        brokers, queues = brokers_and_queues(self.records, self.default_broker)
+        queues = with_all_consumers(queues, self.records.namespace_of)
         filled = (access for access, plan in queues.items() if plan.queues)
-        mine = [access for access in filled if self._leads(brokers[access])][:BROKERS_MAX]
+        mine = [access for access in filled if self.leads(brokers[access])][:BROKERS_MAX]
         for access, watched in list(self._watched.items()):
             if access not in mine or watched.broker != brokers[access]:
                 del self._watched[access]
@@ -134,21 +127,21 @@ class QueueMonitor(PeriodicTask):
                 self._watched[access] = self._new(access[0], brokers[access])
                 self._watched[access].start()
             self._watched[access].plan(
-                queues[access], is_busy=self._ledger(access[0]).is_busy(self._clock.wall())
+                queues[access], is_busy=self._ledger(access[0]).is_busy(self.clock.wall())
             )
 
     def _new(self, key: str, broker: Broker) -> BrokerQueuePoller:
-        counter = ReservedCounter(broker, self._inspections, self._clock)
+        counter = ReservedCounter(broker, self.inspections, self.clock)
         return BrokerQueuePoller(
             broker,
-            self._probe_of(broker),
-            clock=self._clock,
+            self.probe_of(broker),
+            clock=self.clock,
             consumption=lambda queues: self._consumption(key, queues),
             reserved=lambda queues: counter.count(self._by_node(queues), self._ledger(key)),
         )
 
     def _ledger(self, key: str) -> TaskLedger:
-        return self._ledgers().get(key) or TaskLedger()
+        return self.ledgers().get(key) or TaskLedger()
 
     # --- requests -------------------------------------------------------------------------------
 
@@ -238,14 +231,14 @@ class QueueMonitor(PeriodicTask):
         """Return the queues of each worker that runs."""
         by_node: dict[str, frozenset[str]] = {}
         for name, consumed in queues.consumers.items():
-            instance = self._records.instance(name)
-            if instance is not None and self._state_of(instance) in _CONSUMING:
+            instance = self.records.instance(name)
+            if instance is not None and self.state_of(instance) in _CONSUMING:
                 by_node[node_name(name, instance.owner)] = consumed
         return by_node
 
     def _consumption(self, key: str, queues: BrokerQueues) -> Mapping[str, Consumption]:
         """Return which workers consume from each queue, and what they took from it."""
         by_node, ledger = self._by_node(queues), self._ledger(key)
-        heard = {each.node for each in ledger.workers(self._clock.wall()) if each.is_heard}
+        heard = {each.node for each in ledger.workers(self.clock.wall()) if each.is_heard}
         counts, unplaced = ledger.counts(), ledger.unplaced()
         return consumption_of(queues.queues, by_node, counts, unplaced, heard)

@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 from cyme.brokers.keys import broker_key, queues_at
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker, Instance
-from cyme.monitoring.leader import brokers_in_use
-from cyme.monitoring.queue_plan import queues_by_broker
+from cyme.monitoring.queues import brokers_and_queues
 from cyme.store.records import RecordStore
 
 
@@ -44,17 +43,14 @@ class BrokerPlan:
 
 def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[BrokerPlan]:
     """Return a plan for each broker that has a queue or an instance."""
-    apps, instances, lookup = records.apps(), records.instances(), records.application
-    brokers, _ = brokers_in_use(apps, instances, default_broker, lookup)
-    declared = (queue for app in apps for queue in records.queues_of(app.name))
-    by_name: Mapping[str, Instance] = {each.name: each for each in instances}
+    brokers, found = brokers_and_queues(records, default_broker)
+    by_name: Mapping[str, Instance] = {each.name: each for each in records.instances()}
     tasks: Mapping[str, Set[str]] = {
         app.name: frozenset(loaded.tasks)
-        for app in apps
-        if (loaded := lookup(app.spec)) is not None
+        for app in records.apps()
+        if (loaded := records.application(app.spec)) is not None
     }
     plans: dict[object, BrokerPlan] = {}
-    found = queues_by_broker(apps, declared, instances, default_broker, lookup)
     for access, queues in found.items():
         broker = brokers.get(access, default_broker)
         plan = plans.setdefault(

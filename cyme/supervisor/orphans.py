@@ -74,45 +74,37 @@ class _OrphanSearch:
     asked: Mapping[str, float] = field(default_factory=dict)  # when each was asked to stop
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class OrphanWorkers(PeriodicTask):
     """Looks for orphan workers, and ends them on the brokers of which this branch is the leader."""
 
-    def __init__(
-        self,
-        *,
-        records: RecordStore,
-        members: Members,
-        brokers: Brokers,
-        journal: Journal,
-        clock: Clock,
-        default_broker: Broker,
-        leader_of: Callable[[Broker], BranchId | None],
-    ) -> None:
+    records: RecordStore
+    members: Members
+    brokers: Brokers
+    journal: Journal
+    clock: Clock
+    default_broker: Broker
+    leader_of: Callable[[Broker], BranchId | None]
+
+    def __post_init__(self) -> None:
         super().__init__(self.observe, period_s=PERIOD_S, what="ending orphan workers")
-        self._records = records
-        self._members = members
-        self._brokers = brokers
-        self._journal = journal
-        self._clock = clock
-        self._default_broker = default_broker
-        self._leader_of = leader_of
         self._searches: dict[Broker, _OrphanSearch] = {}
         self._orphans: Sequence[Orphan] = ()
         self._branches: tuple[Sequence[BranchId], ...] = ()  # the inputs of that result
         self._is_outdated = True
         self._named: set[BranchId] = set()  # branches that only records name
         self._pids: dict[str, tuple[int, ...]] = {}  # of workers, as their branches reported
-        records.listen(self._on_records)
+        self.records.listen(self._on_records)
 
     def _on_records(self, _records: Sequence[Record], _here: bool) -> None:
         self._is_outdated = True
 
     def observe(self) -> None:
-        gone = self._members.gone()
+        gone = self.members.gone()
         self._record_processes(gone)
-        if not self._members.is_unfenced():
+        if not self.members.is_unfenced():
             return
-        branches = (self._members.ids(), gone)
+        branches = (self.members.ids(), gone)
         if self._is_outdated or branches != self._branches:
             self._is_outdated, self._branches = False, branches
             self._orphans = self._possible(*branches)
@@ -122,7 +114,7 @@ class OrphanWorkers(PeriodicTask):
             found.setdefault(self._broker_of(orphan.instance), []).append(orphan)
         self._searches = {broker: self._searches.get(broker, _OrphanSearch()) for broker in found}
         for broker, those in found.items():
-            if self._leader_of(broker) == self._records.branch_id:
+            if self.leader_of(broker) == self.records.branch_id:
                 self._search(broker, {orphan.node: orphan for orphan in those})
 
     def _record_processes(self, gone: Sequence[BranchId]) -> None:
@@ -133,13 +125,13 @@ class OrphanWorkers(PeriodicTask):
         if len(self._pids) > PIDS_MAX:
             self._pids.clear()
         for branch in gone:
-            for instance in self._records.instances_owned(branch):
-                if pids := self._members.pids(instance):
+            for instance in self.records.instances_owned(branch):
+                if pids := self.members.pids(instance):
                     self._pids[node_name(instance.name, branch)] = pids
 
     def _possible(self, known: Sequence[BranchId], gone: Sequence[BranchId]) -> Sequence[Orphan]:
         instances = []
-        for count, record in enumerate(self._records.records(), start=1):
+        for count, record in enumerate(self.records.records(), start=1):
             if isinstance(record, Instance):
                 instances.append(record)
                 self._named.update((record.owner, record.home))
@@ -150,11 +142,11 @@ class OrphanWorkers(PeriodicTask):
         return tuple(islice(orphans(instances, sorted({*gone, *self._named})), ORPHANS_MAX))
 
     def _broker_of(self, instance: Instance) -> Broker:
-        app = self._records.app_or_tombstone(instance.app)
-        return broker_of(instance, app, self._default_broker, self._records.application)
+        app = self.records.app_or_tombstone(instance.app)
+        return broker_of(instance, app, self.default_broker, self.records.application)
 
     def _search(self, broker: Broker, those: Mapping[str, Orphan]) -> None:
-        search, now = self._searches[broker], self._clock.monotonic()
+        search, now = self._searches[broker], self.clock.monotonic()
         if search.nodes != those.keys():
             # Orphans arise when a branch goes away or an owner changes, so search at once.
             search.nodes, search.pause_s, search.due = frozenset(those), PAUSE_S, now
@@ -174,7 +166,7 @@ class OrphanWorkers(PeriodicTask):
     def _answering(self, broker: Broker, nodes: Sequence[str]) -> Iterator[str]:
         """Yield the nodes that answer; a broker that is away is asked another time."""
         try:
-            control = self._brokers.control(broker)
+            control = self.brokers.control(broker)
             for first in range(0, len(nodes), ASKED_MAX):
                 some = nodes[first : first + ASKED_MAX]
                 yield from control.poll(some, with_limits=False, timeout_s=POLL_TIMEOUT_S)
@@ -186,7 +178,7 @@ class OrphanWorkers(PeriodicTask):
         if node not in self._pids:
             return True
         try:
-            stats = self._brokers.control(broker).stats(node, timeout_s=POLL_TIMEOUT_S)
+            stats = self.brokers.control(broker).stats(node, timeout_s=POLL_TIMEOUT_S)
         except CymeError as exc:
             logger.info("cannot find out whether %s is an orphan: %s", node, exc.detail)
             return False
@@ -200,12 +192,12 @@ class OrphanWorkers(PeriodicTask):
         if not nodes:
             return
         try:
-            self._brokers.control(broker).shutdown(nodes, timeout_s=COMMAND_TIMEOUT_S)
+            self.brokers.control(broker).shutdown(nodes, timeout_s=COMMAND_TIMEOUT_S)
         except CymeError as exc:
             logger.warning("orphan workers could not be stopped: %s", exc.detail)
             return
         for orphan in those:
-            self._journal.record(
+            self.journal.record(
                 "instance.orphan-ended",
                 f"its worker {orphan.node} was asked to finish its tasks and stop: {orphan.why}, "
                 f"and the worker's branch {orphan.branch!r} is gone",

@@ -83,10 +83,6 @@ class FakeSupervisor:
     def restart(self, instance: str) -> None:
         self.restarted.append(instance)
 
-    def take_turn(self, app: str, instance: str, *, leave: bool) -> str:
-        """Grant every turn."""
-        return ""
-
     def limit_stop(self, instance: str, within_s: float) -> bool:
         self.limited.append((instance, within_s))
         return True

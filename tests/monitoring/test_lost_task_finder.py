@@ -107,7 +107,7 @@ def test_what_a_worker_reports_while_its_application_is_asked_counts(town, monke
         listening.listeners.tell(BROKER, task_event("succeeded", after_s=0.5))
         return ()
 
-    monkeypatch.setattr(finder, "_late_tasks", late_tasks)
+    monkeypatch.setattr(finder, "late_tasks", late_tasks)
     assert polled(listening) == ["SUCCESS"]
 
 

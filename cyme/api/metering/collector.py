@@ -11,6 +11,7 @@ from __future__ import annotations
 import platform
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
@@ -78,51 +79,44 @@ class _Samples(list["Sample"]):
         return cooperatively(super().__iter__(), SAMPLES_PER_BATCH)
 
 
+@dataclass(eq=False, repr=False)
 class MetricsCollector:
     """Gathers the metrics of a branch."""
 
-    def __init__(
-        self,
-        service: Service,
-        meter: Meter,
-        authenticator: Authenticator,
-        streams: Broadcaster,
-        measures: Callable[[], BranchMeasures],
-    ) -> None:
-        self._service = service
-        self._meter = meter
-        self._authenticator = authenticator
-        self._streams = streams
-        self._measures = measures
+    service: Service
+    meter: Meter
+    authenticator: Authenticator
+    streams: Broadcaster
+    measures: Callable[[], BranchMeasures]
 
     def collect(self) -> Iterator[Family]:
-        figures = self._service.vitals.figures()
-        measures = self._measures()
-        collecting = self._service.telemetry.collecting
+        figures = self.service.vitals.figures()
+        measures = self.measures()
+        collecting = self.service.telemetry.collecting
         ledgers, listening = collecting.ledgers(), collecting.listening()
         for families in (
             _of_branch(figures, measures),
             self._of_http(),
             _of_cluster(figures, measures),
             _of_database(measures),
-            _of_queues(figures.queues, self._service.parts.records.namespace_of),
-            _of_scaling(self._service),
-            _of_limits(self._service),
+            _of_queues(figures.queues, self.service.parts.records.namespace_of),
+            _of_scaling(self.service),
+            _of_limits(self.service),
             _of_schedules(measures),
-            _of_tasks(ledgers, listening, self._service.events.now(), self._service),
+            _of_tasks(ledgers, listening, self.service.events.now(), self.service),
         ):
             for family in cooperatively(families, 1):
                 family.samples = _Samples(family.samples)
                 yield family
 
     def _of_http(self) -> Iterator[Family]:
-        yield _family("cyme_http_requests_total", self._meter.requests.items())
+        yield _family("cyme_http_requests_total", self.meter.requests.items())
         yield _histogram(
             "cyme_http_request_seconds",
-            [((route,), each) for route, each in self._meter.durations.items()],
+            [((route,), each) for route, each in self.meter.durations.items()],
         )
-        yield _single("cyme_http_token_failures_total", self._authenticator.unknown_tokens)
-        yield _single("cyme_event_streams", self._streams.listeners)
+        yield _single("cyme_http_token_failures_total", self.authenticator.unknown_tokens)
+        yield _single("cyme_event_streams", self.streams.listeners)
 
 
 # --- metrics by subject --------------------------------------------------------------------------

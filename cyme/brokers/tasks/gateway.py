@@ -15,6 +15,7 @@ import logging
 import os
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
@@ -57,28 +58,23 @@ logger = logging.getLogger(__name__)
 PRUNE_PERIOD_S = 300.0
 
 
+@dataclass(eq=False, repr=False)
 class CeleryTaskGateway:
     """The ``TaskGateway`` port, on Celery's task messages and result backends.
 
-    Args:
+    Attributes:
         branch_id: The branch's id, which is part of task ids and of the reply queue's name.
         kept: Stores the results that a broker delivers only once.
     """
 
-    def __init__(
-        self,
-        branch_id: str,
-        kept: KeptResults,
-        clock: Clock,
-        interpreter: Interpreter,
-        serialize: Serialize = by_stock_serializer,
-    ) -> None:
-        self._serialize = serialize
-        self._branch_id = branch_id
-        self._name = f"cyme-{branch_id}-tasks"
-        self._kept = kept
-        self._clock = clock
-        self._interpreter = interpreter
+    branch_id: str
+    kept: KeptResults
+    clock: Clock
+    interpreter: Interpreter
+    serialize: Serialize = by_stock_serializer
+
+    def __post_init__(self) -> None:
+        self._name = f"cyme-{self.branch_id}-tasks"
         self._connections = ConnectionCache()
         self._residents = ConnectionCache()
         self._pruner = PeriodicTask(
@@ -103,30 +99,30 @@ class CeleryTaskGateway:
 
     def _prune(self) -> None:
         try:
-            self._kept.prune_results(self._clock.wall())
+            self.kept.prune_results(self.clock.wall())
         except CymeError as exc:
             logger.warning("expired results will be removed later: %s", exc)
 
     # --- objects that own connections, one for each target ----------------------------------------
 
     def _sender(self, broker: Broker) -> TaskSender:
-        return TaskSender(broker, self._name, self._clock)
+        return TaskSender(broker, self._name, self.clock)
 
     def _replies(self, broker: Broker) -> ReplyResults:
-        return ReplyResults(broker, self._branch_id, self._name, self._kept, self._clock)
+        return ReplyResults(broker, self.branch_id, self._name, self.kept, self.clock)
 
     def _polled(self, backend: Broker) -> PolledResults:
-        return PolledResults(RedisStore(backend), self._clock)
+        return PolledResults(RedisStore(backend), self.clock)
 
     def _application(self, source: ApplicationSource) -> ApplicationTasks:
-        return ApplicationTasks(source, self._interpreter, self._clock)
+        return ApplicationTasks(source, self.interpreter, self.clock)
 
     def _run_sender(self, _app: str) -> ResidentApplication:
-        return ResidentApplication(self._application, self._clock)
+        return ResidentApplication(self._application, self.clock)
 
     def _serializer(self, _app: str) -> ResidentApplication:
         """Return a separate interpreter, because a hook may hang the one that sends runs."""
-        return ResidentApplication(self._application, self._clock)
+        return ResidentApplication(self._application, self.clock)
 
     def _asked(self, source: ApplicationSource) -> ApplicationTasks:
         return self._connections.get(self._application, source)
@@ -134,7 +130,7 @@ class CeleryTaskGateway:
     # --- tasks that Cyme sends -------------------------------------------------------------------
 
     def new_id(self) -> str:
-        return task_id(self._branch_id, os.urandom(CHANCE_BYTES))
+        return task_id(self.branch_id, os.urandom(CHANCE_BYTES))
 
     def send(
         self,
@@ -147,7 +143,7 @@ class CeleryTaskGateway:
         options: SendOptions,
         timeout_s: float,
     ) -> None:
-        task = webhook_task(self._app, task_id, request, options, now=self._clock.wall())
+        task = webhook_task(self._app, task_id, request, options, now=self.clock.wall())
         self._send(task, options.priority, broker, result_backend, queue, timeout_s)
 
     def send_task(
@@ -177,7 +173,7 @@ class CeleryTaskGateway:
             results.start()
             task.properties["reply_to"] = results.reply_queue.name
             queues.append(results.reply_queue)
-        message = addressed(task, priority, self._serialize(task.body, broker), queues[0])
+        message = addressed(task, priority, self.serialize(task.body, broker), queues[0])
         self._connections.get(self._sender, broker).send(message, *queues, timeout_s=timeout_s)
 
     def prepare(
@@ -186,7 +182,7 @@ class CeleryTaskGateway:
         declaration = declaration_of(queue)
         self._connections.get(self._sender, broker).declare(declaration, timeout_s=timeout_s)
         task = application_task(self._app, request)
-        return addressed(task, request.priority, self._serialize(task.body, broker), declaration)
+        return addressed(task, request.priority, self.serialize(task.body, broker), declaration)
 
     def send_prepared(self, task: PreparedTask, *, broker: Broker, timeout_s: float) -> None:
         self._connections.get(self._sender, broker).send(task, timeout_s=timeout_s)

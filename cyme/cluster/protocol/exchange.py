@@ -11,7 +11,6 @@ from cyme.cluster.protocol.actions import Link, MergeRecords, NodeAction
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.gossip import GossipOutbox
 from cyme.cluster.protocol.item_table import ItemTable, is_plausible
-from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.messages import (
     ITEMS_MAX,
     Buckets,
@@ -25,6 +24,7 @@ from cyme.cluster.protocol.messages import (
 )
 from cyme.cluster.protocol.peers import PeerTracker
 from cyme.cluster.protocol.sync import SyncSchedule
+from cyme.models.latest import Latest
 from cyme.models.member import Statement
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceStatus

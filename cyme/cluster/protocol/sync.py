@@ -29,7 +29,6 @@ from typing import TypeVar
 from cyme.cluster.protocol.actions import Link, NodeAction, Send, SendBack
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.item_table import ItemTable
-from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.membership import LocalBranch, Member
 from cyme.cluster.protocol.messages import (
     ITEMS_MAX,
@@ -41,6 +40,7 @@ from cyme.cluster.protocol.messages import (
     Summaries,
 )
 from cyme.cluster.protocol.pings import Pings
+from cyme.models.latest import Latest
 from cyme.models.records import BranchId
 from cyme.models.sync_items import ALL_BUCKETS, BUCKETS, Item, Key, joined, key_of
 

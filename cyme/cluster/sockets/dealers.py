@@ -12,6 +12,7 @@ import secrets
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 
 import zmq
@@ -110,20 +111,15 @@ class Dealer(SocketChannel):
         self._take_answer(frames)
 
 
+@dataclass(eq=False, repr=False)
 class Dealers:
-    def __init__(
-        self,
-        context: Context,
-        keys: Keys,
-        addresses: Addresses,
-        take: TakeDirected,
-        traffic: Traffic,
-    ) -> None:
-        self._context = context
-        self._keys = keys
-        self._addresses = addresses
-        self._take = take
-        self._traffic = traffic
+    context: Context
+    keys: Keys
+    addresses: Addresses
+    take: TakeDirected
+    traffic: Traffic
+
+    def __post_init__(self) -> None:
         self._nonce = secrets.token_bytes(32)
         self._dealers: dict[str, Dealer] = {}
         self._warning = RateLimit(1, 1 / _WARN_PERIOD_S)
@@ -134,7 +130,7 @@ class Dealers:
     def send(self, endpoint: str, frames: Sequence[bytes]) -> None:
         dealer = self._dealers.get(endpoint) or self._opened(endpoint)
         if dealer is None:
-            self._traffic.dropped += 1
+            self.traffic.dropped += 1
         else:
             dealer.send_soon(frames)
 
@@ -150,7 +146,7 @@ class Dealers:
 
     def aim(self) -> None:
         for endpoint, dealer in self._dealers.items():
-            dealer.aim(self._addresses.of(endpoint))
+            dealer.aim(self.addresses.of(endpoint))
 
     def close(self, linger_s: float) -> None:
         closed = list(self._dealers.values())
@@ -167,15 +163,15 @@ class Dealers:
         if len(self._dealers) >= DEALERS_MAX:
             self._close(self._least_used(), _LINGER_S)
         try:
-            socket = new_socket(self._context, zmq.DEALER)
+            socket = new_socket(self.context, zmq.DEALER)
         except zmq.ZMQError as exc:
             if self._warning.take(time.monotonic()):
                 logger.warning("no connection to %s can be opened: %s", endpoint, exc)
             return None
-        self._keys.secure_client(socket)
+        self.keys.secure_client(socket)
         socket.routing_id = self._routing_id(endpoint)
-        dealer = Dealer(socket, partial(self._take, endpoint), self._traffic)
-        dealer.aim(self._addresses.of(endpoint))
+        dealer = Dealer(socket, partial(self.take, endpoint), self.traffic)
+        dealer.aim(self.addresses.of(endpoint))
         dealer.start()
         self._dealers[endpoint] = dealer
         return dealer

@@ -11,7 +11,7 @@ later tasks. The search therefore collects ids, from three sources:
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import NamedTuple
 
 from cyme.models.open_tasks import Holdings, OpenTask
@@ -57,10 +57,11 @@ class Match(NamedTuple):
     node: str
 
 
+@dataclass(eq=False, repr=False)
 class CancelSearch:
     """Collects the matches.
 
-    Args:
+    Attributes:
         known: The open tasks that match according to their events, ignoring the time range.
         cancelled: The ids that are cancelled already.
         heard_of: Returns the latest events of any task.
@@ -71,25 +72,18 @@ class CancelSearch:
         still_waiting: Tasks that were cancelled earlier, and that no worker has discarded yet.
     """
 
-    def __init__(
-        self,
-        request: CancelRequest,
-        plan: BrokerPlan,
-        *,
-        known: Mapping[str, TaskSighting],
-        cancelled: Container[str],
-        heard_of: Callable[[str], TaskSighting | None],
-        locate: Callable[[str], WorkerLocation],
-    ) -> None:
-        self._request = request
-        self._plan = plan
-        self._known = known
-        self._cancelled = cancelled
-        self._heard_of = heard_of
-        self._locate = locate
-        wanted = request.wanted
+    request: CancelRequest
+    plan: BrokerPlan
+    _: KW_ONLY
+    known: Mapping[str, TaskSighting]
+    cancelled: Container[str]
+    heard_of: Callable[[str], TaskSighting | None]
+    locate: Callable[[str], WorkerLocation]
+
+    def __post_init__(self) -> None:
+        wanted = self.request.wanted
         self._is_timed = wanted.since is not None or wanted.until is not None
-        self._fits = matcher(replace(timeless(wanted), apps=None, group=None), locate)
+        self._fits = matcher(replace(timeless(wanted), apps=None, group=None), self.locate)
         self._is_in_time = matcher(
             TaskFilter(since=wanted.since, until=wanted.until), lambda _: NOWHERE
         )
@@ -100,7 +94,7 @@ class CancelSearch:
 
     def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
         for task in tasks:
-            known = self._known.get(task.uuid)
+            known = self.known.get(task.uuid)
             if known is not None and known.state == TaskState.STARTED:
                 continue  # Redis shows a running task until its worker acknowledges it
             self._add(task, "", TaskState.RETRY if task.is_retry else TaskState.PENDING)
@@ -117,26 +111,26 @@ class CancelSearch:
         """Return the tasks that match by their events and were in no queue and at no worker."""
         return [
             each
-            for each in self._known.values()
+            for each in self.known.values()
             if each.uuid not in self._seen and self._is_in_time(each)
         ]
 
     def _add(self, task: OpenTask, node: str, state: str) -> None:
-        if task.uuid in self._known:
+        if task.uuid in self.known:
             self._seen.add(task.uuid)
-        is_cancelled = any(each in self._cancelled for each in (task.uuid, *task.groups))
+        is_cancelled = any(each in self.cancelled for each in (task.uuid, *task.groups))
         if is_cancelled and not task.runs:
             self.still_waiting.add(task.uuid)
         elif self._is_chosen(task, node, state):
             self.matches[task.uuid] = Match(task, node)
 
     def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
-        wanted, uuid = self._request.wanted, self._request.uuid
+        wanted, uuid = self.request.wanted, self.request.uuid
         if uuid is not None:
             return uuid == task.uuid or uuid in task.groups
         if not (node or task.queue or self._apps_of(task, node)):
             return False  # another application on the same Redis has taken it
-        heard = self._known.get(task.uuid) or self._heard_of(task.uuid)
+        heard = self.known.get(task.uuid) or self.heard_of(task.uuid)
         # Events add the URL, the release, a retry's exception, and the group on an old worker.
         sighting = replace(
             heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0),
@@ -157,8 +151,8 @@ class CancelSearch:
         return bool(sighting.at) and self._is_in_time(sighting)
 
     def _apps_of(self, task: OpenTask, node: str) -> frozenset[str]:
-        apps = frozenset(self._plan.apps_of(task.queue, task.name))
-        own = self._locate(node).app if node in self._plan.instances else None
+        apps = frozenset(self.plan.apps_of(task.queue, task.name))
+        own = self.locate(node).app if node in self.plan.instances else None
         return apps if own is None else frozenset({own})
 
 

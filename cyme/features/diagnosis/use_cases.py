@@ -34,7 +34,8 @@ from cyme.greenlets.gather import for_all
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance, Schedule
 from cyme.models.tasks import TaskState
-from cyme.monitoring.queue_plan import BrokerQueues, queues_by_broker
+from cyme.monitoring.queue_plan import BrokerQueues
+from cyme.monitoring.queues import brokers_and_queues
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
@@ -338,14 +339,7 @@ class Diagnoses(UseCases):
 
     def _asked(self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()) -> list[Asked]:
         """Return the brokers that know some of the queues; all for None."""
-        apps, records, lookup = (
-            self._records.apps(),
-            self._records.instances(),
-            self._records.application,
-        )
-        brokers, _ = self._find.brokers_in_use(apps, records)
-        declared = (queue for app in apps for queue in self._records.queues_of(app.name))
-        there = queues_by_broker(apps, declared, records, self._default_broker, lookup)
+        brokers, there = brokers_and_queues(self._records, self._default_broker)
         found = []
         for access, known in there.items():
             names = known.queues.keys() | {direct_queue(name) for name in known.consumers}

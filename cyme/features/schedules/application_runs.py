@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import json
 import logging
-from collections import OrderedDict
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
@@ -25,6 +24,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotFound, NotSupported, Unavailable
 from cyme.features.schedules.rules.timetable import Run
+from cyme.models.latest import Latest
 from cyme.models.prepared_tasks import (
     DUE_HEADER,
     SCHEDULE_HEADER,
@@ -74,7 +74,7 @@ class ApplicationRuns(UseCases):
         self._kept_until: dict[str, float] = {}
         self._greenlets = Group()
         self._retry_at: dict[str, float] = {}
-        self._noted: OrderedDict[str, str] = OrderedDict()
+        self._noted: Latest[str, str] = Latest(NOTED_MAX)
 
     def stop(self, timeout_s: float) -> None:
         self._greenlets.kill(timeout=timeout_s)
@@ -224,8 +224,6 @@ class ApplicationRuns(UseCases):
     @remote(writes=False)
     def note_run_here(self, run: str, sent_as: str) -> None:
         self._noted[run] = sent_as
-        if len(self._noted) > NOTED_MAX:
-            self._noted.popitem(last=False)
 
     def task_of(self, run: str) -> str:
         """Return the task id of a run, which a hook may choose; empty if the hook declined."""

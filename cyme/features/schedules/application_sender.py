@@ -50,26 +50,21 @@ class HandedRun:
     key: str  # the key of its app's moment
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class ApplicationSender:
     """Sends runs through their applications, in the order in which they were due.
 
-    Args:
+    Attributes:
         send: See ``Applications.send``.
         on_sent: Called with a run that was published under its own id.
     """
 
-    def __init__(
-        self,
-        *,
-        send: Callable[[Run], Sending],
-        on_sent: Callable[[Broker, Sequence[Run]], None],
-        unsent: UnsentRuns,
-        clock: Clock,
-    ) -> None:
-        self._send = send
-        self._on_sent = on_sent
-        self._unsent = unsent
-        self._clock = clock
+    send: Callable[[Run], Sending]
+    on_sent: Callable[[Broker, Sequence[Run]], None]
+    unsent: UnsentRuns
+    clock: Clock
+
+    def __post_init__(self) -> None:
         self._waiting: dict[str, deque[HandedRun]] = {}
         self._unconfirmed: dict[str, tuple[float, list[HandedRun]]] = {}
         self._greenlets = Group()
@@ -103,14 +98,14 @@ class ApplicationSender:
             if len(self._waiting[app]) < WAITING_MAX:
                 self._waiting[app].append(each)
             else:
-                self._unsent.refused(each.run, "too many runs wait for the application")
+                self.unsent.refused(each.run, "too many runs wait for the application")
 
     def stop(self, timeout_s: float) -> None:
         """Wait for the runs that were handed over, since no other branch will send them."""
         self._greenlets.join(timeout=timeout_s)
         for waiting in self._waiting.values():
             for each in waiting:
-                self._unsent.refused(each.run, "the branch stopped before the application sent it")
+                self.unsent.refused(each.run, "the branch stopped before the application sent it")
         self._greenlets.kill(block=False)
 
     def _work(self, app: str) -> None:
@@ -120,9 +115,9 @@ class ApplicationSender:
                 batch = list(waiting)
                 latest = {key_of(each.run.schedule): each for each in batch}
                 for each in batch:
-                    is_late = each.run.due < self._clock.wall() - LATE_S_MAX
+                    is_late = each.run.due < self.clock.wall() - LATE_S_MAX
                     if is_late and latest[key_of(each.run.schedule)] is not each:
-                        self._unsent.skipped(each.run, "the application was not ready in time")
+                        self.unsent.skipped(each.run, "the application was not ready in time")
                     else:
                         self._send_one(each)
                     waiting.popleft()
@@ -132,17 +127,17 @@ class ApplicationSender:
     def _send_one(self, handed: HandedRun) -> None:
         run = handed.run
         try:
-            sending = self._send(run)
+            sending = self.send(run)
         except CymeError as exc:
             sending = Sending(why=exc.detail[:1].lower() + exc.detail[1:].rstrip("."))
         except Exception:  # top level of a greenlet; the next run must still be sent
             logger.exception("handing a run to its application failed")
             sending = Sending(why="internal error in the branch; its log has the traceback")
         if not sending.id and not sending.is_declined:
-            self._unsent.refused(run, sending.why)
+            self.unsent.refused(run, sending.why)
             return
-        self._unsent.forget(run.schedule)
+        self.unsent.forget(run.schedule)
         if sending.is_declined:
-            self._unsent.skipped(run, sending.why)
+            self.unsent.skipped(run, sending.why)
         elif sending.id == run.id:
-            self._on_sent(handed.broker, [run])
+            self.on_sent(handed.broker, [run])

@@ -18,7 +18,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 from uuid import uuid4
 
@@ -77,10 +77,11 @@ class _Obstacle:
     stops_all: bool  # whether it stops the other branches as well
 
 
+@dataclass(eq=False, repr=False)
 class BrokerSchedules:
     """A candidate for the lease of one broker.
 
-    Args:
+    Attributes:
         siblings: Returns all candidates of this branch.
         pause_s: Returns how long to wait before the lease is asked for again, in seconds.
         is_up_to_date: Returns whether this branch has synced with the cluster since it was away.
@@ -90,31 +91,23 @@ class BrokerSchedules:
         is_held: Whether this candidate has the lease, or takes its turns at a shared one.
     """
 
-    def __init__(
-        self,
-        broker: Broker,
-        lease: Lease,
-        parts: SenderParts,
-        *,
-        siblings: Callable[[], Collection[BrokerSchedules]],
-        pause_s: Callable[[], float],
-        is_up_to_date: Callable[[], bool],
-        journal: Journal,
-    ) -> None:
-        self.broker = broker
+    broker: Broker
+    lease: Lease
+    parts: SenderParts
+    _: KW_ONLY
+    siblings: Callable[[], Collection[BrokerSchedules]]
+    pause_s: Callable[[], float]
+    is_up_to_date: Callable[[], bool]
+    journal: Journal
+
+    def __post_init__(self) -> None:
         self.id = uuid4().hex
         self.is_held = False
         self.apps: Mapping[AppName, ScheduledApp] = {}
         #: The candidate of this branch that holds the lease and sends the runs of ``apps``.
         self.host: BrokerSchedules | None = None
-        self._lease = lease
-        self._parts = parts
-        self._clock = parts.clock
-        self._siblings = siblings
-        self._pause_s = pause_s
-        self._is_up_to_date = is_up_to_date
-        self._journal = journal
-        self._log = RateLimitedLog(logger, parts.clock)
+        self._clock = self.parts.clock
+        self._log = RateLimitedLog(logger, self.parts.clock)
         self._changed: deque[Schedule] = deque()
         self._woken = Signalled()
         self._obstacle: _Obstacle | None = None
@@ -134,12 +127,12 @@ class BrokerSchedules:
         if self._greenlet is not None:
             self._greenlet.kill(timeout=timeout_s)
         self.is_held = False
-        self._lease.close()
+        self.lease.close()
 
     def carry(self, apps: Mapping[AppName, ScheduledApp]) -> None:
         """Set the apps that reach their broker in this way."""
         if apps != self.apps:
-            self._parts.unsent.forget_apps(self.apps.keys() - apps.keys())
+            self.parts.unsent.forget_apps(self.apps.keys() - apps.keys())
             self.apps = apps
             (self.host or self).wake()
 
@@ -174,9 +167,9 @@ class BrokerSchedules:
     def _run(self) -> None:
         while True:
             began = self._clock.monotonic()
-            pause_s, turn_s = self._pause_s(), None
+            pause_s, turn_s = self.pause_s(), None
             try:
-                if self._is_up_to_date():
+                if self.is_up_to_date():
                     turn_s = self._ask()
             except BrokerRefused as exc:
                 self._log.warn("this branch cannot send scheduled runs", exc.detail)
@@ -199,7 +192,7 @@ class BrokerSchedules:
     def _ask(self) -> float | None:
         """Ask for the lease and use it; return the seconds until the next turn at a shared one."""
         keys = frozenset(app.key for app in self.apps.values())
-        moments = self._lease.take(LeaseRequest(self.id, keys))
+        moments = self.lease.take(LeaseRequest(self.id, keys))
         now = self._clock.monotonic()
         if moments is None:
             self._note_denial(now)
@@ -207,17 +200,17 @@ class BrokerSchedules:
         self._obstacle = None
         was_holder = now < self._served_until
         if not moments.until and not was_holder and now < self._others_until:
-            self._lease.close()
+            self.lease.close()
             return None
         self.is_held, self.host = True, None
         self._served_until = float("inf")
         if not was_holder:
-            self._journal.record(
+            self.journal.record(
                 "schedules.taken",
                 f"this branch sends the scheduled runs on {self.broker.masked_url}",
             )
         try:
-            return self._hold(RunSender(self._lease, moments, self._parts, was_holder=was_holder))
+            return self._hold(RunSender(self.lease, moments, self.parts, was_holder=was_holder))
         finally:
             for guest in self._guests():
                 guest.host = None
@@ -229,7 +222,7 @@ class BrokerSchedules:
         self._served_until = min(self._served_until, now + DISPLACED_S)
         if now >= self._served_until:
             self.is_held = False
-            self._parts.unsent.forget_apps(self.apps)
+            self.parts.unsent.forget_apps(self.apps)
         self._note_obstacle(_HELD_ELSEWHERE)
 
     def _note_obstacle(self, reason: str, *, stops_all: bool = False) -> None:
@@ -246,7 +239,7 @@ class BrokerSchedules:
         """Send runs until the lease is lost, or released for the turn of another candidate."""
         self._changed.clear()
         if not self._is_shared():
-            for sibling in self._siblings():
+            for sibling in self.siblings():
                 if not sibling.is_held:
                     sibling.wake()  # it may reach the same namespace, and its runs are due
         served: Mapping[AppName, ScheduledApp] | None = None
@@ -267,20 +260,20 @@ class BrokerSchedules:
             if has_new_guests:
                 continue
             if self._is_shared():
-                self._lease.release()
+                self.lease.release()
                 return left_s
             self._wait(min(left_s, step_s, RENEW_S))
             step_s = min(2 * step_s, RENEW_S)
 
     def _read_requests(self) -> bool:
         """Serve the siblings that ask, sharing the namespace if needed; return if any is new."""
-        requests = self._lease.requests()
+        requests = self.lease.requests()
         if not requests:
             return False
         asking = {request.candidate for request in requests} - {self.id}
         new = [
             each
-            for each in self._siblings()
+            for each in self.siblings()
             if each.id in asking and each.host is not self and not each.is_held
         ]
         for guest in new:
@@ -296,7 +289,7 @@ class BrokerSchedules:
         return bool(new)
 
     def _guests(self) -> list[BrokerSchedules]:
-        return [each for each in self._siblings() if each.host is self]
+        return [each for each in self.siblings() if each.host is self]
 
     def _is_shared(self) -> bool:
         return self._clock.monotonic() < self._shared_until

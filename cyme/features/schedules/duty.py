@@ -8,6 +8,7 @@ decides which branch gets the lease.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -49,23 +50,22 @@ BROKERS_MAX: Final = 64
 STOP_S: Final = 2.0
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class Scheduler(PeriodicTask):
     """Sends the runs of schedules, on each broker whose lease this branch has."""
 
-    def __init__(
-        self,
-        *,
-        records: RecordStore,
-        members: Members,
-        peers: Peers,
-        lease_of: Callable[[Broker], Lease],
-        clock: Clock,
-        journal: Journal,
-        default_broker: Broker,
-        overlapping: Callable[[Sequence[Run]], Collection[str]],
-        on_sent: Callable[[Broker, Sequence[Run]], None],
-        applications: Applications,
-    ) -> None:
+    records: RecordStore
+    members: Members
+    peers: Peers
+    lease_of: Callable[[Broker], Lease]
+    clock: Clock
+    journal: Journal
+    default_broker: Broker
+    overlapping: Callable[[Sequence[Run]], Collection[str]]
+    on_sent: Callable[[Broker, Sequence[Run]], None]
+    applications: Applications
+
+    def __post_init__(self) -> None:
         super().__init__(
             self.judge,
             period_s=JUDGE_S,
@@ -73,22 +73,15 @@ class Scheduler(PeriodicTask):
             is_due=True,
             gather_s=SETTLE_S,
         )
-        self._records = records
-        self._members = members
-        self._peers = peers
-        self._lease_of = lease_of
-        self._journal = journal
-        self._default_broker = default_broker
-        self._applications = applications
-        unsent = UnsentRuns(journal, clock)
+        unsent = UnsentRuns(self.journal, self.clock)
         self._parts = SenderParts(
-            schedules_of=records.schedules_of,
-            overlapping=overlapping,
-            on_sent=on_sent,
-            clock=clock,
+            schedules_of=self.records.schedules_of,
+            overlapping=self.overlapping,
+            on_sent=self.on_sent,
+            clock=self.clock,
             unsent=unsent,
             applications=ApplicationSender(
-                send=applications.send, on_sent=on_sent, unsent=unsent, clock=clock
+                send=self.applications.send, on_sent=self.on_sent, unsent=unsent, clock=self.clock
             ),
         )
         self._brokers: dict[Access, BrokerSchedules] = {}
@@ -98,7 +91,7 @@ class Scheduler(PeriodicTask):
         self._without_lease: Sequence[UnsentSchedule] = ()
 
     def start(self) -> None:
-        self._records.listen(self._on_records)
+        self.records.listen(self._on_records)
         super().start()
 
     def stop(self, timeout_s: float) -> None:
@@ -127,7 +120,7 @@ class Scheduler(PeriodicTask):
     def _alone_s(self) -> float:
         """Return the seconds since this branch last saw another one in the cluster."""
         now = self._parts.clock.monotonic()
-        if self._peers.others():
+        if self.peers.others():
             self._accompanied_at = now
         return now - self._accompanied_at
 
@@ -145,11 +138,11 @@ class Scheduler(PeriodicTask):
 
     def judge(self) -> None:
         """Ask for the leases of the brokers that carry runs, and release the others."""
-        default, lookup = self._default_broker, self._records.application
+        default, lookup = self.default_broker, self.records.application
         apps = [
             app
-            for app in self._records.apps()
-            if self._records.has_schedules(app.name)
+            for app in self.records.apps()
+            if self.records.has_schedules(app.name)
             # The application may name the broker, and its settings may not have been read yet.
             and (app.spec.broker or not app.spec.celery_app or lookup(app.spec) is not None)
         ]
@@ -174,7 +167,7 @@ class Scheduler(PeriodicTask):
         for key in remembered.keys() - Moments(remembered).advanced({}).by_key.keys():
             del remembered[key]  # the bounds of the broker's moments apply here too
         serving = (each for each in self._brokers.values() if each.is_held or each.host)
-        self._applications.keep_loaded([app for each in serving for app in each.apps])
+        self.applications.keep_loaded([app for each in serving for app in each.apps])
 
     def _assign(
         self, apps: Mapping[AppName, tuple[App, Broker]]
@@ -203,19 +196,19 @@ class Scheduler(PeriodicTask):
                 raise NotSupported(f"A cluster sends schedules to at most {BROKERS_MAX} brokers.")
             self._brokers[access] = BrokerSchedules(
                 broker,
-                self._lease_of(broker),
+                self.lease_of(broker),
                 self._parts,
                 siblings=self._brokers.values,
                 pause_s=partial(self._pause_s, access[0]),
-                is_up_to_date=self._members.is_unfenced,
-                journal=self._journal,
+                is_up_to_date=self.members.is_unfenced,
+                journal=self.journal,
             )
             self._brokers[access].start()
         return self._brokers[access]
 
     def _pause_s(self, key: str) -> float:
-        ranked = [*self._peers.ranking(key), self._peers.here]
-        return min(ASK_S * (1 + ranked.index(self._peers.here)), ASK_S_MAX)
+        ranked = [*self.peers.ranking(key), self.peers.here]
+        return min(ASK_S * (1 + ranked.index(self.peers.here)), ASK_S_MAX)
 
 
 def _stop(schedules: Iterable[BrokerSchedules], timeout_s: float) -> None:

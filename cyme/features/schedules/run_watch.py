@@ -85,10 +85,11 @@ class WatchedRun:
             self.delay_s = taken_at - self.run.due
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class RunWatch(PeriodicTask):
     """Watches the runs on the brokers for which this branch is the event leader.
 
-    Args:
+    Attributes:
         leads: Returns whether this branch is the event leader of an app's broker.
         find: Returns a task by its id, if it was seen.
         task_of: Returns the id of a run's task, which its application may choose; empty if the
@@ -96,23 +97,16 @@ class RunWatch(PeriodicTask):
         queues: Returns the vitals of the queues on these brokers.
     """
 
-    def __init__(
-        self,
-        *,
-        records: RecordStore,
-        clock: Clock,
-        leads: Callable[[App], bool],
-        find: Callable[[str], SeenTask | None],
-        queues: Callable[[], Iterable[QueueVitals]],
-        task_of: Callable[[str], str] = str,
-    ) -> None:
+    records: RecordStore
+    clock: Clock
+    leads: Callable[[App], bool]
+    find: Callable[[str], SeenTask | None]
+    queues: Callable[[], Iterable[QueueVitals]]
+    task_of: Callable[[str], str] = str
+
+    def __post_init__(self) -> None:
         super().__init__(self.look, period_s=PERIOD_S, what="looking at schedules")
-        self._records = records
-        self._clock = clock
-        self._leads = leads
-        self._find: Callable[[str], SeenTask | None] = lambda run: find(task_of(run))
-        self._task_of = task_of
-        self._queues = queues
+        self._find: Callable[[str], SeenTask | None] = lambda run: self.find(self.task_of(run))
         self._apps: frozenset[str] = frozenset()
         self._began_at = 0.0
         self._timetable = Timetable(0.0)
@@ -120,7 +114,7 @@ class RunWatch(PeriodicTask):
         self._judged: dict[Key, deque[WatchedRun]] = {}  # the latest judged runs of each schedule
 
     def start(self) -> None:
-        self._records.listen(self._on_records)
+        self.records.listen(self._on_records)
         super().start()
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
@@ -132,11 +126,11 @@ class RunWatch(PeriodicTask):
 
     def look(self) -> None:
         """Update the runs that were due recently, and judge those that are old enough."""
-        now = self._clock.wall()
+        now = self.clock.wall()
         apps = frozenset(
             app.name
-            for app in self._records.apps()
-            if self._records.has_schedules(app.name) and self._leads(app)
+            for app in self.records.apps()
+            if self.records.has_schedules(app.name) and self.leads(app)
         )
         if apps != self._apps:
             self._begin(apps, now)
@@ -158,20 +152,20 @@ class RunWatch(PeriodicTask):
         self._began_at = now
         self._timetable = Timetable(now)
         self._judged = {key: runs for key, runs in self._judged.items() if key[0] in apps}
-        schedules = (each for app in apps for each in self._records.schedules_of(app))
+        schedules = (each for app in apps for each in self.records.schedules_of(app))
         for number, schedule in enumerate(schedules, 1):
-            latest = self._records.schedule_or_tombstone(schedule.app, schedule.name)
+            latest = self.records.schedule_or_tombstone(schedule.app, schedule.name)
             self._timetable.put(latest or schedule)  # it may have changed while this greenlet slept
             if number % TAKEN_IN_MAX == 0:
                 gevent.sleep(PAUSE_S)
 
     def _judge(self, watched: WatchedRun) -> None:
         schedule, due = watched.run.schedule, watched.run.due
-        latest = self._records.schedule(schedule.app, schedule.name)
+        latest = self.records.schedule(schedule.app, schedule.name)
         if latest is None or latest.since != schedule.since or schedule.app not in self._apps:
             return  # it was deleted, paused or retimed, or another branch watches it
         runs = self._judged.get(key_of(schedule), ())
-        watched.is_declined = not self._task_of(watched.uuid)
+        watched.is_declined = not self.task_of(watched.uuid)
         if watched.is_declined:
             if runs and _was_running(runs[-1].task, due):
                 return  # the task's lock works as intended
@@ -188,7 +182,7 @@ class RunWatch(PeriodicTask):
 
     def measures(self) -> Sequence[ScheduleMeasures]:
         """Return the last and the next run of each schedule that this branch watches."""
-        now = self._clock.wall()
+        now = self.clock.wall()
         return [
             ScheduleMeasures(
                 app=app,
@@ -198,7 +192,7 @@ class RunWatch(PeriodicTask):
                 next_at=recurrence(schedule).after(now),
             )
             for (app, name), (*_, last) in islice(self._judged.items(), MEASURED_MAX)
-            if (schedule := self._records.schedule(app, name)) is not None
+            if (schedule := self.records.schedule(app, name)) is not None
         ]
 
     def is_known(self, kind: AlertKind, schedule: Schedule) -> bool:
@@ -215,8 +209,8 @@ class RunWatch(PeriodicTask):
         return next_at is None or next_at > self._began_at + UNSEEN_S
 
     def troubles(self) -> Iterator[Condition]:
-        now = self._clock.wall()
-        queues = {(row.app, row.name): row for row in self._queues()} if self._judged else {}
+        now = self.clock.wall()
+        queues = {(row.app, row.name): row for row in self.queues()} if self._judged else {}
         for (app, name), runs in self._judged.items():
             for each in runs:
                 each.look(self._find)

@@ -12,7 +12,7 @@ from __future__ import annotations
 import logging
 import sqlite3
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import KW_ONLY, dataclass, replace
 from typing import Final, TypeVar
 
 import gevent
@@ -59,61 +59,57 @@ class _Unwritten:
     traceback: str
 
 
+@dataclass(eq=False, repr=False)
 class TaskHistory:
     """Records the outcome of each task, and searches the records.
 
-    Args:
+    Attributes:
         sighting: Converts a task to a ``TaskSighting`` with its instance and its app.
 
     Attributes:
         is_well: Whether all tasks are in the file except those that are ``unwritten``.
     """
 
-    def __init__(
-        self,
-        writer: HistoryWriter | None,
-        *,
-        clock: Clock,
-        sighting: Callable[[SeenTask], TaskSighting],
-        queues: Callable[[], Sequence[QueueVitals]] = tuple,
-    ) -> None:
-        self._writer = writer
-        self._clock = clock
-        self._sighting = sighting
-        self._queues = queues
+    writer: HistoryWriter | None
+    _: KW_ONLY
+    clock: Clock
+    sighting: Callable[[SeenTask], TaskSighting]
+    queues: Callable[[], Sequence[QueueVitals]] = tuple
+
+    def __post_init__(self) -> None:
         self._queues_at = float("-inf")
         self._unwritten: dict[str, _Unwritten] = {}
         self._round = 0
-        self.is_well = writer is not None
+        self.is_well = self.writer is not None
         self._thread: ThreadPool | None = None
         # Searches use a single thread too, because each thread keeps the memory that it allocates.
         self._reader: ThreadPool | None = None
         self._is_read = BoundedSemaphore()
-        self._log = RateLimitedLog(logger, clock)
+        self._log = RateLimitedLog(logger, self.clock)
         # Write at once, because a file of an earlier version is searchable only after its upgrade.
         self._writing = PeriodicTask(
             self.write,
             period_s=WRITE_S,
             what="writing the task history",
-            is_due=writer is not None and writer.path.exists(),
+            is_due=self.writer is not None and self.writer.path.exists(),
         )
 
     # --- lifecycle ------------------------------------------------------------------------------
 
     def start(self) -> None:
-        if self._writer is not None:
+        if self.writer is not None:
             self._thread, self._reader = ThreadPool(1), ThreadPool(1)
             self._writing.start()
 
     def stop(self, timeout_s: float) -> None:
         """Write the waiting tasks within ``timeout_s`` seconds, and close the file."""
-        if self._writer is None or self._thread is None:
+        if self.writer is None or self._thread is None:
             return
         reader, self._reader = self._reader, None
         self._writing.stop(timeout_s)
         with gevent.Timeout(timeout_s, False):
             self.write(whole=True)
-            self._thread.apply(self._writer.close)
+            self._thread.apply(self.writer.close)
             self._thread.kill()
             if reader is not None:
                 reader.kill()
@@ -123,7 +119,7 @@ class TaskHistory:
 
     def note(self, task: SeenTask, event: TaskEvent) -> None:
         """Queue a task for writing after one of its events."""
-        if self._writer is None:
+        if self.writer is None:
             return
         before = self._unwritten.get(task.uuid)
         # Always create a new entry, because the previous one may be in the middle of a write.
@@ -144,7 +140,7 @@ class TaskHistory:
             if whole or each.task.is_over or self._round - each.round > ROUNDS_OPEN
         ]
         batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
-        if not batches and not 0 <= self._clock.wall() - self._queues_at < QUEUES_S:
+        if not batches and not 0 <= self.clock.wall() - self._queues_at < QUEUES_S:
             batches = [[]]  # still write the queues and remove old tasks
         for batch in batches:
             self.is_well = self._write(batch)
@@ -156,13 +152,13 @@ class TaskHistory:
 
     def _write(self, batch: Sequence[_Unwritten]) -> bool:
         """Write a batch, and return whether that succeeded."""
-        writer, thread = self._writer, self._thread
+        writer, thread = self.writer, self._thread
         assert writer is not None
         assert thread is not None
-        now = self._clock.wall()
+        now = self.clock.wall()
         queues = None
         if not 0 <= now - self._queues_at < QUEUES_S:
-            self._queues_at, queues = now, self._queues()
+            self._queues_at, queues = now, self.queues()
         try:
             thread.apply(lambda: writer.write([self._row(each) for each in batch], now, queues))
         except (sqlite3.Error, OSError) as exc:
@@ -172,7 +168,7 @@ class TaskHistory:
 
     def _row(self, waiting: _Unwritten) -> TaskSighting:
         task = waiting.task
-        seen = self._sighting(task)
+        seen = self.sighting(task)
         traceback = waiting.traceback if seen.exception else ""  # not that of an earlier try
         if not (traceback or task.args or task.kwargs):
             return seen
@@ -192,7 +188,7 @@ class TaskHistory:
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
         """Count the matching written tasks, except those with the ids in ``left_out``."""
-        nothing = TaskCount(is_exact=self._writer is None or not self._writer.path.exists())
+        nothing = TaskCount(is_exact=self.writer is None or not self.writer.path.exists())
         return self._read(search.count, wanted, left_out, timeout_s=timeout_s, otherwise=nothing)
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
@@ -209,19 +205,19 @@ class TaskHistory:
 
         A task is left out if the history may have forgotten such an event, or cannot be read.
         """
-        if self._writer is None or not self.is_well:
+        if self.writer is None or not self.is_well:
             return []
         # Collect these before reading the file, because a task may be written meanwhile.
         waiting = [self._row(self._unwritten[uuid]) for uuid in since if uuid in self._unwritten]
         read: tuple[list[TaskSighting], float] | None = ([], 0.0)
-        if self._writer.path.exists():
+        if self.writer.path.exists():
             read = self._read(
                 search.find_with_oldest, [*since], timeout_s=timeout_s, otherwise=None
             )
         if read is None:
             return []
         written, oldest = read
-        complete_since = self._writer.complete_since(self._clock.wall(), oldest)
+        complete_since = self.writer.complete_since(self.clock.wall(), oldest)
         with_news = {
             task.uuid
             for task in (*written, *waiting)
@@ -232,11 +228,11 @@ class TaskHistory:
         ]
 
     def chart(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
-        now = self._clock.wall()
+        now = self.clock.wall()
         return self._read(charts.chart, wanted, now, timeout_s=timeout_s, otherwise=())
 
     def names(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
-        now = self._clock.wall()
+        now = self.clock.wall()
         return self._read(charts.names, wanted, now, timeout_s=timeout_s, otherwise=())
 
     def period(self, minutes: Minutes, *, timeout_s: float) -> PeriodFigures:
@@ -245,15 +241,15 @@ class TaskHistory:
     def _read(
         self, read: Callable[..., T], *arguments: object, timeout_s: float, otherwise: T
     ) -> T:
-        if self._writer is None or not self._writer.path.exists():
+        if self.writer is None or not self.writer.path.exists():
             return otherwise
-        deadline = self._clock.monotonic() + timeout_s
+        deadline = self.clock.monotonic() + timeout_s
         if self._reader is None or not self._is_read.acquire(timeout=timeout_s):
             return otherwise
         found = otherwise
         try:
-            left_s = deadline - self._clock.monotonic()
-            found = self._reader.apply(read, (self._writer.path, *arguments, left_s))
+            left_s = deadline - self.clock.monotonic()
+            found = self._reader.apply(read, (self.writer.path, *arguments, left_s))
         except sqlite3.Error as exc:
             self._log.warn("cannot search the task history", str(exc))
         finally:

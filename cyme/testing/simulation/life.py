@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -60,24 +60,21 @@ class _Writing:
     refused: Callable[[], None]
 
 
+@dataclass(eq=False, repr=False)
 class Life:
     """One life of a branch, which drives its node as ``cyme.cluster.driver`` does."""
 
-    def __init__(
-        self,
-        world: World,
-        machine: SimulatedMachine,
-        node: Node,
-        *,
-        calls_at: str,
-        heartbeats_at: str,
-    ) -> None:
-        self.world = world
-        self.machine = machine
-        self.node = node
-        self.calls_at = calls_at
-        self.heartbeats_at = heartbeats_at
-        self.link: Link = f"{machine.name}/{machine.disk.boot}/{world.next_number()}".encode()
+    world: World
+    machine: SimulatedMachine
+    node: Node
+    _: KW_ONLY
+    calls_at: str
+    heartbeats_at: str
+
+    def __post_init__(self) -> None:
+        self.link: Link = (
+            f"{self.machine.name}/{self.machine.disk.boot}/{self.world.next_number()}".encode()
+        )
         self.alive = True
         self.paused = False
         self.leaving = False

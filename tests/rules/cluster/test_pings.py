@@ -1,10 +1,10 @@
-from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.pings import (
     CONFRONT_S,
     PING_S,
     Pings,
     SentPing,
 )
+from cyme.models.latest import Latest
 from tests.rules.cluster.nodes import calls_at, local, statement
 
 A, B = "a", "b"

@@ -6,7 +6,7 @@ A source that does not answer delays no other. Its facts are left out and report
 from __future__ import annotations
 
 import time
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -52,6 +52,7 @@ from cyme.models.access import Caller, Role
 from cyme.models.alerts import Alert
 from cyme.models.application import Application
 from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection
+from cyme.models.latest import Latest
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
@@ -124,7 +125,7 @@ class BrokerFactFinder(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._awaiting: OrderedDict[str, tuple[float, bool]] = OrderedDict()
+        self._awaiting: Latest[str, tuple[float, bool]] = Latest(STACKS_KEPT_MAX)
 
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
         """Return the facts for a question about a broker. Facts that come late are left out."""
@@ -379,8 +380,6 @@ class BrokerFactFinder(UseCases):
                 )
                 awaits = awaits_result(stack.threads)
             known[uuid] = now + min(STACK_KEPT_S, facts.age(task.began_at)), awaits
-            if len(known) > STACKS_KEPT_MAX:
-                known.popitem(last=False)
 
         for_all(unread[:STACKS_MAX], read, timeout_s=timeout_s)
         return frozenset(uuid for uuid in suspects if uuid in known and known[uuid][1])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import time
-from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
@@ -20,6 +19,7 @@ from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
 from cyme.features.diagnosis.rules.inputs import QueueFacts
 from cyme.models.inspection import StrayQueue, StraySearch
+from cyme.models.latest import Latest
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import App, Broker
 from cyme.models.task_events import TaskEventKind
@@ -56,7 +56,7 @@ class QueueFactFinder(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._remembered: OrderedDict[tuple[str, str], None] = OrderedDict()
+        self._remembered: Latest[tuple[str, str], None] = Latest(REMEMBERED_MAX)
 
     def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
         """Return the facts of the queues, by default with the direct queues of ``stopped``.
@@ -165,8 +165,6 @@ class QueueFactFinder(UseCases):
 
     def _remember(self, asked: Asked, name: str) -> None:
         self._remembered[asked.key, name] = None
-        if len(self._remembered) > REMEMBERED_MAX:
-            self._remembered.popitem(last=False)
 
     def _virtual_hosts(self, broker: Broker) -> tuple[str, ...]:
         """Return the virtual hosts of a server that the cluster or an application names."""
