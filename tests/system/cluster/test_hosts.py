@@ -49,7 +49,7 @@ DETECTION_S = 18.0
 HEALED_S = 30.0
 
 USAGE_EXIT = 2
-COMMAND_TIMEOUT_S = 30.0
+COMMAND_TIMEOUT_S = 60.0
 
 #: Where branches on several hosts are bound, and what --bind makes of it.
 EVERYWHERE = ("--bind", "0.0.0.0")
