@@ -147,7 +147,7 @@ def test_a_sync_of_queues_that_only_applications_name_so_holds_up_nothing_in_old
 
 def test_what_has_no_row_cannot_be_part_of_a_message():
     for stranger in (object(), Caller(Role.ADMIN, "x"), BranchState):
-        with pytest.raises(TypeError, match="no place in a message"):
+        with pytest.raises(TypeError, match="cannot be part of a message"):
             messages.plain(stranger)
 
 
