@@ -31,9 +31,10 @@ def test_results_that_came_while_the_branch_was_away_are_collected(
     make_gateway, work, target, connection
 ):
     first = make_gateway()
-    ids = [first.send(work, target.url, options=SendOptions(countdown_s=0.5)) for _ in range(5)]
+    # No task may end before the gateway has stopped, also on a busy machine.
+    ids = [first.send(work, target.url, options=SendOptions(countdown_s=4)) for _ in range(5)]
     first.stop()
-    eventually(lambda: waiting_replies(connection, first.branch) == 5)
+    eventually(lambda: waiting_replies(connection, first.branch) == 5, 30)
     assert reply_queue_of(first.branch).max_length_bytes is not None
     second = make_gateway(branch=first.branch)
     assert [second.outcome(task_id).state for task_id in ids] == [TaskState.SUCCESS] * 5
