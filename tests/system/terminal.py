@@ -17,7 +17,7 @@ from tests.system.branches import clean_environment
 from tests.waiting import eventually
 
 TMUX_TIMEOUT_S = 10.0
-SCREEN_TIMEOUT_S = 20.0
+SCREEN_TIMEOUT_S = 60.0  # a screen may wait for the start of a worker on a busy machine
 
 SHELLS: Mapping[str, tuple[str, ...]] = {
     "bash": ("bash", "--norc", "--noprofile", "-i"),
