@@ -27,7 +27,7 @@ class FakeSupervisor:
         restarted: Instances whose restart was asked for, in order.
         waited: Instances that were waited for, in order.
         left: Instances that still have a worker here, whichever branch owns them.
-        told: The vitals of the instances that this branch owns.
+        instance_vitals: The vitals of the instances that this branch owns.
         running_s: The uptime of each instance's worker, in seconds.
         troubles: The problem that keeps each instance from working.
         limited: The calls of ``limit_stop``, as instance and seconds, in order.
@@ -38,7 +38,7 @@ class FakeSupervisor:
         self.restarted: list[str] = []
         self.waited: list[str] = []
         self.left: list[str] = []
-        self.told: list[InstanceVitals] = []
+        self.instance_vitals: list[InstanceVitals] = []
         self.running_s: dict[str, float] = {}
         self.listed: dict[str, tuple[str, ...]] = {}  # ids of tasks that earlier workers list
         self.earlier: list[EarlierWorker] = []
@@ -88,7 +88,7 @@ class FakeSupervisor:
         return True
 
     def vitals(self) -> list[InstanceVitals]:
-        return self.told
+        return self.instance_vitals
 
     def uptimes(self, instances: Collection[str]) -> Mapping[str, float]:
         return {name: self.running_s[name] for name in instances if name in self.running_s}
@@ -115,23 +115,23 @@ class FakeWatching:
 
     Attributes:
         depths: How many messages wait in each queue.
-        told: The rows of the queues that are watched.
+        queue_vitals: The rows of the queues that are watched.
         asked: How often ``rows`` was called.
         failure: Raised instead of an answer, unless it is None.
     """
 
     def __init__(self) -> None:
         self.depths: dict[str, int] = {}
-        self.told: tuple[QueueVitals, ...] = ()
+        self.queue_vitals: tuple[QueueVitals, ...] = ()
         self.asked = 0
         self.failure: CymeError | None = None
 
     def rows(self) -> tuple[QueueVitals, ...]:
         self.asked += 1
-        return self.told
+        return self.queue_vitals
 
     def known(self) -> tuple[QueueVitals, ...]:
-        return self.told
+        return self.queue_vitals
 
     def ask(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
         if self.failure is not None:

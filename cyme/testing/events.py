@@ -23,7 +23,7 @@ class FakeEventListeners:
         """Return a listener, which receives nothing until it is started."""
         return FakeEventListener(self, broker.url, sink)
 
-    def tell(self, broker: Broker, *events: TaskEvent | WorkerEvent) -> None:
+    def deliver(self, broker: Broker, *events: TaskEvent | WorkerEvent) -> None:
         """Deliver events to the broker's sink, if it has one."""
         sink = self.listening.get(broker.url)
         if sink is not None:

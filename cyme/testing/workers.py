@@ -74,7 +74,7 @@ class FakeWorkers:
         self.leftovers_killed: list[str] = []  # instances that were swept
         self.discarded: list[str] = []  # instances whose files were removed
         self.logs: dict[str, list[str]] = {}
-        self.told: dict[str, list[str]] = {}  # lines that the branch added to them
+        self.added_lines: dict[str, list[str]] = {}  # lines that the branch added to them
         self.noted: dict[str, frozenset[str]] = {}  # the queues that Cyme gave to workers
         self.noted_starts: dict[str, float] = {}  # how long their starts took
         self.on_start: Callable[[FakeWorker], None] | None = None  # may change the worker
@@ -196,7 +196,7 @@ class FakeWorkers:
         return self.logs.get(instance, [])[-lines_max:]
 
     def log(self, instance: str, text: str) -> None:
-        self.told.setdefault(instance, []).append(text)
+        self.added_lines.setdefault(instance, []).append(text)
 
     def discard(self, instance: str, *, keep_log: bool = False) -> None:
         self.discarded.append(instance)

@@ -60,7 +60,7 @@ class FakeBranch(House):
     def send_task_events(self, app, *events):
         """Have the broker of an app carry what workers tell of tasks, as somebody reads there."""
         self.service.telemetry.collecting.judge()
-        self.listeners.tell(self.service.find.app(app).spec.broker, *events)
+        self.listeners.deliver(self.service.find.app(app).spec.broker, *events)
 
 
 @pytest.fixture(name="branch")

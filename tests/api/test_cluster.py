@@ -102,10 +102,13 @@ def test_the_cluster_is_shown_as_this_branch_sees_it(branch, here):
 def test_vitals_report_branches_instances_queues_and_tasks(branch):
     branch.client.put("/shop/instances/w1/?branch=branch1")
     worker = {"cpu": 0.123, "memory_bytes": 7, "processes": 2, "uptime_s": 60.0, "slots": 4}
-    branch.supervisor.told = [InstanceVitals(name="w1", **worker | {"cpu": 0.12345})]
+    branch.supervisor.instance_vitals = [InstanceVitals(name="w1", **worker | {"cpu": 0.12345})]
     queue = {"app": "shop", "name": "mails", "broker": "redis://h/0", "depth": 3, "consumers": 1}
     mails = QueueVitals(**queue, oldest_s=9.87654, in_rate=1.0)
-    branch.watching.told = (mails, replace(mails, name="orders", depth=None, error="it is away"))
+    branch.watching.queue_vitals = (
+        mails,
+        replace(mails, name="orders", depth=None, error="it is away"),
+    )
     answers(branch, vitals_share_here=OwnerUnreachable("It does not answer."))
     vitals = branch.client.get("/cluster/vitals/").json
 

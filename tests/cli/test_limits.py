@@ -124,7 +124,9 @@ def test_an_app_is_deleted_even_if_its_broker_gives_no_figures(cli):
 
 @pytest.mark.usefixtures("seven_wait")
 def test_top_counts_the_tasks_that_wait_for_a_limit(cli, branch):
-    branch.watching.told = (QueueVitals(app="shop", name="orders", broker="redis://b", depth=0),)
+    branch.watching.queue_vitals = (
+        QueueVitals(app="shop", name="orders", broker="redis://b", depth=0),
+    )
     lines = [line.split() for line in cli("top").lines]
     titles, row = (next(each for each in lines if each[:1] == [it]) for it in ("QUEUE", "orders"))
     assert row[titles.index("LIMITED")] == "7"

@@ -131,7 +131,7 @@ def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(b
 
 
 def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):
-    branch.watching.told = (
+    branch.watching.queue_vitals = (
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7, consumers=2),
         QueueVitals(app="shop", name="orders", broker="redis://h/0", depth=0, consumers=1),
     )
@@ -141,7 +141,9 @@ def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):
 
 
 def test_describes_one_thing(cli, branch):
-    branch.watching.told = (QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7),)
+    branch.watching.queue_vitals = (
+        QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7),
+    )
     out = cli("describe instance w1").out
     assert out.startswith("instance w1\n")
     assert "\n  state            running\n" in out
@@ -235,7 +237,7 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
     assert "start it on its machine" in out
     assert "'cyme get instances --branch branch2'" in out
     assert re.search(r"^  heard +12.50s$", out, re.MULTILINE)
-    branch.watching.told = (
+    branch.watching.queue_vitals = (
         QueueVitals(
             app="shop", name="orders", broker="amqp://h//", depth=7, oldest_s=75.0, in_rate=0.5
         ),

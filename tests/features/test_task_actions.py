@@ -62,7 +62,7 @@ def send_events(town, *events):
     for number, (uuid, kind) in enumerate(events):
         event = TaskEvent(kind, uuid, "w1@b2", WALL_S + number, name="shop.charge")
         for house in town:
-            house.listeners.tell(BROKER, event)
+            house.listeners.deliver(BROKER, event)
 
 
 def keep(town, *ids):
@@ -115,6 +115,12 @@ def test_the_application_sends_its_tasks_where_it_is(town):
     event = town["b1"].last_event()
     assert (event.kind, event.data["by"]) == ("tasks.sent", "otto")
     assert "70" not in event.reason
+
+
+def test_the_priority_and_the_expiry_reach_the_application(town):
+    send(town["b2"], priority=7, expires_s=60.0)
+    (request,) = town["b2"].tasks.requests
+    assert (request.priority, request.expires) == (7, WALL_S + 60)
 
 
 def test_the_application_sends_to_the_broker_of_its_workers(town):
@@ -186,7 +192,7 @@ def test_a_retry_of_a_group_applies_the_other_filters_to_the_history(remembering
     town.cut |= set(town.houses) - {leader.records.branch_id}  # as in a cluster of one
     for uuid, name in (("a", "shop.add"), ("b", "shop.charge")):
         failed = TaskEvent(TaskEventKind.FAILED, uuid, "w1@b2", WALL_S, name=name, group="g")
-        leader.listeners.tell(BROKER, failed)
+        leader.listeners.deliver(BROKER, failed)
     history = leader.service.telemetry.history
     eventually(lambda: history.is_well and not list(history.unwritten()))
     kept = keep(town, "a", "b")

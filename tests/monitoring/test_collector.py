@@ -59,7 +59,7 @@ def test_a_branch_with_instances_on_a_broker_listens_to_it(town):
 
 def test_who_hands_on_listens_no_more_and_keeps_what_it_knows(town):
     first, other = collector(town)
-    first.listeners.tell(BROKER, task_event("started"))
+    first.listeners.deliver(BROKER, task_event("started"))
     leave(town, first)
     ledgers = first.service.telemetry.collecting.ledgers()
     assert ledgers[BROKER_KEY].events == 1
@@ -81,10 +81,10 @@ def test_how_busy_workers_are_is_reported_by_who_listens_to_them_alone(town):
     def busy(house):
         return house.service.vitals.vitals_share_here(timeout_s=5.0).busy
 
-    first.listeners.tell(BROKER, WorkerEvent("w1@b1", WALL_S, True, active=7))
+    first.listeners.deliver(BROKER, WorkerEvent("w1@b1", WALL_S, True, active=7))
     assert busy(first) == {"w1@b1": 7}
     leave(town, first)
-    other.listeners.tell(BROKER, WorkerEvent("w1@b1", WALL_S, True, active=1))
+    other.listeners.deliver(BROKER, WorkerEvent("w1@b1", WALL_S, True, active=1))
     assert (busy(first), busy(other)) == ({}, {"w1@b1": 1})
 
 
@@ -113,7 +113,7 @@ def test_brokers_that_come_and_go_leave_a_bounded_number_of_ledgers(alone, monke
 
 def test_workers_that_were_silent_for_an_hour_are_forgotten(town):
     first, _ = collector(town)
-    first.listeners.tell(BROKER, WorkerEvent("w1@b1", WALL_S, True))
+    first.listeners.deliver(BROKER, WorkerEvent("w1@b1", WALL_S, True))
     (ledger,) = first.service.telemetry.collecting.ledgers().values()
     assert ledger.workers(WALL_S)
     first.clock.advance(2 * 3600)
@@ -123,7 +123,7 @@ def test_workers_that_were_silent_for_an_hour_are_forgotten(town):
 
 def test_a_broker_that_is_reached_in_another_way_is_listened_to_in_that_way(town):
     first, _ = collector(town)
-    first.listeners.tell(BROKER, task_event("started"))
+    first.listeners.deliver(BROKER, task_event("started"))
     anew = Broker(BROKER.url.replace("hush", "aaah"))
     town["b1"].admin.apps.put("shop", {"broker": anew})
     town.gossip()
@@ -185,7 +185,7 @@ def test_events_are_heard_once_wherever_applications_send_them(alone):
     judge(alone)
     assert alone.listeners.log == [("start", broker.url)] * 2
     (ledger,) = alone.service.telemetry.collecting.ledgers().values()
-    alone.listeners.tell(broker, task_event("started"))
+    alone.listeners.deliver(broker, task_event("started"))
     assert ledger.events == 1
 
 

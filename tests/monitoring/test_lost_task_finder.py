@@ -24,7 +24,7 @@ def town():
 def take(town, *events):
     """Have the collector hear events, and let time pass; return the collector."""
     listening, _ = collector(town)
-    listening.listeners.tell(BROKER, *events)
+    listening.listeners.deliver(BROKER, *events)
     listening.clock.advance(10.0)
     return listening
 
@@ -104,7 +104,7 @@ def test_what_a_worker_reports_while_its_application_is_asked_counts(town, monke
     finder = listening.service.telemetry.lost_tasks
 
     def late_tasks(_app, _names):
-        listening.listeners.tell(BROKER, task_event("succeeded", after_s=0.5))
+        listening.listeners.deliver(BROKER, task_event("succeeded", after_s=0.5))
         return ()
 
     monkeypatch.setattr(finder, "late_tasks", late_tasks)

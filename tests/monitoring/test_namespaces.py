@@ -78,7 +78,7 @@ def test_one_listener_with_all_names_counts_the_events_of_a_namespace(ground):
     ground.use(ONE, TWO)
     judge(house)
     assert [url for url in house.listeners.listening if "shop" in url] == [both.url]
-    house.listeners.tell(both, task_event("started"))
+    house.listeners.deliver(both, task_event("started"))
     ledgers = house.service.telemetry.collecting.ledgers()
     assert sum(each.events for each in ledgers.values()) == 1
     assert ledgers[broker_key(TWO)] is ledgers[broker_key(ONE)]

@@ -132,7 +132,7 @@ def send_until_seen(house, *seen):
     number = itertools.count()
 
     def all_see():
-        house.listeners.tell(BROKER, task_event("received", f"u{next(number)}", name="add"))
+        house.listeners.deliver(BROKER, task_event("received", f"u{next(number)}", name="add"))
         return all(seen)
 
     eventually(all_see)

@@ -28,7 +28,7 @@ def recent(house, **wanted):
 
 def test_any_branch_reports_how_tasks_go(town):
     listening, _ = collector(town)
-    listening.listeners.tell(
+    listening.listeners.deliver(
         BROKER,
         task_event("succeeded", "u1"),
         task_event("failed", "u2", exception="E()"),
@@ -42,7 +42,7 @@ def test_any_branch_reports_how_tasks_go(town):
 def test_any_branch_shows_the_tasks_that_were_seen_lately(town):
     listening, other = collector(town)
     for number in range(5):
-        listening.listeners.tell(
+        listening.listeners.deliver(
             BROKER,
             task_event("received", f"u{number}", number, name="add", queue="q"),
             task_event("succeeded", f"u{number}", number + 0.5, runtime_s=0.5),
@@ -63,11 +63,11 @@ def test_a_task_that_nobody_saw_is_not_found(town):
 
 def test_what_the_collector_before_knew_is_reported_with_what_the_next_one_knows(town):
     first, _ = collector(town)
-    first.listeners.tell(BROKER, task_event("received", name="add"), task_event("failed", "u0"))
+    first.listeners.deliver(BROKER, task_event("received", name="add"), task_event("failed", "u0"))
     leave(town, first)
     second, _ = collector(town)
     assert second is not first
-    second.listeners.tell(BROKER, task_event("failed", after_s=2))
+    second.listeners.deliver(BROKER, task_event("failed", after_s=2))
     for house in town.houses.values():
         assert recent(house) == ["u1", "u0"]
         assert house.service.vitals.cluster().tasks.failed == 2
@@ -78,7 +78,7 @@ def test_what_the_collector_before_knew_is_reported_with_what_the_next_one_knows
 
 def test_a_branch_that_cannot_be_asked_is_left_out(town):
     listening, other = collector(town)
-    listening.listeners.tell(BROKER, task_event("succeeded"))
+    listening.listeners.deliver(BROKER, task_event("succeeded"))
     town.cut.add(str(listening.records.branch_id))
     assert recent(other) == []
     assert other.service.vitals.cluster().tasks.succeeded == 0
@@ -115,7 +115,7 @@ def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
     town["b1"].admin.apps.put("shop", {"env": (("API_TOKEN", "hushhush"),)})
     town.gossip()
     listening, _ = collector(town)
-    listening.listeners.tell(
+    listening.listeners.deliver(
         BROKER, task_event("failed", node="cyme@b1", exception="E('hushhush')")
     )
     failed = listening.service.task_reports.find("u1")

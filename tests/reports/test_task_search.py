@@ -34,7 +34,7 @@ def hear(town, *numbers, **more):
     """Have whoever collects hear of tasks, and write them down."""
     listening, _ = collector(town)
     for number in numbers:
-        listening.listeners.tell(
+        listening.listeners.deliver(
             BROKER,
             task_event("received", f"u{number}", number, name="add", queue="q"),
             task_event("succeeded", f"u{number}", number + 0.5, runtime_s=0.5, **more),
@@ -75,13 +75,13 @@ def test_what_several_collectors_wrote_is_one_list_page_by_page(town):
 
 def test_a_task_that_ended_after_another_branch_took_over_runs_no_more(town):
     listening, _ = collector(town)
-    listening.listeners.tell(
+    listening.listeners.deliver(
         BROKER, *(task_event("started", uuid, name="add") for uuid in ("u1", "u2"))
     )
     listening.service.telemetry.history.write(whole=True)
     hand_over(town)
     listening, _ = collector(town)
-    listening.listeners.tell(BROKER, task_event("succeeded", "u1", 1))
+    listening.listeners.deliver(BROKER, task_event("succeeded", "u1", 1))
     for house in town.houses.values():
         assert pages(house, states=("STARTED",)) == [["u2"]]
         assert pages(house, names=("add",)) == [["u1", "u2"]]
@@ -129,7 +129,7 @@ def test_what_was_heard_since_it_was_written_counts(town):
     listening = hear(town, *range(9))
     for number in range(3, 9):
         event = task_event("received", f"u{number}", 20 + number, retries=1)
-        listening.listeners.tell(BROKER, event)
+        listening.listeners.deliver(BROKER, event)
     for house in town.houses.values():
         assert list(chain(*pages(house, limit=2, states=("SUCCESS",)))) == ["u2", "u1", "u0"]
         latest = house.service.task_reports.recent(TaskFilter(limit=1))
@@ -138,7 +138,9 @@ def test_what_was_heard_since_it_was_written_counts(town):
 
 def test_a_search_through_much_that_is_out_of_date_ends_in_time(town, monkeypatch):
     listening = hear(town, *range(9))
-    listening.listeners.tell(BROKER, *(task_event("received", f"u{each}", 20) for each in range(9)))
+    listening.listeners.deliver(
+        BROKER, *(task_event("received", f"u{each}", 20) for each in range(9))
+    )
     telemetry, asked = listening.service.telemetry, []
     search = telemetry.history.search
 
@@ -156,7 +158,7 @@ def test_a_search_through_much_that_is_out_of_date_ends_in_time(town, monkeypatc
 def test_a_failed_task_that_is_sent_again_waits_until_a_worker_takes_it(town, is_written):
     listening, other = collector(town)
     reports, history = other.service.task_reports, listening.service.telemetry.history
-    listening.listeners.tell(
+    listening.listeners.deliver(
         BROKER, task_event("received", "a", 100), task_event("failed", "a", 200.0)
     )
     if is_written:
@@ -185,9 +187,9 @@ def test_a_task_is_shown_with_those_around_it(town):
     for uuid, more in {"r": {}, "a": {"parent": "r"}, "b": {"parent": "r"}}.items():
         root = "r" if more else ""
         event = task_event("received", uuid, ord(uuid), name="add", root=root, **more)
-        listening.listeners.tell(BROKER, event)
+        listening.listeners.deliver(BROKER, event)
     failed = task_event("failed", "a", 200.0004, exception="E()", traceback="  in f")
-    listening.listeners.tell(BROKER, failed)
+    listening.listeners.deliver(BROKER, failed)
     listening.service.telemetry.history.write()
     reports = other.service.task_reports
     assert reports.find("a").traceback == "  in f"

@@ -43,10 +43,10 @@ def test_a_worker_that_has_ended_is_listed_only_if_tasks_failed_on_it(town):
     failed = TaskEvent(
         TaskEventKind.FAILED, "a", "old@box", now, queue="orders", exception="NotRegistered('x')"
     )
-    leader.listeners.tell(BROKER, failed, WorkerEvent("idle@box", now, online=True))
+    leader.listeners.deliver(BROKER, failed, WorkerEvent("idle@box", now, online=True))
     assert {each.state for each in listed(town).values()} == {"silent"}
     ends = [WorkerEvent(node, now, online=False) for node in ("old@box", "idle@box")]
-    leader.listeners.tell(BROKER, *ends)
+    leader.listeners.deliver(BROKER, *ends)
     (gone,) = listed(town).values()
     assert (gone.node, gone.state, gone.discarded) == ("old@box", "gone", 1)
 
@@ -60,7 +60,7 @@ def test_the_leader_surveys_once_a_minute_and_when_a_new_worker_is_heard(town):
         leader.clock.advance(5.0)
     assert (leader.surveys.pings, town["b1"].surveys.pings) == (1, 0)
     leader.surveys.workers["new@box"] = WorkerProfile(queues=("orders",))
-    leader.listeners.tell(BROKER, WorkerEvent("new@box", leader.clock.wall(), online=True))
+    leader.listeners.deliver(BROKER, WorkerEvent("new@box", leader.clock.wall(), online=True))
     refresh()
     (known,) = leader.service.unmanaged_workers.known_here(BROKER)
     assert (known.queues, leader.surveys.pings) == (("orders",), 2)

@@ -21,9 +21,9 @@ def town(three):
     for number, (branch, house) in enumerate(three.houses.items(), start=1):
         create(three, branch, f"w{number}")
         vitals = InstanceVitals(name=f"w{number}", cpu=0.5, processes=2, uptime_s=7.0)
-        house.supervisor.told = [vitals]
+        house.supervisor.instance_vitals = [vitals]
     three.gossip()
-    three["b2"].watching.told = (ROW,)
+    three["b2"].watching.queue_vitals = (ROW,)
     three.asked.clear()
     return three
 
@@ -70,7 +70,7 @@ def test_slots_that_a_worker_did_not_report_are_those_that_it_was_started_with(t
     house = town["b1"]
     house.put("w1", max_concurrency=4)
     for vitals, slots in (({"processes": 2}, 4), ({"processes": 1, "slots": 7}, 7), ({}, None)):
-        house.supervisor.told = [InstanceVitals(name="w1", **vitals)]
+        house.supervisor.instance_vitals = [InstanceVitals(name="w1", **vitals)]
         assert house.service.vitals.cluster().instances["w1"].slots == slots
         house.clock.advance(3.0)
 

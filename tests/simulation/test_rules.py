@@ -132,7 +132,7 @@ def without_ends(actions):
     [
         (FailsAtACall, "nothing raises"),
         (Slanders, "only the subject raises its incarnation"),
-        (GossipsBeforeItIsWritten, "nothing is told before it is durable"),
+        (GossipsBeforeItIsWritten, "nothing is gossiped before it is durable"),
         (LeapsAhead, "a takeover is one step"),
         (ActsBehindItsFence, "a fenced branch does nothing"),
         (TakesUnprepared, "a move starts a standby worker first"),

@@ -76,7 +76,7 @@ def test_gives_up_with_the_reason_until_a_restart_is_asked_for(world):
     world.pass_time(60)
     assert world.state("w1") is InstanceState.DISABLED
     assert "/opt/python" in world.status("w1").reason
-    assert "/opt/python" in world.workers.told["w1"][0]
+    assert "/opt/python" in world.workers.added_lines["w1"][0]
     world.workers.refuses.clear()
     world.supervisor.restart("w1")
     world.pass_time(5)

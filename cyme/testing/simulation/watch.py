@@ -250,8 +250,8 @@ class Watch:
         sent = (instance.generation, instance.epoch)
         if durable is None or sent > (durable.generation, durable.epoch):
             raise Violation(
-                "nothing is told before it is durable",
-                f"{life.name} tells {instance}, and its disk has {durable}",
+                "nothing is gossiped before it is durable",
+                f"{life.name} gossips {instance}, and its disk has {durable}",
             )
 
     def stops(self, life: Life, worker: SimulatedWorker) -> None:

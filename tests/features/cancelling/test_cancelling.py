@@ -141,7 +141,7 @@ def test_the_id_of_a_group_stands_for_any_number_of_tasks(town, monkeypatch):
 def test_the_events_stand_in_only_for_a_worker_that_does_not_answer(town):
     leader = town["b2"]
     event = TaskEvent(TaskEventKind.RECEIVED, "a", W1, WALL_S, name="shop.mail")
-    leader.listeners.tell(BROKER, event)
+    leader.listeners.deliver(BROKER, event)
     assert cancel(town, dry_run=True).count == 0
     del leader.surveys.held[W1]
     leader.browser.must_take = True

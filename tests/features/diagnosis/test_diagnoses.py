@@ -63,10 +63,17 @@ def test_any_branch_has_one_call_made_for_each_broker(town):
     assert len(asked) == 1
 
 
+def test_a_paused_queue_is_not_reported_as_one_without_a_consumer(town):
+    runs(town)
+    town["b1"].operator.queues.pause("shop", "lonely")
+    town.gossip()
+    assert cause(town["b3"].service.diagnoses.why("lonely")) is Cause.QUEUE_PAUSED
+
+
 def test_all_is_looked_at_where_nothing_is_named(town):
     runs(town)
     for house in town:
-        house.watching.told = tuple(
+        house.watching.queue_vitals = tuple(
             house.watching.ask(house.service.find.broker_of(house.records.app("shop")),
                                "shop", queue, timeout_s=1.0)
             for queue in ("orders", "lonely")
@@ -235,7 +242,7 @@ def test_failures_are_a_finding_at_every_branch_and_show_no_password(town):
     about = {"name": "mail", "exception": "OSError('postgres://shop:hush@db')"}
     now = leader.clock.wall()
     failures = [TaskEvent(TaskEventKind.FAILED, f"t{n}", "w1@b2", now, **about) for n in range(4)]
-    leader.listeners.tell(BROKER, *failures)
+    leader.listeners.deliver(BROKER, *failures)
     for house in town:
         found = house.service.diagnoses.why("mail")
         assert found.summary == "mail fails every time: 4 of 4 tasks lately."
@@ -253,7 +260,7 @@ def test_runs_under_ids_that_a_hook_chose_are_not_taken_for_those_of_a_beat(town
         if is_own:
             leader.service.application_runs.note_run_here(f"run-{number}", uuid)
         for kind in (TaskEventKind.RECEIVED, TaskEventKind.SUCCEEDED):
-            leader.listeners.tell(BROKER, TaskEvent(kind, uuid, "w1@b2", now, name="tick"))
+            leader.listeners.deliver(BROKER, TaskEvent(kind, uuid, "w1@b2", now, name="tick"))
         leader.clock.advance(60.0)
     causes = {each.cause for each in leader.service.diagnoses.why().findings}
     assert (Cause.BEAT_DOUBLED in causes) is not is_own

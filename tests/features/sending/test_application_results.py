@@ -24,7 +24,7 @@ def send_event(town, action, after_s=0.0, **more):
     """Have a worker tell of the task ``t``, and let time pass."""
     event = TaskEvent(action, "t", "w1@b2", WALL_S + after_s, **more)
     for house in town:
-        house.listeners.tell(BROKER, event)
+        house.listeners.deliver(BROKER, event)
         house.clock.advance(10.0)
 
 
