@@ -13,9 +13,9 @@ from cyme.application.last_good_file import Failure, LastGoodFile
 from cyme.application.launch import explicit_spec, source_of
 from cyme.application.released import is_held, next_spec, wanted_spec
 from cyme.errors import WorkerStartFailed
+from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.clock import Clock
-from cyme.models.latest import Latest
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.store.records import RecordStore

@@ -24,8 +24,8 @@ from gevent.util import wrap_errors
 from cyme.errors import WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
+from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource, application_of
-from cyme.models.latest import Latest
 from cyme.models.parameters import uncontrolled
 from cyme.store.files import replace_file
 from cyme.text.masking import masked_text, secrets_of

@@ -10,7 +10,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
-from cyme.models.latest import Latest
+from cyme.latest import Latest
 from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
 from cyme.monitoring.recent_tasks import SeenTask
 

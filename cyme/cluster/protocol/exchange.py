@@ -24,7 +24,7 @@ from cyme.cluster.protocol.messages import (
 )
 from cyme.cluster.protocol.peers import PeerTracker
 from cyme.cluster.protocol.sync import SyncSchedule
-from cyme.models.latest import Latest
+from cyme.latest import Latest
 from cyme.models.member import Statement
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceStatus

@@ -18,8 +18,8 @@ from dataclasses import dataclass
 
 from cyme.cluster.protocol.failure_detector import SILENCE_S, Suspicion
 from cyme.cluster.protocol.messages import Sender
+from cyme.latest import Latest
 from cyme.models.branches import BranchState
-from cyme.models.latest import Latest
 from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId
 

@@ -40,7 +40,7 @@ from cyme.cluster.protocol.messages import (
     Summaries,
 )
 from cyme.cluster.protocol.pings import Pings
-from cyme.models.latest import Latest
+from cyme.latest import Latest
 from cyme.models.records import BranchId
 from cyme.models.sync_items import ALL_BUCKETS, BUCKETS, Item, Key, joined, key_of
 

@@ -57,11 +57,13 @@ class Newsroom:
         lines = map(str.split, self._heard.read_text().splitlines())
         return Counter(node for heard, node in lines if heard == word)
 
-    def broadcast(self, *running):
+    def broadcast(self, running, hearing):
         """Return how often each worker runs one broadcast."""
         word = f"word{next(self._words)}"
         # On Redis a sender that has not declared the exchange takes it for a direct one.
         self.celery.send_task("hear", (word,), queue="all", declare=[EXCHANGE])
+        # A broker keeps no order between queues, so a later task can overtake the broadcast.
+        eventually(lambda: self.hearers(word).keys() >= set(hearing), WAIT_S)
         # Each worker runs one task at a time, so two later tasks come after any second delivery.
         for later in (f"{word}a", f"{word}b"):
             for node in running:
@@ -92,7 +94,7 @@ def test_each_worker_runs_a_broadcast_once(request, branches, tmp_path, broker):
         for node in nodes:
             wanted = node in hearing
             eventually(lambda n=node, w=wanted: ("all" in room.queues_of(n)) is w, WAIT_S)
-        assert room.broadcast(*nodes) == dict.fromkeys(hearing, 1)
+        assert room.broadcast(nodes, hearing) == dict.fromkeys(hearing, 1)
 
     hear_once(*nodes[:2])
     assert room.queues_of(nodes[1]) == ["all", f"dq.{named}", "mail"]

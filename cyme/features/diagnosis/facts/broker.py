@@ -48,11 +48,11 @@ from cyme.features.diagnosis.rules.seen import (
     unreceived,
 )
 from cyme.greenlets.gather import for_all
+from cyme.latest import Latest
 from cyme.models.access import Caller, Role
 from cyme.models.alerts import Alert
 from cyme.models.application import Application
 from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection
-from cyme.models.latest import Latest
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState

@@ -18,8 +18,8 @@ from cyme.errors import BrokerUnavailable, CymeError
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
 from cyme.features.diagnosis.rules.inputs import QueueFacts
+from cyme.latest import Latest
 from cyme.models.inspection import StrayQueue, StraySearch
-from cyme.models.latest import Latest
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import App, Broker
 from cyme.models.task_events import TaskEventKind
