@@ -27,7 +27,7 @@ class Embedded:
         self.answer = answer
         self.is_asked = False
 
-    def places(self):
+    def addresses(self):
         return [HERE]
 
     def ensure(self, timeout_s):

@@ -1,4 +1,4 @@
-"""The kinds of events in the documents are those that the code tells."""
+"""The kinds of events in the documents are those that the code records."""
 
 import re
 
@@ -10,8 +10,8 @@ from tests.house.checkout import ROOT
 
 DOCUMENT = ROOT / "docs" / "http-api.rst"
 
-_TOLD = re.compile(
-    r"(?:record|_?tell\w*|_event|ReportEvent|PendingEvent)\(\s*"
+_RECORDED = re.compile(
+    r"(?:record|report|_event|ReportEvent|PendingEvent)\(\s*"
     r'"(?P<kind>[a-z]+\.[a-z-]+)"'
 )
 _CHOSEN = re.compile(
@@ -19,7 +19,7 @@ _CHOSEN = re.compile(
 )
 
 #: Kinds that are put together: of what a branch sees, of moves, of states that nothing else
-#: tells, of schedules, of alerts and of tasks.
+#: records, of schedules, of alerts and of tasks.
 _MADE = {
     *(f"branch.{word}" for word in ("joined", "returned", "suspect", "failed", "leaving")),
     *(f"branch.{word}" for word in ("left", "deleted")),
@@ -33,12 +33,14 @@ _MADE = {
 }
 
 
-def test_every_kind_that_is_told_is_in_the_document_and_no_other():
+def test_every_kind_that_is_recorded_is_in_the_document_and_no_other():
     sources = [path.read_text() for path in (ROOT / "cyme").rglob("*.py")]
-    found = {match["kind"] for text in sources for match in _TOLD.finditer(text)}
+    found = {match["kind"] for text in sources for match in _RECORDED.finditer(text)}
     found |= {match["kind"] for text in sources for match in _CHOSEN.finditer(text)}
-    told = {kind for kind in found if kind.partition(".")[0] in _subjects(found | _MADE)} | _MADE
-    assert documented(DOCUMENT) == told
+    recorded = {
+        kind for kind in found if kind.partition(".")[0] in _subjects(found | _MADE)
+    } | _MADE
+    assert documented(DOCUMENT) == recorded
 
 
 def documented(document):

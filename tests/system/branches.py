@@ -285,7 +285,8 @@ def clean_environment(home):
     kept = {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(("CYME_", "CELERY_", "XDG_"))
+        # The processes of pytest-xdist inherit a size, which would hide that of a terminal.
+        if not name.startswith(("CYME_", "CELERY_", "XDG_")) and name not in {"COLUMNS", "LINES"}
     }
     return {**kept, "HOME": str(home), "NO_COLOR": "1"}
 
