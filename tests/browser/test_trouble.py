@@ -18,6 +18,7 @@ import os
 from celery import Celery
 
 app = Celery("bank")
+app.conf.task_default_queue = "payments"  # workers of other tests consume from "celery"
 
 @app.task
 def charge(order):
@@ -68,21 +69,21 @@ def test_a_failed_task_is_explained_and_runs_again(workshop, open_page, tmp_path
     )
     expect(logged).not_to_contain_text("ready.")
     (tmp_path / "open").touch()
-    assert workshop.post("/bank/queues/celery/pause/").status == 200
+    assert workshop.post("/bank/queues/payments/pause/").status == 200
     press(page, "Run again")
     expect(state).to_have_text("waiting")
     page.wait_for_timeout(PAGE_LOOKS_MS)
     expect(state).to_have_text("waiting")
-    workshop.post("/bank/queues/celery/resume/")
+    workshop.post("/bank/queues/payments/resume/")
     expect(state).to_have_text("done", timeout=WORKER_MS)
     page.goto("/admin/instances?app=bank")
     expect(page.locator(".table")).to_contain_text("the application's queues")
     page.goto("/admin/queues?app=bank")
-    page.get_by_role("link", name="celery", exact=True).click()
+    page.get_by_role("link", name="payments", exact=True).click()
     expect(page.locator(".detail-side")).to_contain_text("its application")
     expect(page.locator(".detail-main")).to_contain_text("application's queues: teller")
     press(page, "Change")
-    dialog(page, "Change celery").get_by_label("Routing key").fill("money")
+    dialog(page, "Change payments").get_by_label("Routing key").fill("money")
     page.keyboard.press("Enter")
     expect(page.locator(".detail-side")).to_contain_text("money")
     expect(page.locator(".detail-side")).not_to_contain_text("its application")
