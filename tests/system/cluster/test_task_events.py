@@ -93,10 +93,14 @@ def test_how_tasks_go_is_seen_on_every_branch_and_after_the_collector_died(start
     assert "hush" not in json.dumps(tasks(first))
 
     # Who begins to watch is seen by the collector within a second.
+    sent = []
+
     def is_streamed():
-        uuid = queue_url(second, f"{target.url}/again")
-        eventually(lambda: states(second).get(uuid) == "SUCCESS")
-        return set(stream.of(uuid)) >= {"task.received", "task.started", "task.succeeded"}
+        sent.append(queue_url(second, f"{target.url}/again"))
+        eventually(lambda: states(second).get(sent[-1]) == "SUCCESS")
+        # The stream may be behind the states, so an earlier task counts too.
+        whole = {"task.received", "task.started", "task.succeeded"}
+        return any(set(stream.of(uuid)) >= whole for uuid in sent)
 
     eventually(is_streamed)
     assert "hush" not in json.dumps(stream.events)
