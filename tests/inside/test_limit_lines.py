@@ -57,12 +57,6 @@ def sent_to(key):
     return {"queue": Queue("", media, key), "declare": [media]}
 
 
-SHARED_TAG = pytest.mark.xfail(reason="on Redis the copies share a delivery tag; see limits.rst")
-
-
-@pytest.mark.parametrize(
-    "url", ["rabbitmq", pytest.param("redis", marks=[pytest.mark.rare, SHARED_TAG])], indirect=True
-)
 def test_each_copy_of_a_message_returns_to_its_own_queue_as_it_was(url, tmp_path):
     with opened(url, tmp_path, TWO_QUEUES) as shop:
         shop.set_limit(at_once=1)

@@ -116,9 +116,10 @@ return 1
 _RELEASE = "release(session, ARGV[1])"
 
 #: Kombu's record of the unacknowledged message goes in the same step, so no kill doubles the task.
-#: Without that record, Kombu has put the message back into its queue already.
+#: A channel that closes puts its messages back, and removes their records. On an open channel, a
+#: missing record proves nothing, because the copies of a message in several queues share one.
 _PARK = """
-if ARGV[3] ~= '' and redis.call('HEXISTS', KEYS[5], ARGV[3]) == 0 then return end
+if ARGV[4] == 'closed' and redis.call('HEXISTS', KEYS[5], ARGV[3]) == 0 then return end
 redis.call('LPUSH', KEYS[3], ARGV[2])
 redis.call('SADD', KEYS[4], ARGV[1])
 if ARGV[3] ~= '' then
@@ -211,9 +212,9 @@ class RedisSession:
     # Only workers of Cyme 0.2 call these three.
 
     def park(self, line: Line, message: Any) -> None:
-        tag, records = record_of(message)
+        delivery, records = record_of(message)
         raw = dumps(message._raw)  # noqa: SLF001 - as Kombu keeps what is not acknowledged
-        self._run(_PARK, (line.name, list_of(line.limit), *records), line.entry, raw, tag)
+        self._run(_PARK, (line.name, list_of(line.limit), *records), line.entry, raw, *delivery)
 
     def take(self, line: Line, channel: Any) -> Any:
         tag = self._new_id()
@@ -250,12 +251,13 @@ class RedisSession:
         return self._scripts[script](prefixed, arguments)
 
 
-def record_of(message: Any) -> tuple[str, tuple[str, ...]]:
-    """Return a message's tag, and the keys in which Kombu has it until it is acknowledged."""
+def record_of(message: Any) -> tuple[tuple[str, str], tuple[str, ...]]:
+    """Return a message's tag and its channel's state, and the keys of Kombu's record of it."""
     channel = message.channel
     if not getattr(channel, "ack_emulation", False):
-        return "", ()
-    return message.delivery_tag, (channel.unacked_key, channel.unacked_index_key)
+        return ("", ""), ()
+    state = "closed" if channel.closed else "open"
+    return (message.delivery_tag, state), (channel.unacked_key, channel.unacked_index_key)
 
 
 def list_of(limit: str) -> str:

@@ -27,12 +27,11 @@ CHECK_MS = 250
 
 _CALLED = "cyme-call"
 
-#: Kombu's record of the unacknowledged message goes in the same step, so no kill doubles the task.
-#: Without that record, Kombu has put the message back into its queue already.
+#: This treats Kombu's record of the message as ``redis._PARK`` does.
 _STORE = """
 local line, list, turns = KEYS[3], KEYS[4], KEYS[5]
-local entry, turn, message, tag, is_first = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5] == 'first'
-if tag ~= '' and redis.call('HEXISTS', KEYS[6], tag) == 0 then return end
+local entry, turn, message, tag, is_first = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[6] == 'first'
+if ARGV[5] == 'closed' and redis.call('HEXISTS', KEYS[6], tag) == 0 then return end
 redis.call('SADD', list, entry)
 if is_first then redis.call('ZADD', turns, 0, turn)
 else redis.call('ZADD', turns, 'NX', time[1] * 1000000 + time[2], turn) end
@@ -148,13 +147,13 @@ class RedisLines(RedisSession):
 
     def store(self, waiters: Sequence[Waiter]) -> list[bool]:
         for waiter in waiters:
-            line, (tag, records) = self._line_of(waiter), record_of(waiter.message)
+            line, (delivery, records) = self._line_of(waiter), record_of(waiter.message)
             raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
             # With the same tag, this worker's acknowledgement could remove the next one's record.
             copy = {**raw, "properties": {**raw["properties"], "delivery_tag": str(uuid4())}}
             keys = (line.name, list_of(line.limit), self._turns_of(line), *records)
             position = "first" if waiter.is_first else ""
-            self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), tag, position)
+            self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), *delivery, position)
         return [True] * len(waiters)
 
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:

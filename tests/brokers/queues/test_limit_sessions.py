@@ -154,3 +154,23 @@ def test_the_dead_letter_of_a_called_task_is_not_taken_for_a_call(rabbitmq_url, 
     assert worker.session.restore(letter) is None
     assert letter.delivery_info["routing_key"] == name
     assert not [header for header in letter.headers if header.startswith("cyme")]
+
+
+def test_on_redis_a_copy_is_stored_after_its_sibling_has_removed_their_record(redis_url, stack):
+    worker = Worker(redis_url, stack, at_once=1)
+    worker.send("all-1")
+    message = eventually(worker.queue.get, 10)
+    message.channel.qos.ack(message.delivery_tag)  # as the worker of another queue does
+    worker.store(message)
+    assert worker.next() == "all-1"
+
+
+def test_on_redis_a_message_that_its_closed_channel_has_put_back_is_not_stored(redis_url, stack):
+    worker = Worker(redis_url, stack, at_once=1)
+    worker.send("all-1")
+    channel = stack.enter_context(Connection(redis_url)).channel()
+    message = eventually(worker.queue(channel).get, 10)
+    channel.close()
+    worker.session.store([Waiter(worker.limit, worker.queue, "all", message)])
+    assert worker.lines() == {}
+    assert worker.queue.get().decode() == "all-1"
