@@ -24,6 +24,7 @@ import {
 import { createTable } from "../table/table.js";
 import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
+import { figureColumn } from "../table/columns.js";
 
 export function mount(root, context) {
   return context.params.length ? mountOne(root, context, context.params[0]) : mountAll(root, context);
@@ -52,33 +53,12 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
         ],
       },
       { id: "state", label: "State", value: (row) => row.state, watch: stateWatch, render: stateCell },
-      {
-        id: "instances",
-        label: "Instances",
-        align: "end",
-        first: "down",
-        value: instances,
-        render: (row) => link(figure(instances(row)), href("instances", { branch: row.id })),
-      },
-      { id: "load", label: "Load", align: "end", first: "down", value: load, render: (row) => figure(load(row)) },
-      {
-        id: "lag",
-        label: "Lag",
-        align: "end",
-        first: "down",
-        hide: "medium",
-        value: lag,
-        render: (row) => lagCell(lag(row)),
-      },
-      {
-        id: "memory",
-        label: "Own memory",
-        align: "end",
-        first: "down",
-        hide: "medium",
-        value: memory,
-        render: (row) => bytes(memory(row)),
-      },
+      figureColumn("instances", "Instances", instances, figure, {
+render: (row) => link(figure(instances(row)), href("instances", { branch: row.id })),
+}),
+      figureColumn("load", "Load", load, figure),
+      figureColumn("lag", "Lag", lag, String, { hide: "medium", render: (row) => lagCell(lag(row)) }),
+      figureColumn("memory", "Own memory", memory, bytes, { hide: "medium" }),
       { id: "version", label: "Version", hide: "narrow", value: (row) => row.version },
       {
         id: "heard",

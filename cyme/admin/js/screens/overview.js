@@ -10,6 +10,7 @@ import { releaseAnnotations } from "../apps/release-annotations.js";
 import { periodOf, periodSelect, periodText } from "../widgets/periods.js";
 import { shortTable } from "../table/table-short.js";
 import { verdictPanel } from "../diagnosis/verdict.js";
+import { figureColumn } from "../table/columns.js";
 
 const QUEUES_SHOWN = 8;
 const EVENTS_SHOWN = 8;
@@ -318,14 +319,7 @@ function queues({ live, href, go }, limited) {
           h("span", { class: "quiet of-app" }, row.app),
         ],
       },
-      {
-        id: "depth",
-        label: "Waiting",
-        align: "end",
-        value: (row) => row.waiting,
-        watch: waitingText,
-        render: waitingText,
-      },
+      figureColumn("depth", "Waiting", (row) => row, waitingText),
       {
         id: "bar",
         label: "",
@@ -336,29 +330,9 @@ function queues({ live, href, go }, limited) {
         value: (row) => `${allWaiting(row)}/${deepest}`,
         render: (row) => meterOf(row, deepest),
       },
-      {
-        id: "oldest",
-        label: "Oldest",
-        align: "end",
-        hide: "medium",
-        value: (row) => row.oldest_s,
-        watch: oldestWait,
-        render: oldestWait,
-      },
-      {
-        id: "in",
-        label: "In",
-        align: "end",
-        value: (row) => row.in_rate,
-        render: (row) => rate(row.in_rate),
-      },
-      {
-        id: "out",
-        label: "Out",
-        align: "end",
-        value: (row) => row.out_rate,
-        render: (row) => rate(row.out_rate),
-      },
+      figureColumn("oldest", "Oldest", (row) => row, oldestWait, { hide: "medium" }),
+      figureColumn("in", "In", (row) => row.in_rate, rate),
+      figureColumn("out", "Out", (row) => row.out_rate, rate),
       {
         id: "consumers",
         label: "Consumers",

@@ -9,6 +9,7 @@ import { badge, button, code, empty, failed, link, screenHead, searchBox, time }
 import { deployButton } from "../../apps/release-form.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
+import { actionsColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 export function mount(root, context) {
   const { live, href, go, query, session } = context;
@@ -18,16 +19,11 @@ export function mount(root, context) {
     const name = await createApp(context);
     if (name) go(href("apps", name));
   };
+  const queues = (row) => counts.get(row.name)?.queues ?? 0;
   const table = createTable({
     label: "Apps",
     columns: [
-      {
-        id: "name",
-        label: "Name",
-        value: (row) => row.name,
-        head: true,
-        render: (row) => link(row.name, href("apps", row.name)),
-      },
+      nameColumn((row) => href("apps", row.name)),
       {
         id: "running",
         label: "Instances",
@@ -38,14 +34,9 @@ export function mount(root, context) {
         watch: (row) => JSON.stringify(counts.get(row.name) ?? 0),
         render: (row) => renderInstances(counts.get(row.name), () => href("instances", { app: row.name })),
       },
-      {
-        id: "queues",
-        label: "Queues",
-        value: (row) => counts.get(row.name)?.queues ?? 0,
-        align: "end",
-        first: "down",
-        render: (row) => link(count(counts.get(row.name)?.queues ?? 0), href("queues", { app: row.name })),
-      },
+      figureColumn("queues", "Queues", queues, count, {
+render: (row) => link(count(queues(row)), href("queues", { app: row.name })),
+}),
       {
         id: "code",
         label: "Celery application",
@@ -66,24 +57,12 @@ export function mount(root, context) {
         id: "updated",
         label: "Changed",
         value: (row) => row.updated_at,
-        watch: (row) => row.updated_at,
         first: "down",
         hide: "narrow",
         render: (row) => time(row.updated_at),
       },
-      {
-        id: "actions",
-        label: "",
-        name: "Actions",
-        value: (row) => row.celery_app,
-        sortable: false,
-        align: "end",
-        card: "wide",
-        class: "actions-cell",
-        render: (row) => row.celery_app && deployButton(context, row.name, { small: true }),
-      },
+      actionsColumn((row) => row.celery_app && deployButton(context, row.name, { small: true }), { value: (row) => row.celery_app }),
     ],
-    sort: { by: "name", down: false },
     open: (row) => go(href("apps", row.name)),
     empty: () => nothingYet(refusal, create),
   });

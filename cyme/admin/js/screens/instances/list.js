@@ -6,7 +6,7 @@ import { actionButton } from "../../instances/action-dialogs.js";
 import { anApp } from "../../apps/app-names.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { instanceTest, isFiltering, readFilters, tally as tallyOf } from "../../widgets/filters.js";
-import { bytes, count, duration, figure, NOTHING, formatQueues } from "../../format.js";
+import { bytes, count, duration, formatQueues, NOTHING, percent } from "../../format.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { createInstance } from "../../instances/instance-create.js";
 import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
@@ -15,6 +15,7 @@ import { createTable } from "../../table/table.js";
 import { selectionBar, tally } from "../../table/table-bars.js";
 import { earlierWorkers } from "./earlier.js";
 import { unmanagedWorkers } from "./unmanaged.js";
+import { appColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 const FILTERS = ["state", "app", "branch", "label"];
 const STATES = [
@@ -112,23 +113,10 @@ class InstanceList {
     const { live, href, go, query } = this.context;
     const usage = (row) => (row.pids.length ? live.usage(row.name) : undefined);
     const figureOf = (member) => (row) => usage(row)?.[member] ?? null;
-    const shown = (member, words) => ({
-      value: figureOf(member),
-      render: (row) => words(figureOf(member)(row)),
-      align: "end",
-      first: "down",
-    });
     return createTable({
       label: "Instances",
-      key: (row) => row.name,
       columns: [
-        {
-          id: "name",
-          label: "Name",
-          value: (row) => row.name,
-          head: true,
-          render: (row) => link(row.name, href("instances", row.name)),
-        },
+        nameColumn((row) => href("instances", row.name)),
         {
           id: "state",
           label: "State",
@@ -142,7 +130,7 @@ class InstanceList {
             h("span", { class: "reason", title: row.reason }, row.reason),
           ],
         },
-        { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
+        appColumn(href),
         {
           id: "branch",
           label: "Branch",
@@ -150,35 +138,14 @@ class InstanceList {
           hide: "narrow",
           render: (row) => link(row.branch, href("branches", row.branch)),
         },
-        {
-          id: "up",
-          label: "Uptime",
-          ...shown("uptime_s", (value) => duration(value)),
-          watch: (row) => duration(figureOf("uptime_s")(row)),
-          hide: "medium",
-        },
-        {
-          id: "restarts",
-          label: "Restarts",
-          value: (row) => row.restarts,
-          align: "end",
-          first: "down",
-          hide: "narrow",
-          render: (row) => count(row.restarts),
-        },
-        {
-          id: "cpu",
-          label: "CPU",
-          ...shown("cpu", (value) => (value === null ? NOTHING : `${figure(value * 100)} %`)),
-        },
-        { id: "memory", label: "Memory", ...shown("memory_bytes", bytes) },
-        {
-          id: "slots",
-          label: "Busy",
-          ...shown("busy", String),
+        figureColumn("up", "Uptime", figureOf("uptime_s"), duration, { hide: "medium" }),
+        figureColumn("restarts", "Restarts", (row) => row.restarts, count, { hide: "narrow" }),
+        figureColumn("cpu", "CPU", figureOf("cpu"), percent),
+        figureColumn("memory", "Memory", figureOf("memory_bytes"), bytes),
+        figureColumn("slots", "Busy", figureOf("busy"), count, {
           watch: (row) => `${figureOf("busy")(row)}/${figureOf("slots")(row)}`,
           render: (row) => renderSlots(usage(row)),
-        },
+        }),
         {
           id: "queues",
           label: "Queues",

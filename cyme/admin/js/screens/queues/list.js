@@ -12,6 +12,7 @@ import { declareQueue, purgeQueue } from "../../tasks/queue-actions.js";
 import { workerStepper } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
+import { actionsColumn, appColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 /** A queue is highlighted if a message has waited longer than this many seconds. */
 const LONG_S = 300;
@@ -105,49 +106,20 @@ class QueueList {
     const { href, go } = this.context;
     const usage = (row) => this.#usage(row);
     const of = (member) => (row) => usage(row)?.[member] ?? null;
-    const figureColumn = (member, words) => ({
-      value: of(member),
-      render: (row) => words(of(member)(row)),
-      watch: (row) => words(of(member)(row)),
-      align: "end",
-      first: "down",
-    });
     return createTable({
       label: "Queues",
       key: (row) => `${row.app}/${row.name}`,
       columns: [
-        {
-          id: "name",
-          label: "Name",
-          value: (row) => row.name,
-          head: true,
-          render: (row) => link(row.name, href("queues", row.app, row.name)),
-        },
-        { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
-        {
-          id: "depth",
-          label: "Waiting",
-          ...figureColumn("waiting"),
-          value: (row) => allWaiting(usage(row)),
-          watch: (row) => waitingText(usage(row)),
-          render: (row) => waitingText(usage(row)),
-        },
-        {
-          id: "oldest",
-          label: "Oldest",
-          ...figureColumn("oldest_s"),
-          watch: (row) => oldestWait(usage(row)),
-          render: (row) => oldestWait(usage(row)),
-        },
-        { id: "in", label: "In", ...figureColumn("in_rate", rate), hide: "narrow" },
-        { id: "out", label: "Out", ...figureColumn("out_rate", rate), hide: "narrow" },
-        {
-          id: "consumers",
-          label: "Consumers",
-          ...figureColumn("consumers", count),
+        nameColumn((row) => href("queues", row.app, row.name)),
+        appColumn(href),
+        figureColumn("depth", "Waiting", usage, waitingText, { value: (row) => allWaiting(usage(row)) }),
+        figureColumn("oldest", "Oldest", usage, oldestWait, { value: of("oldest_s") }),
+        figureColumn("in", "In", of("in_rate"), rate, { hide: "narrow" }),
+        figureColumn("out", "Out", of("out_rate"), rate, { hide: "narrow" }),
+        figureColumn("consumers", "Consumers", of("consumers"), count, {
           watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row)]),
           render: (row) => renderConsumers(usage(row)),
-        },
+        }),
         {
           id: "note",
           label: "Note",
@@ -157,16 +129,7 @@ class QueueList {
           render: (row) => (usage(row) ? usage(row).error || "" : h("span", { class: "quiet-note" }, "no figures yet")),
           watch: (row) => usage(row)?.error ?? NOTHING,
         },
-        {
-          id: "actions",
-          label: "",
-          name: "Actions",
-          value: () => "",
-          sortable: false,
-          align: "end",
-          class: "actions-cell",
-          card: "wide",
-          render: (row) => [
+        actionsColumn((row) => [
             workerStepper(this.context, row),
             button("Why?", {
               small: true,
@@ -181,8 +144,7 @@ class QueueList {
               title: this.refusal || `Delete the waiting messages of ${row.name}`,
               run: () => purgeQueue(this.context, row),
             }),
-          ],
-        },
+          ]),
       ],
       sort: { by: this.context.query.get("sort") ?? "name", down: this.context.query.get("down") === "1" },
       onSort: ({ by, down }) => this.context.setQuery({ sort: by === "name" && !down ? "" : by, down }),

@@ -10,6 +10,7 @@ import { isOver, describeTiming } from "../../schedules/schedule-words.js";
 import { createTable } from "../../table/table.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
+import { figureColumn } from "../../table/columns.js";
 
 const LOOK_MS = 2_000;
 const NOT_FOUND = 404;
@@ -237,23 +238,8 @@ class ScheduleScreen {
           watch: (run) => `${run.state} ${run.exception}`,
         },
         { id: "state", label: "Result", value: (run) => run.state, sortable: false, render: runBadge },
-        {
-          id: "delay",
-          label: "Delay",
-          value: delayOf,
-          sortable: false,
-          align: "end",
-          render: (run) => duration(delayOf(run)),
-          watch: (run) => duration(delayOf(run)),
-        },
-        {
-          id: "took",
-          label: "Took",
-          value: (run) => run.runtime_s,
-          sortable: false,
-          align: "end",
-          render: (run) => duration(run.runtime_s),
-        },
+        figureColumn("delay", "Delay", delayOf, duration, { sortable: false }),
+        figureColumn("took", "Took", (run) => run.runtime_s, duration, { sortable: false }),
       ],
       sort: { by: "due", down: true },
       open: (run) => isSent(run) && go(address(run)),

@@ -15,6 +15,7 @@ import { isOver, describeTiming } from "../../schedules/schedule-words.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
 import { toast } from "../../toast.js";
+import { actionsColumn, appColumn, figureColumn } from "../../table/columns.js";
 
 const LOOK_MS = 3_000;
 /** The interval while the runs of some schedules have never been loaded. */
@@ -115,7 +116,15 @@ class ScheduleList {
     const { href, go, setQuery, query } = this.context;
     const address = (row) => href("schedules", row.app, row.name);
     const last = (row) => row.last_runs[0];
+    const delay = (row) => (last(row) ? delayOf(last(row)) : null);
     const moment = (at) => (at ? millis(at) : null);
+    const runButton = (row) =>
+      button("Run now", {
+        small: true,
+        kind: "quiet",
+        title: `Send ${row.task} once more, now`,
+        run: () => runNow(this.context, row),
+      });
     return createTable({
       label: "Schedules",
       key: this.context.live.schedules.key,
@@ -131,13 +140,7 @@ class ScheduleList {
             h("span", { class: "reason", title: row.task }, row.task),
           ],
         },
-        {
-          id: "app",
-          label: "App",
-          value: (row) => row.app,
-          hide: "narrow",
-          render: (row) => link(row.app, href("apps", row.app)),
-        },
+        appColumn(href, { hide: "narrow" }),
         {
           id: "when",
           label: "When",
@@ -166,43 +169,9 @@ class ScheduleList {
           watch: (row) => JSON.stringify([last(row)?.uuid, last(row)?.state, troubleOf(row)]),
           render: lastCell,
         },
-        {
-          id: "delay",
-          label: "Delay",
-          value: (row) => (last(row) ? delayOf(last(row)) : null),
-          align: "end",
-          first: "down",
-          hide: "medium",
-          card: "none",
-          watch: (row) => duration(last(row) && delayOf(last(row))),
-          render: (row) => duration(last(row) && delayOf(last(row))),
-        },
-        {
-          id: "took",
-          label: "Took",
-          value: (row) => last(row)?.runtime_s ?? null,
-          align: "end",
-          first: "down",
-          hide: "medium",
-          render: (row) => duration(last(row)?.runtime_s),
-        },
-        this.mayChange && {
-          id: "actions",
-          label: "",
-          name: "Actions",
-          value: () => "",
-          sortable: false,
-          align: "end",
-          card: "none",
-          class: "actions-cell",
-          render: (row) =>
-            button("Run now", {
-              small: true,
-              kind: "quiet",
-              title: `Send ${row.task} once more, now`,
-              run: () => runNow(this.context, row),
-            }),
-        },
+        figureColumn("delay", "Delay", delay, duration, { hide: "medium", card: "none" }),
+        figureColumn("took", "Took", (row) => last(row)?.runtime_s, duration, { hide: "medium" }),
+        this.mayChange && actionsColumn(runButton, { card: "none" }),
       ].filter(Boolean),
       sort: { by: query.get("sort") ?? "name", down: query.get("down") === "1" },
       onSort: ({ by, down }) => setQuery({ sort: by === "name" && !down ? "" : by, down }),

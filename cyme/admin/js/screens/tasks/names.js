@@ -7,49 +7,28 @@ import { fill, h } from "../../dom.js";
 import { count, duration, percent } from "../../format.js";
 import { failed } from "../../parts.js";
 import { createTable } from "../../table/table.js";
+import { figureColumn } from "../../table/columns.js";
 
 const TROUBLED = 0.05;
 
 export function taskNames({ api, signal }, { chosen }) {
   const trouble = h("div", { class: "trouble" });
   const mean = (sum, number) => (number ? sum / number : null);
-  const seconds = (of) => ({ value: of, render: (row) => duration(of(row)), align: "end", first: "down" });
   const table = createTable({
     label: "Tasks by name",
     key: (row) => `${row.app}/${row.name}`,
     columns: [
       { id: "name", label: "Task", value: (row) => row.name, head: true, render: (row) => row.name || "unknown" },
       { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
-      {
-        id: "ended",
-        label: "Done",
-        value: (row) => row.ended - row.failed,
-        render: (row) => count(row.ended - row.failed),
-        align: "end",
-        first: "down",
-      },
-      {
-        id: "failed",
-        label: "Failed",
-        value: (row) => row.failed,
+      figureColumn("ended", "Done", (row) => row.ended - row.failed, count),
+      figureColumn("failed", "Failed", (row) => row.failed, count, {
         watch: (row) => `${row.failed}/${row.ended}`,
-        align: "end",
-        first: "down",
         render: (row) => (row.failed ? `${count(row.failed)} (${percent(row.failed / row.ended)})` : "0"),
-      },
-      {
-        id: "retried",
-        label: "Retried",
-        value: (row) => row.retried,
-        render: (row) => count(row.retried),
-        align: "end",
-        first: "down",
-        hide: "medium",
-        card: "none",
-      },
-      { id: "waited", label: "Waited", ...seconds((row) => mean(row.wait_s, row.waits)), card: "none" },
-      { id: "ran", label: "Ran", ...seconds((row) => mean(row.run_s, row.runs)) },
-      { id: "longest", label: "Longest", ...seconds((row) => row.run_s_max || null), hide: "narrow", card: "none" },
+      }),
+      figureColumn("retried", "Retried", (row) => row.retried, count, { hide: "medium", card: "none" }),
+      figureColumn("waited", "Waited", (row) => mean(row.wait_s, row.waits), duration, { card: "none" }),
+      figureColumn("ran", "Ran", (row) => mean(row.run_s, row.runs), duration),
+      figureColumn("longest", "Longest", (row) => row.run_s_max || null, duration, { hide: "narrow", card: "none" }),
     ],
     sort: { by: "failed", down: true },
     open: chosen,

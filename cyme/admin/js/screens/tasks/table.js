@@ -5,6 +5,7 @@ import { duration, NOTHING } from "../../format.js";
 import { link, time } from "../../parts.js";
 import { createTable } from "../../table/table.js";
 import { taskBadge } from "../../tasks/task-view.js";
+import { figureColumn } from "../../table/columns.js";
 
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
 
@@ -19,7 +20,6 @@ export function taskTable({ href, go }, empty) {
         label: "Last event",
         value: (row) => row.at,
         first: "down",
-        watch: (row) => row.at,
         render: (row) => time(row.at),
       },
       { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },
@@ -44,14 +44,7 @@ export function taskTable({ href, go }, empty) {
         hide: "narrow",
         render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : NOTHING),
       },
-      {
-        id: "runtime",
-        label: "Took",
-        value: (row) => row.runtime_s ?? null,
-        align: "end",
-        first: "down",
-        render: (row) => duration(row.runtime_s),
-      },
+      figureColumn("runtime", "Took", (row) => row.runtime_s, duration),
     ],
     sort: { by: "at", down: true },
     open: (row) => go(address(row)),
