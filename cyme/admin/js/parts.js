@@ -2,15 +2,16 @@
 
    screenHead({ title, lead, actions, back })   the head of a screen; back: { href, label }
    panel({ title, actions, note, flush }, ...children)     a framed part of a screen
+   detailGrid(main, side)     the two columns of panels on the screen of one thing
    button("Start", { kind: "primary" | "danger" | "plain" | "quiet", icon, run, small, title })
                               run may be async: the button is busy meanwhile, an error becomes a toast
-   iconButton("More", "more", run)
+   iconButton("Edit", "edit", run)
    link("w1", href)   outside("branch2", url)
    badge(word, tone, title)   tone: "ok" | "warn" | "bad" | "info" | "idle"
-   stateBadge("running", reason)    the state of an instance, branch or task, as badge
+   stateBadge("running", reason)    the state of an instance or a branch, as badge
    toneOf("running")          its tone
    notice({ kind: "info" | "warn" | "error", title, body, actions })
-   empty({ icon, title, body, actions })        the empty state of a screen
+   empty({ icon, title, body, command, actions })      the empty state of a screen; command: one to copy
    failed(error, retry)       a load error with a retry button
    facts([["Branch", node], ...])               a list of names and values
    liveFacts([["Load", () => value, () => signature], ...])      the same, updatable: { node, update() };
@@ -35,28 +36,18 @@ const COPIED_MS = 2000;
 const TONES = {
   running: "ok",
   alive: "ok",
-  success: "ok",
-  succeeded: "ok",
   starting: "info",
   pending: "info",
   stopping: "info",
-  received: "info",
-  started: "info",
-  sent: "info",
   leaving: "info",
   unresponsive: "warn",
   backoff: "warn",
   suspect: "warn",
   unknown: "warn",
-  retried: "warn",
-  retry: "warn",
   disabled: "bad",
   failed: "bad",
-  failure: "bad",
-  rejected: "bad",
   stopped: "idle",
   left: "idle",
-  revoked: "idle",
 };
 
 export function toneOf(state) {
@@ -95,6 +86,11 @@ export function panel({ title, actions = [], note = "", flush = false, id, level
       ),
     h("div", { class: "panel-body" }, children),
   );
+}
+
+export function detailGrid(main, side) {
+  const column = (name, panels) => h("div", { class: name }, panels);
+  return h("div", { class: "detail-grid" }, column("detail-main", main), column("detail-side", side));
 }
 
 /**
@@ -194,14 +190,15 @@ export function notice({ kind = "info", title, body, actions = [] }) {
   );
 }
 
-/** @param {{ icon?: string, title: any, body?: any, actions?: any[] }} content */
-export function empty({ icon: symbol = "about", title, body = "", actions = [] }) {
+/** @param {{ icon?: string, title: any, body?: any, command?: string, actions?: any[] }} content */
+export function empty({ icon: symbol = "about", title, body = "", command = "", actions = [] }) {
   return h(
     "div",
     { class: "empty" },
     h("div", { class: "empty-icon" }, icon(symbol)),
     h("h2", {}, title),
     typeof body === "string" ? body && h("p", {}, body) : body,
+    Boolean(command) && code(command, { copy: true }),
     actions.length > 0 && h("div", { class: "empty-actions" }, actions),
   );
 }

@@ -12,6 +12,8 @@
    URLSearchParams as they were when it was mounted; takeQuery(name): reads and removes a parameter, so that a
    reload does not repeat its action; signal: aborted at unmount. */
 
+import { api } from "./api.js";
+
 const ROOT = "/admin/";
 
 let onRoute = (_how) => {};
@@ -22,7 +24,7 @@ export function href(screen = "", ...parts) {
     .filter((each) => each !== "")
     .map(encodeURIComponent)
     .join("/");
-  return `${ROOT}${path}${textOf(query)}`;
+  return api.url(ROOT + path, query);
 }
 
 export function current() {
@@ -64,11 +66,6 @@ export function startRouting(route) {
     event.preventDefault();
     go(link.pathname + link.search);
   });
-}
-
-function textOf(query) {
-  const pairs = Object.entries(query).filter(([, value]) => value !== "" && value !== null && value !== undefined);
-  return pairs.length ? `?${new URLSearchParams(pairs)}` : "";
 }
 
 function decoded(segment) {

@@ -5,7 +5,7 @@
    The actions are those of cyme/features/diagnosis/rules/remedies.py. */
 
 import { plural } from "../format.js";
-import { roleRefusal } from "../instances/instance-actions.js";
+import { guarded } from "../instances/instance-actions.js";
 import { button, link } from "../parts.js";
 import { toast } from "../toast.js";
 
@@ -92,9 +92,8 @@ export function remedyButton(remedy, context, done = () => {}) {
   }
   const [label, change] = CHANGES[remedy?.action]?.(remedy) ?? [];
   if (!label) return null;
-  const refusal = roleRefusal(context.session);
   const run = async () => (await change(context)) && done();
-  return button(label, { kind: "primary", small: true, run, disabled: Boolean(refusal), title: refusal });
+  return button(label, { kind: "primary", small: true, run, ...guarded(context.session) });
 }
 
 async function restartNow(context, remedy) {

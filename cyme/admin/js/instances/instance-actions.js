@@ -3,7 +3,8 @@
    ACTIONS.restart.refusal(row)        why the instance does not allow it, or ""
    await ACTIONS.restart.run(api, row, options)
    await ACTIONS.restart.finish(api, row, signal)   waits for the effect; such actions run one at a time
-   roleRefusal(session)              why the role may change nothing, or "" */
+   roleRefusal(session)              why the role may change nothing, or ""
+   guarded(session, title)           the options of a button that changes something */
 
 const MOVE_TIMEOUT_MS = 75_000;
 /** A worker has this long to run again, as in `cyme restart`. */
@@ -13,6 +14,12 @@ const LOOK_MS = 500;
 /** Why a session may change nothing; empty if it may. */
 export function roleRefusal(session) {
   return session.role === "viewer" ? "Your token is read-only. Log in with an operator's token to make changes." : "";
+}
+
+/** A session that may change nothing gets a disabled button, whose title is the reason. */
+export function guarded(session, title = "") {
+  const refusal = roleRefusal(session);
+  return { disabled: Boolean(refusal), title: refusal || title };
 }
 
 const put = (row, body) => (api) => api.put(pathOf(api, row), { body });

@@ -3,7 +3,7 @@
 import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { fill, h, refill } from "../dom.js";
 import { plural } from "../format.js";
-import { roleRefusal } from "../instances/instance-actions.js";
+import { guarded } from "../instances/instance-actions.js";
 import { badge, button, empty, failed, link, notice, panel, screenHead, time } from "../parts.js";
 import { toast } from "../toast.js";
 
@@ -90,7 +90,6 @@ class AlertsScreen {
 
   #row(target) {
     const { session } = this.#context;
-    const refusal = roleRefusal(session);
     const sent = `${plural(target.delivered, "alert")} delivered by ${session.branch} since its start`;
     return h(
       "li",
@@ -105,12 +104,7 @@ class AlertsScreen {
       h(
         "div",
         { class: "split-actions", role: "group", aria: { label: target.name } },
-        button("Send a test", {
-          small: true,
-          disabled: Boolean(refusal),
-          title: refusal,
-          run: () => this.#test(target.name),
-        }),
+        button("Send a test", { small: true, run: () => this.#test(target.name), ...guarded(session) }),
         session.may("admin") &&
           !target.is_fixed && [
             button("Change", { small: true, icon: "edit", run: () => this.#edit(target) }),

@@ -25,6 +25,7 @@ import { createTable } from "../table/table.js";
 import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
 import { figureColumn } from "../table/columns.js";
+import { staticTable } from "../table/table-static.js";
 
 export function mount(root, context) {
   return context.params.length ? mountOne(root, context, context.params[0]) : mountAll(root, context);
@@ -54,8 +55,8 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
       },
       { id: "state", label: "State", value: (row) => row.state, watch: stateWatch, render: stateCell },
       figureColumn("instances", "Instances", instances, figure, {
-render: (row) => link(figure(instances(row)), href("instances", { branch: row.id })),
-}),
+        render: (row) => link(figure(instances(row)), href("instances", { branch: row.id })),
+      }),
       figureColumn("load", "Load", load, figure),
       figureColumn("lag", "Lag", lag, String, { hide: "medium", render: (row) => lagCell(lag(row)) }),
       figureColumn("memory", "Own memory", memory, bytes, { hide: "medium" }),
@@ -418,37 +419,14 @@ async function rebalance(api) {
 
 function moveTable(moves) {
   const hasReasons = moves.some((move) => move.reason);
-  return h(
-    "div",
-    { class: "scroll-box", tabindex: "0", role: "region", aria: { label: "Moves" } },
-    h(
-      "table",
-      { class: "plain-table" },
-      h(
-        "thead",
-        {},
-        h(
-          "tr",
-          {},
-          ["Instance", "From", "To", ...(hasReasons ? ["Reason"] : [])].map((each) => h("th", { scope: "col" }, each)),
-        ),
-      ),
-      h(
-        "tbody",
-        {},
-        moves.map((move) =>
-          h(
-            "tr",
-            {},
-            h("th", { scope: "row" }, move.instance),
-            h("td", {}, move.source),
-            h("td", {}, move.target ?? "stays"),
-            hasReasons && h("td", {}, move.reason),
-          ),
-        ),
-      ),
-    ),
-  );
+  const rows = moves.map((move) => [
+    move.instance,
+    h("td", {}, move.source),
+    h("td", {}, move.target ?? "stays"),
+    hasReasons && h("td", {}, move.reason),
+  ]);
+  const table = staticTable("plain-table", ["Instance", "From", "To", ...(hasReasons ? ["Reason"] : [])], rows);
+  return h("div", { class: "scroll-box", tabindex: "0", role: "region", aria: { label: "Moves" } }, table);
 }
 
 function reportMoves(moves, what) {

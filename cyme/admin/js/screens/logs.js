@@ -180,10 +180,8 @@ class Logs {
       return empty({
         icon: "logs",
         title: "There are no instances yet",
-        body: [
-          h("p", {}, "Create an instance, and its worker's log appears here."),
-          code(`cyme create instance w1 -a ${anApp(live)}`, { copy: true }),
-        ],
+        body: "Create an instance, and its worker's log appears here.",
+        command: `cyme create instance w1 -a ${anApp(live)}`,
         actions: [button("Create an instance", { kind: "primary", run: () => this.context.go("instances?create=1") })],
       });
     }

@@ -5,7 +5,7 @@ import { fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../widgets/event-row.js";
 import { allWaiting, bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
-import { failed, link, meter, notice, panel, screenHead } from "../parts.js";
+import { failed, link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
 import { periodOf, periodSelect, periodText } from "../widgets/periods.js";
 import { shortTable } from "../table/table-short.js";
@@ -27,17 +27,6 @@ const STATES = [
   "disabled",
   "stopped",
 ];
-const STATE_TONES = {
-  running: "ok",
-  starting: "info",
-  pending: "info",
-  stopping: "info",
-  unresponsive: "warn",
-  backoff: "warn",
-  unknown: "warn",
-  disabled: "bad",
-  stopped: "idle",
-};
 
 export async function mount(root, context) {
   const { live, signal } = context;
@@ -192,7 +181,6 @@ function tiles(context, limited) {
       href("instances"),
       () => `${count(running())} of ${count(live.instances.size)}`,
       () => `on ${plural(new Set(live.instances.all().map((row) => row.branch)).size, "branch", "branches")}`,
-      () => "",
     ),
     tile(
       "Tasks waiting",
@@ -291,7 +279,7 @@ function states({ live, href }) {
         STATES.filter((state) => counts[state]).map((state) => ({
           name: state,
           value: counts[state],
-          tone: STATE_TONES[state],
+          tone: toneOf(state),
           href: href("instances", { state }),
         })),
       );

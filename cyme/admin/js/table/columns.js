@@ -4,7 +4,13 @@ import { link } from "../parts.js";
 
 /** The name of a row, as a link to its screen. */
 export function nameColumn(address) {
-  return { id: "name", label: "Name", head: true, value: (row) => row.name, render: (row) => link(row.name, address(row)) };
+  return {
+    id: "name",
+    label: "Name",
+    head: true,
+    value: (row) => row.name,
+    render: (row) => link(row.name, address(row)),
+  };
 }
 
 /** The app of a row, as a link to its screen. */
@@ -22,5 +28,14 @@ export function figureColumn(id, label, value, words, more = {}) {
 /** The buttons of a row. They are drawn once, unless `more` has a value. */
 export function actionsColumn(render, more = {}) {
   const header = { label: "", name: "Actions", sortable: false };
-  return { id: "actions", ...header, value: () => "", render, align: "end", class: "actions-cell", card: "wide", ...more };
+  return {
+    id: "actions",
+    ...header,
+    value: () => "",
+    render,
+    align: "end",
+    class: "actions-cell",
+    card: "wide",
+    ...more,
+  };
 }

@@ -6,7 +6,7 @@
    head.showSort({ by, down })   head.showSelected({ all, some }) */
 
 import { h, icon } from "../dom.js";
-import { classOf } from "./table-row.js";
+import { headCell } from "./table-row.js";
 
 export class TableHead {
   #box = null;
@@ -51,15 +51,5 @@ function headOf(column, sorted) {
           column.label,
           icon("up", { class: "sort-indicator" }),
         );
-  return h(
-    "th",
-    {
-      scope: "col",
-      role: "columnheader",
-      class: classOf(column),
-      dataset: { column: column.id, ...(column.hide && { hide: column.hide }) },
-      style: column.width ? { width: column.width } : {},
-    },
-    name,
-  );
+  return headCell(column, name);
 }

@@ -35,16 +35,16 @@ export class RowOrder {
     this.#signature = signature;
     this.#pairs = pairs;
     this.#rank([...rows.keys()]);
-    this.keys = this.#sorted([...pairs], column.compare ?? compare, down ? -1 : 1);
+    this.keys = this.#sorted([...pairs], down ? -1 : 1);
     this.#indexes = new Map(this.keys.map((key, index) => [key, index]));
   }
 
-  #sorted(pairs, order, sign) {
+  #sorted(pairs, sign) {
     pairs.sort(([a, keyOfA], [b, keyOfB]) => {
       const missing = Number(isMissing(a)) - Number(isMissing(b));
       if (missing) return missing;
-      const isKey = a === keyOfA && b === keyOfB && order === compare;
-      const apart = isKey ? 0 : sign * order(a, b);
+      const isKey = a === keyOfA && b === keyOfB;
+      const apart = isKey ? 0 : sign * compare(a, b);
       return apart || (isKey ? sign : 1) * (this.#ranks.get(keyOfA) - this.#ranks.get(keyOfB));
     });
     return pairs.map(([, key]) => key);

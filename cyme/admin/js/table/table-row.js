@@ -46,8 +46,14 @@ export class DrawnRow {
   }
 }
 
+export function headCell(column, content) {
+  const dataset = { column: column.id, ...(column.hide && { hide: column.hide }) };
+  const style = column.width ? { width: column.width } : {};
+  return h("th", { scope: "col", role: "columnheader", class: classOf(column), dataset, style }, content);
+}
+
 /** The CSS class of a column's cells and header. */
-export function classOf(column) {
+function classOf(column) {
   return `${column.align === "end" ? "end " : ""}${column.class ?? ""}`;
 }
 

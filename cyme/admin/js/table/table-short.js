@@ -4,23 +4,11 @@
    table.node   table.setRows(rows) */
 
 import { fill, h } from "../dom.js";
-import { classOf, DrawnRow } from "./table-row.js";
+import { DrawnRow, headCell } from "./table-row.js";
 
 export function shortTable({ label, columns, key, open, tone }) {
   const body = h("tbody", { role: "rowgroup" });
-  const heads = columns.map((column) =>
-    h(
-      "th",
-      {
-        scope: "col",
-        role: "columnheader",
-        class: classOf(column),
-        style: column.width && { width: column.width },
-        "data-hide": column.hide,
-      },
-      column.label || h("span", { class: "hidden" }, column.name),
-    ),
-  );
+  const heads = columns.map((column) => headCell(column, column.label || h("span", { class: "hidden" }, column.name)));
   const table = h(
     "table",
     { class: "table", role: "table" },

@@ -52,7 +52,7 @@ import { VisibleRows } from "./table-visible.js";
 import { waiting } from "../widgets/waiting.js";
 
 const PAGE_ROWS = 12;
-const QUIET = "a, button, input, select, textarea, label, summary, [data-quiet]";
+const QUIET = "a, button, input, select, textarea, label, summary";
 
 export function createTable(options) {
   return new Table(options);
@@ -124,10 +124,6 @@ class Table {
   sortBy(by, down = false) {
     this.#sort = { by, down };
     this.#refresh();
-  }
-
-  get sort() {
-    return { ...this.#sort };
   }
 
   get selection() {

@@ -23,7 +23,7 @@
 
 import { Problem } from "../api.js";
 import { fill, h, icon, optionNodes, uniqueId } from "../dom.js";
-import { problemBox } from "../parts.js";
+import { button, problemBox } from "../parts.js";
 import { toast } from "../toast.js";
 
 const EXISTS = 412;
@@ -44,12 +44,12 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
   };
   const trouble = h("div", { class: "dialog-problem", role: "alert" });
   let isBusy = false;
-  const perform = async (action, button) => {
+  const perform = async (action, pressed) => {
     if (isBusy) return;
     fill(trouble);
     for (const each of Object.values(action.fields ?? {})) each.setFault("");
     isBusy = busy;
-    if (busy) setBusy(foot, button, true);
+    if (busy) setBusy(foot, pressed, true);
     try {
       const answer = await action.run?.(close);
       if (answer !== false && node.open) close(answer);
@@ -58,25 +58,15 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
       else if (error.name !== "AbortError" && !showFaults(error, action)) fill(trouble, problemBox(error));
     } finally {
       isBusy = false;
-      if (busy) setBusy(foot, button, false);
+      if (busy) setBusy(foot, pressed, false);
     }
   };
-  const foot = h(
-    "div",
-    { class: "dialog-foot" },
-    actions.map((action) =>
-      h(
-        "button",
-        {
-          class: `button ${action.kind ?? "plain"}`,
-          type: "button",
-          disabled: action.disabled,
-          onclick: ({ currentTarget }) => void perform(action, currentTarget),
-        },
-        h("span", { class: "button-label" }, action.label),
-      ),
-    ),
-  );
+  const actionButton = (action) => {
+    const made = button(action.label, { kind: action.kind, disabled: action.disabled });
+    made.addEventListener("click", () => void perform(action, made));
+    return made;
+  };
+  const foot = h("div", { class: "dialog-foot" }, actions.map(actionButton));
   const node = h(
     "dialog",
     { class: `dialog ${size}`, aria: { labelledby: heading }, closedby: once ? "none" : "closerequest" },
@@ -177,11 +167,11 @@ export async function confirm({
       { label: action, kind: danger ? "danger" : "primary", run: () => true, disabled: Boolean(typed) },
     ],
   });
-  const button = opened.node.querySelector(".dialog-foot .button:last-child");
+  const accept = opened.node.querySelector(".dialog-foot .button:last-child");
   input.addEventListener("input", () => {
-    button.disabled = input.value.trim() !== typed;
+    accept.disabled = input.value.trim() !== typed;
   });
-  if (!typed) button.focus();
+  if (!typed) accept.focus();
   return (await opened.done) === true;
 }
 
@@ -255,12 +245,12 @@ function inputOf(type, given, value, options, rows) {
   return h("input", { type, class: "input", autocomplete: "off", spellcheck: "false", ...given, value: value ?? "" });
 }
 
-function setBusy(foot, button, isBusy) {
+function setBusy(foot, pressed, isBusy) {
   // Use aria-disabled, so that the pressed button keeps the focus.
   for (const each of foot.querySelectorAll("button")) {
     if (isBusy) each.setAttribute("aria-disabled", "true");
     else each.removeAttribute("aria-disabled");
   }
-  if (isBusy) button.setAttribute("aria-busy", "true");
-  else button.removeAttribute("aria-busy");
+  if (isBusy) pressed.setAttribute("aria-busy", "true");
+  else pressed.removeAttribute("aria-busy");
 }

@@ -1,34 +1,19 @@
 /* Shows a change as a table: old values, new values, and the effect on workers. */
 
 import { h } from "../dom.js";
+import { staticTable } from "../table/table-static.js";
 
 const NAMES_SHOWN_MAX = 12;
 
 /** The table of differences. */
 export function diffTable(diffs) {
-  return h(
-    "table",
-    { class: "diff" },
-    h(
-      "thead",
-      {},
-      h("tr", {}, ...["Setting", "Current", "New", "Effect"].map((title) => h("th", { scope: "col" }, title))),
-    ),
-    h(
-      "tbody",
-      {},
-      ...diffs.map((diff) =>
-        h(
-          "tr",
-          {},
-          h("th", { scope: "row" }, diff.field.label),
-          h("td", { class: "diff-from", "data-title": "Current" }, h("del", {}, diff.from)),
-          h("td", { class: "diff-to", "data-title": "New" }, h("ins", {}, diff.to)),
-          h("td", { class: "diff-effect", "data-title": "Effect" }, diff.effectText),
-        ),
-      ),
-    ),
-  );
+  const rows = diffs.map((diff) => [
+    diff.field.label,
+    h("td", { class: "diff-from", "data-title": "Current" }, h("del", {}, diff.from)),
+    h("td", { class: "diff-to", "data-title": "New" }, h("ins", {}, diff.to)),
+    h("td", { class: "diff-effect", "data-title": "Effect" }, diff.effectText),
+  ]);
+  return staticTable("diff", ["Setting", "Current", "New", "Effect"], rows);
 }
 
 /** Returns a list of the effects of a change on the instances. */
@@ -68,26 +53,10 @@ export function formatNames(names) {
 export function conflictTable(mine, theirs) {
   const fields = new Map([...mine, ...theirs].map((diff) => [diff.field.name, diff.field]));
   const of = (diffs, name) => diffs.find((diff) => diff.field.name === name)?.to ?? "unchanged";
-  return h(
-    "table",
-    { class: "diff" },
-    h(
-      "thead",
-      {},
-      h("tr", {}, ...["Setting", "Yours", "Theirs (current)"].map((title) => h("th", { scope: "col" }, title))),
-    ),
-    h(
-      "tbody",
-      {},
-      ...[...fields].map(([name, field]) =>
-        h(
-          "tr",
-          {},
-          h("th", { scope: "row" }, field.label),
-          h("td", { "data-title": "Yours" }, of(mine, name)),
-          h("td", { "data-title": "Theirs (current)" }, of(theirs, name)),
-        ),
-      ),
-    ),
-  );
+  const rows = [...fields].map(([name, field]) => [
+    field.label,
+    h("td", { "data-title": "Yours" }, of(mine, name)),
+    h("td", { "data-title": "Theirs (current)" }, of(theirs, name)),
+  ]);
+  return staticTable("diff", ["Setting", "Yours", "Theirs (current)"], rows);
 }

@@ -58,3 +58,9 @@ export function tally(rows, member) {
   for (const row of rows) counts.set(row[member], (counts.get(row[member]) ?? 0) + 1);
   return [...counts].sort((a, b) => b[1] - a[1] || (a[0] < b[0] ? -1 : 1));
 }
+
+/** The options of a filter by app. The chosen app stays among them, even if it is gone. */
+export function appOptions(live, chosen) {
+  const names = new Set([chosen, ...live.apps.all().map((row) => row.name)]);
+  return [["", "All apps"], ...[...names].filter(Boolean).sort()];
+}

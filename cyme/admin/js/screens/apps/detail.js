@@ -12,7 +12,7 @@ import {
   badge,
   breakable,
   button,
-  code,
+  detailGrid,
   empty,
   facts,
   failed,
@@ -111,10 +111,8 @@ class AppScreen {
         : empty({
             icon: "apps",
             title: `There is no app ${name}`,
-            body: [
-              h("p", {}, "It was deleted, or the name is wrong. This command creates it:"),
-              code(`cyme create app ${name}`, { copy: true }),
-            ],
+            body: "It was deleted, or the name is wrong. This command creates it:",
+            command: `cyme create app ${name}`,
             actions: [button("All apps", { run: () => context.go("apps") })],
           }),
     );
@@ -139,12 +137,8 @@ class AppScreen {
           button("Delete", { icon: "trash", kind: "grave", run: () => this.#remove(), ...guarded }),
         ],
       }),
-      h(
-        "div",
-        { class: "detail-grid" },
-        h(
-          "div",
-          { class: "detail-main" },
+      detailGrid(
+        [
           panel(
             {
               title: "Instances",
@@ -204,8 +198,8 @@ class AppScreen {
             this.panels.schedules,
           ),
           panel({ title: "Effective settings" }, applicationView(context, name)),
-        ),
-        h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings)),
+        ],
+        [panel({ title: "Settings" }, this.panels.settings)],
       ),
     );
   }
@@ -222,10 +216,8 @@ class AppScreen {
       return empty({
         icon: "instances",
         title: "No instance yet",
-        body: [
-          h("p", {}, "An app needs an instance to run tasks. This command creates one:"),
-          code(`cyme create instance w1 -a ${this.name}`, { copy: true }),
-        ],
+        body: "An app needs an instance to run tasks. This command creates one:",
+        command: `cyme create instance w1 -a ${this.name}`,
       });
     }
     return [
@@ -270,10 +262,8 @@ class AppScreen {
       return empty({
         icon: "queues",
         title: "No queue yet",
-        body: [
-          h("p", {}, "Tasks wait in a queue until a worker takes them. This command declares one:"),
-          code(`cyme create queue orders -a ${this.name}`, { copy: true }),
-        ],
+        body: "Tasks wait in a queue until a worker takes them. This command declares one:",
+        command: `cyme create queue orders -a ${this.name}`,
       });
     }
     return h(

@@ -4,8 +4,8 @@ import { createApp } from "../../apps/app-create.js";
 import { fill, h } from "../../dom.js";
 import { wordTest } from "../../widgets/filters.js";
 import { count } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
-import { badge, button, code, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
+import { badge, button, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
 import { deployButton } from "../../apps/release-form.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
@@ -35,8 +35,8 @@ export function mount(root, context) {
         render: (row) => renderInstances(counts.get(row.name), () => href("instances", { app: row.name })),
       },
       figureColumn("queues", "Queues", queues, count, {
-render: (row) => link(count(queues(row)), href("queues", { app: row.name })),
-}),
+        render: (row) => link(count(queues(row)), href("queues", { app: row.name })),
+      }),
       {
         id: "code",
         label: "Celery application",
@@ -61,7 +61,9 @@ render: (row) => link(count(queues(row)), href("queues", { app: row.name })),
         hide: "narrow",
         render: (row) => time(row.updated_at),
       },
-      actionsColumn((row) => row.celery_app && deployButton(context, row.name, { small: true }), { value: (row) => row.celery_app }),
+      actionsColumn((row) => row.celery_app && deployButton(context, row.name, { small: true }), {
+        value: (row) => row.celery_app,
+      }),
     ],
     open: (row) => go(href("apps", row.name)),
     empty: () => nothingYet(refusal, create),
@@ -94,15 +96,7 @@ render: (row) => link(count(queues(row)), href("queues", { app: row.name })),
     screenHead({
       title: "Apps",
       lead: "An app is a Celery application with the default settings of its instances.",
-      actions: [
-        button("Create app", {
-          kind: "primary",
-          icon: "plus",
-          disabled: Boolean(refusal),
-          title: refusal,
-          run: create,
-        }),
-      ],
+      actions: [button("Create app", { kind: "primary", icon: "plus", run: create, ...guarded(session) })],
     }),
     h("div", { class: "toolbar" }, search, counter.node),
     trouble,
@@ -150,14 +144,8 @@ function nothingYet(refusal, create) {
   return empty({
     icon: "apps",
     title: "No app yet",
-    body: [
-      h(
-        "p",
-        {},
-        "An app defines the code, broker and pool of a group of workers. " + "Create one here, or with this command:",
-      ),
-      code("cyme create app shop", { copy: true }),
-    ],
+    body: "An app defines the code, broker and pool of a group of workers. Create one here, or with this command:",
+    command: "cyme create app shop",
     actions: refusal ? [] : [button("Create app", { kind: "primary", icon: "plus", run: create })],
   });
 }

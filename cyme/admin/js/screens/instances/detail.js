@@ -4,11 +4,12 @@ import { actionButton } from "../../instances/action-dialogs.js";
 import { field } from "../../widgets/dialog.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
 import { bytes, count, duration, millis, NOTHING, percent, plural, shortly } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { PARAMETERS } from "../../parameters.js";
 import {
   breakable,
   button,
+  detailGrid,
   empty,
   facts,
   failed,
@@ -17,7 +18,6 @@ import {
   meter,
   panel,
   screenHead,
-  select,
   stateBadge,
   time,
 } from "../../parts.js";
@@ -28,6 +28,7 @@ import { editWorker } from "../../instances/worker-edit.js";
 import { canGrow, fieldsOf, shownValue } from "../../instances/worker-fields.js";
 import { runningTasks } from "./running.js";
 import { earlierWorkers } from "./earlier.js";
+import { adderForm, changeConsumer } from "../../instances/consumers.js";
 
 const EVENTS_SHOWN_MAX = 100;
 const NOT_FOUND = 404;
@@ -127,9 +128,13 @@ class InstanceScreen {
       processes: h("div"),
       events: h("div"),
     };
-    this.editButton = button("Edit", { icon: "edit", small: true, run: () => this.#edit() });
-    this.pinButton = button("Pin", { small: true, run: () => this.#pin() });
-    for (const each of [this.editButton, this.pinButton]) this.#guard(each);
+    this.editButton = button("Edit", {
+      icon: "edit",
+      small: true,
+      run: () => this.#edit(),
+      ...guarded(context.session),
+    });
+    this.pinButton = button("Pin", { small: true, run: () => this.#pin(), ...guarded(context.session) });
     fill(
       this.root,
       screenHead({
@@ -142,35 +147,22 @@ class InstanceScreen {
           ...this.actions,
         ],
       }),
-      h(
-        "div",
-        { class: "detail-grid" },
-        h(
-          "div",
-          { class: "detail-main" },
+      detailGrid(
+        [
           panel({ title: "Status", actions: [this.pinButton] }, this.panels.facts),
           this.earlier.node,
           this.running.node,
           panel({ title: "Queues" }, this.panels.queues),
           panel({ title: "Events", note: "Newest first.", flush: true }, this.panels.events),
-        ),
-        h(
-          "div",
-          { class: "detail-side" },
+        ],
+        [
           panel({ title: "Concurrency" }, this.panels.limits),
           panel({ title: "Settings", actions: [this.editButton] }, this.panels.settings),
           panel({ title: "Processes" }, this.panels.processes),
-        ),
+        ],
       ),
     );
     void this.#loadEvents();
-  }
-
-  #guard(node) {
-    const refusal = roleRefusal(this.context.session);
-    if (!refusal) return;
-    node.disabled = true;
-    node.title = refusal;
   }
 
   #drawFacts(row) {
@@ -310,12 +302,13 @@ class InstanceScreen {
 
   #queueChip(row, name, refusal) {
     const { href } = this.context;
+    const cancel = () => changeConsumer(this.context, "delete", this.row, name);
     return h(
       "li",
       { class: "queue-chip" },
       link(name, href("queues", row.app, name)),
       h("span", { class: "chip-note", dataset: { queue: name } }),
-      refusal ? null : iconButton(`Stop consuming from ${name}`, "close", () => this.#cancel(name)),
+      refusal ? null : iconButton(`Stop consuming from ${name}`, "close", cancel),
     );
   }
 
@@ -329,31 +322,8 @@ class InstanceScreen {
         ".",
       );
     }
-    const chosen = this.adder.querySelector("select")?.value;
-    const value = free.includes(chosen) ? chosen : free[0];
-    const choice = select({ label: "Queue to consume from", options: free, value, run: () => {} });
-    return h(
-      "div",
-      { class: "inline-form" },
-      choice,
-      button("Add queue", { icon: "plus", run: () => this.#consume(choice.input.value) }),
-    );
-  }
-
-  async #consume(queue) {
-    await this.#changeConsumer("put", queue, `${this.name} consumes from ${queue}`);
-  }
-
-  async #cancel(queue) {
-    await this.#changeConsumer("delete", queue, `${this.name} no longer consumes from ${queue}`);
-  }
-
-  async #changeConsumer(verb, queue, words) {
-    const { api, live } = this.context;
-    const { row } = this;
-    await api[verb](api.path(row.app, "instances", row.name, "queues", queue));
-    live.instances.put(await api.get(this.path));
-    toast(words);
+    const add = (queue) => changeConsumer(this.context, "put", this.row, queue);
+    return adderForm(this.adder, { label: "Queue to consume from", action: "Add queue", names: free, add });
   }
 
   // --- limits ------------------------------------------------------------------------------------
@@ -364,7 +334,7 @@ class InstanceScreen {
   }
 
   #limits(row) {
-    const refusal = roleRefusal(this.context.session);
+    const guard = guarded(this.context.session);
     if (!canGrow(row.pool)) {
       return [
         h("p", {}, `${plural(row.max_concurrency, "task")} at a time.`),
@@ -380,28 +350,17 @@ class InstanceScreen {
       min: `${limits.least}`,
       max: `${limits.most}`,
       inputmode: "numeric",
-      disabled: Boolean(refusal),
+      disabled: guard.disabled,
     };
-    const least = field({
-      name: "min",
-      label: "Min concurrency",
-      type: "number",
-      value: row.min_concurrency,
-      attributes,
-    });
-    const most = field({
-      name: "max",
-      label: "Max concurrency",
-      type: "number",
-      value: row.max_concurrency,
-      attributes,
-    });
+    const number = (name, label, value) => field({ name, label, type: "number", value, attributes });
+    const least = number("min", "Min concurrency", row.min_concurrency);
+    const most = number("max", "Max concurrency", row.max_concurrency);
     const form = h(
       "form",
       { class: "limits-form", novalidate: true },
       least.node,
       most.node,
-      button("Set", { type: "submit", disabled: Boolean(refusal), title: refusal }),
+      button("Set", { type: "submit", ...guard }),
     );
     form.addEventListener("submit", (event) => {
       event.preventDefault();

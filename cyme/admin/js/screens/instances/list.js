@@ -7,9 +7,9 @@ import { anApp } from "../../apps/app-names.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { instanceTest, isFiltering, readFilters, tally as tallyOf } from "../../widgets/filters.js";
 import { bytes, count, duration, formatQueues, NOTHING, percent } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { createInstance } from "../../instances/instance-create.js";
-import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
+import { button, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
 import { scalingBadge } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { selectionBar, tally } from "../../table/table-bars.js";
@@ -68,7 +68,6 @@ class InstanceList {
 
   #build() {
     const { context } = this;
-    const refusal = roleRefusal(context.session);
     this.search = searchBox({
       label: "Search instances",
       value: this.filters.q,
@@ -93,9 +92,8 @@ class InstanceList {
           button("Create instance", {
             kind: "primary",
             icon: "plus",
-            disabled: Boolean(refusal),
-            title: refusal,
             run: () => this.#create(),
+            ...guarded(context.session),
           }),
         ],
       }),
@@ -171,10 +169,8 @@ class InstanceList {
     return empty({
       icon: "instances",
       title: "No instance yet",
-      body: [
-        h("p", {}, "An instance is one Celery worker that Cyme keeps running. Create one here, or with this command:"),
-        code(`cyme create instance w1 -a ${anApp(this.context.live)}`, { copy: true }),
-      ],
+      body: "An instance is one Celery worker that Cyme keeps running. Create one here, or with this command:",
+      command: `cyme create instance w1 -a ${anApp(this.context.live)}`,
       actions: roleRefusal(this.context.session)
         ? []
         : [button("Create instance", { kind: "primary", icon: "plus", run: () => this.#create() })],
@@ -199,7 +195,7 @@ class InstanceList {
     if (!live.instances.loaded) return;
     this.table.setRows(live.instances.all());
     this.#options();
-    this.#updateTally();
+    this.tally.update(this.table);
   }
 
   #take({ changed, gone }) {
@@ -211,17 +207,13 @@ class InstanceList {
     this.table.change([...changed].map((key) => instances.get(key)).filter(Boolean), gone);
     fill(this.trouble);
     this.#options();
-    this.#updateTally();
+    this.tally.update(this.table);
     this.#selected(this.table.selection);
   }
 
   #selected(keys) {
     this.bar?.update(keys);
     for (const action of this.actions ?? []) action.refresh();
-  }
-
-  #updateTally() {
-    this.tally.update(this.table);
   }
 
   // --- filters -----------------------------------------------------------------------------------
@@ -246,7 +238,7 @@ class InstanceList {
   #filter() {
     this.clear.hidden = !isFiltering(this.filters);
     this.table.filter(isFiltering(this.filters) ? instanceTest(this.filters) : null);
-    this.#updateTally();
+    this.tally.update(this.table);
   }
 
   /** Redraws the filters only if their options changed, so that an open list stays open. */

@@ -3,11 +3,12 @@
 import { diagnosisView } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { count, oldestWait, rate, waitingText } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
 import {
   button,
   code,
+  detailGrid,
   empty,
   facts,
   failed,
@@ -16,7 +17,6 @@ import {
   notice,
   panel,
   screenHead,
-  select,
   stateBadge,
 } from "../../parts.js";
 import { declareQueue, purgeQueue, removeQueue } from "../../tasks/queue-actions.js";
@@ -24,6 +24,7 @@ import { scalingBadge, workerStepper } from "../../instances/scaling.js";
 import { toast } from "../../toast.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
+import { adderForm, changeConsumer } from "../../instances/consumers.js";
 
 const LOOK_MS = 5_000;
 
@@ -117,7 +118,7 @@ class QueueScreen {
             kind: "info",
             title: "The queue is paused",
             body: "No worker consumes from it. Messages wait until you resume it.",
-            actions: [button("Resume", { small: true, run: () => this.#setPause("resume"), ...this.guarded })],
+            actions: [button("Resume", { small: true, run: () => this.#setPause("resume"), ...this.guard })],
           })
         : null,
     );
@@ -140,10 +141,8 @@ class QueueScreen {
         : empty({
             icon: "queues",
             title: `The app ${app} has no queue ${name}`,
-            body: [
-              h("p", {}, "It was deleted, or belongs to another app. This command declares it:"),
-              code(`cyme create queue ${name} -a ${app}`, { copy: true }),
-            ],
+            body: "It was deleted, or belongs to another app. This command declares it:",
+            command: `cyme create queue ${name} -a ${app}`,
             actions: [button("All queues", { run: () => context.go("queues") })],
           }),
     );
@@ -151,12 +150,11 @@ class QueueScreen {
 
   #build() {
     const { context } = this;
-    const refusal = roleRefusal(context.session);
-    const guarded = (this.guarded = { disabled: Boolean(refusal), title: refusal });
+    const guard = (this.guard = guarded(context.session));
     const row = { app: this.app, name: this.name };
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.stepper = workerStepper(context, row, { isTimed: true });
-    this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guarded });
+    this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
     this.panels = {
       paused: h("div", { class: "trouble" }),
       trouble: h("div", { class: "trouble" }),
@@ -172,19 +170,19 @@ class QueueScreen {
         lead: h("span", {}, "A queue of ", link(this.app, context.href("apps", this.app))),
         actions: [
           button("Why is it stuck?", { icon: "search", run: () => this.#diagnose() }),
-          button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guarded }),
-          button("Change", { icon: "edit", run: () => this.#change(), ...guarded }),
+          button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guard }),
+          button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
           this.pause,
           button("Purge", {
             icon: "drain",
             run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(),
-            ...guarded,
+            ...guard,
           }),
           button("Delete", {
             icon: "trash",
             kind: "grave",
             run: async () => (await removeQueue(context, row)) && context.go("queues"),
-            ...guarded,
+            ...guard,
           }),
         ],
       }),
@@ -196,18 +194,14 @@ class QueueScreen {
       this.panels.paused,
       this.panels.trouble,
       this.panels.diagnosis,
-      h(
-        "div",
-        { class: "detail-grid" },
-        h(
-          "div",
-          { class: "detail-main" },
+      detailGrid(
+        [
           panel(
             { title: "Consumers", note: "Instances that consume from this queue.", actions: [this.stepper] },
             this.panels.consumers,
           ),
-        ),
-        h("div", { class: "detail-side" }, panel({ title: "Declaration" }, this.panels.declaration)),
+        ],
+        [panel({ title: "Declaration" }, this.panels.declaration)],
       ),
     );
   }
@@ -283,7 +277,9 @@ class QueueScreen {
                   : h(
                       "span",
                       { class: "row-end" },
-                      iconButton(`Remove ${row.name} from the consumers`, "close", () => this.#consumer("delete", row)),
+                      iconButton(`Remove ${row.name} from the consumers`, "close", () =>
+                        this.#consumer("delete", row.name),
+                      ),
                     ),
               ),
             ),
@@ -310,20 +306,12 @@ class QueueScreen {
         ".",
       );
     }
-    const chosen = this.panels.consumers.querySelector("select")?.value;
-    const names = others.map((row) => row.name);
-    const choice = select({
+    return adderForm(this.panels.consumers, {
       label: "Instance to add",
-      options: names,
-      value: names.includes(chosen) ? chosen : names[0],
-      run: () => {},
+      action: "Add consumer",
+      names: others.map((row) => row.name),
+      add: (name) => this.#consumer("put", name),
     });
-    const add = () =>
-      this.#consumer(
-        "put",
-        others.find((row) => row.name === choice.input.value),
-      );
-    return h("div", { class: "inline-form" }, choice, button("Add consumer", { icon: "plus", run: add }));
   }
 
   async #queueUrl() {
@@ -337,13 +325,8 @@ class QueueScreen {
     await view.ask(this.name);
   }
 
-  async #consumer(verb, row) {
-    const { api, live } = this.context;
-    await api[verb](api.path(row.app, "instances", row.name, "queues", this.name));
-    live.instances.put(await api.get(api.path(row.app, "instances", row.name)));
-    toast(
-      verb === "put" ? `${row.name} consumes from ${this.name}` : `${row.name} no longer consumes from ${this.name}`,
-    );
+  #consumer(verb, name) {
+    return changeConsumer(this.context, verb, { app: this.app, name }, this.name);
   }
 
   async #change() {

@@ -3,11 +3,11 @@
 import { anApp } from "../../apps/app-names.js";
 import { openDiagnosis } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
-import { wordTest } from "../../widgets/filters.js";
+import { appOptions, wordTest } from "../../widgets/filters.js";
 import { allWaiting, count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
-import { badge, button, code, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
+import { badge, button, empty, failed, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../tasks/queue-actions.js";
 import { workerStepper } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
@@ -55,6 +55,7 @@ class QueueList {
 
   #build() {
     this.trouble = h("div", { class: "trouble" });
+    const guard = guarded(this.context.session);
     this.apps = h("div", { class: "filter-selects" });
     const waiting = button("Only with waiting tasks", {
       pressed: this.filters.waiting,
@@ -68,15 +69,7 @@ class QueueList {
       screenHead({
         title: "Queues",
         lead: "Tasks wait in a queue until a worker takes them.",
-        actions: [
-          button("Declare queue", {
-            kind: "primary",
-            icon: "plus",
-            disabled: Boolean(this.refusal),
-            title: this.refusal,
-            run: () => this.#declare(),
-          }),
-        ],
+        actions: [button("Declare queue", { kind: "primary", icon: "plus", run: () => this.#declare(), ...guard })],
       }),
       h(
         "div",
@@ -130,21 +123,20 @@ class QueueList {
           watch: (row) => usage(row)?.error ?? NOTHING,
         },
         actionsColumn((row) => [
-            workerStepper(this.context, row),
-            button("Why?", {
-              small: true,
-              kind: "quiet",
-              title: `Find out why tasks wait in ${row.name}`,
-              run: () => void openDiagnosis(this.context, row.name),
-            }),
-            button("Purge", {
-              small: true,
-              kind: "quiet",
-              disabled: Boolean(this.refusal),
-              title: this.refusal || `Delete the waiting messages of ${row.name}`,
-              run: () => purgeQueue(this.context, row),
-            }),
-          ]),
+          workerStepper(this.context, row),
+          button("Why?", {
+            small: true,
+            kind: "quiet",
+            title: `Find out why tasks wait in ${row.name}`,
+            run: () => void openDiagnosis(this.context, row.name),
+          }),
+          button("Purge", {
+            small: true,
+            kind: "quiet",
+            ...guarded(this.context.session, `Delete the waiting messages of ${row.name}`),
+            run: () => purgeQueue(this.context, row),
+          }),
+        ]),
       ],
       sort: { by: this.context.query.get("sort") ?? "name", down: this.context.query.get("down") === "1" },
       onSort: ({ by, down }) => this.context.setQuery({ sort: by === "name" && !down ? "" : by, down }),
@@ -159,12 +151,8 @@ class QueueList {
     return empty({
       icon: "queues",
       title: "No queue yet",
-      body: [
-        h("p", {}, "Tasks wait in a queue until a worker takes them. Declare one here, or with this command:"),
-        code(`${live.apps.size ? "" : "cyme create app shop\n"}cyme create queue orders -a ${anApp(live)}`, {
-          copy: true,
-        }),
-      ],
+      body: "Tasks wait in a queue until a worker takes them. Declare one here, or with this command:",
+      command: `${live.apps.size ? "" : "cyme create app shop\n"}cyme create queue orders -a ${anApp(live)}`,
       actions: this.refusal
         ? []
         : [button("Declare queue", { kind: "primary", icon: "plus", run: () => this.#declare() })],
@@ -182,16 +170,9 @@ class QueueList {
   }
 
   #apps() {
-    const apps = [...new Set([this.filters.app, ...this.context.live.apps.all().map((row) => row.name)])]
-      .filter(Boolean)
-      .sort();
-    refill(this.apps, apps, () =>
-      select({
-        label: "App",
-        value: this.filters.app,
-        run: (app) => this.#set({ app }),
-        options: [["", "All apps"], ...apps],
-      }),
+    const options = appOptions(this.context.live, this.filters.app);
+    refill(this.apps, options, () =>
+      select({ label: "App", value: this.filters.app, run: (app) => this.#set({ app }), options }),
     );
   }
 

@@ -2,7 +2,7 @@
 
 import { fill, h, refill } from "../../dom.js";
 import { dayIn, duration } from "../../format.js";
-import { button, code, empty, facts, failed, link, notice, panel, screenHead, time } from "../../parts.js";
+import { button, code, detailGrid, empty, facts, failed, link, notice, panel, screenHead, time } from "../../parts.js";
 import { isPausedHere, removeSchedule, sendRun, setPaused } from "../../schedules/schedule-actions.js";
 import { editSchedule, followed } from "../../schedules/schedule-form.js";
 import { delayOf, isSent, isStale, runBadge, UnsentRuns } from "../../schedules/schedule-runs.js";
@@ -173,16 +173,12 @@ class ScheduleScreen {
       }),
       this.panels.notices,
       this.panels.now,
-      h(
-        "div",
-        { class: "detail-grid" },
-        h(
-          "div",
-          { class: "detail-main" },
+      detailGrid(
+        [
           panel({ title: "Next runs", flush: true }, this.panels.next),
           panel({ title: "Last runs", note: "Newest first.", flush: true }, this.lastRuns.node),
-        ),
-        h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings)),
+        ],
+        [panel({ title: "Settings" }, this.panels.settings)],
       ),
     );
   }

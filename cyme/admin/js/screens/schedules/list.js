@@ -4,9 +4,9 @@
 
 import { anApp } from "../../apps/app-names.js";
 import { fill, h, refill } from "../../dom.js";
-import { wordTest } from "../../widgets/filters.js";
+import { appOptions, wordTest } from "../../widgets/filters.js";
 import { dayIn, duration, millis, NOTHING } from "../../format.js";
-import { badge, button, code, empty, failed, link, screenHead, searchBox, select, time } from "../../parts.js";
+import { badge, button, empty, failed, link, screenHead, searchBox, select, time } from "../../parts.js";
 import { runNow } from "../../schedules/schedule-actions.js";
 import { editSchedule } from "../../schedules/schedule-form.js";
 import { delayOf, isStale, runBadge, troubleOf, UnsentRuns } from "../../schedules/schedule-runs.js";
@@ -93,16 +93,9 @@ class ScheduleList {
   }
 
   #options() {
-    const apps = [...new Set([this.filters.app, ...this.context.live.apps.all().map((row) => row.name)])]
-      .filter(Boolean)
-      .sort();
-    refill(this.selects, apps, () => [
-      select({
-        label: "App",
-        value: this.filters.app,
-        run: (app) => this.#set({ app }),
-        options: [["", "All apps"], ...apps],
-      }),
+    const options = appOptions(this.context.live, this.filters.app);
+    refill(this.selects, options, () => [
+      select({ label: "App", value: this.filters.app, run: (app) => this.#set({ app }), options }),
       select({
         label: "State",
         value: this.filters.state,
@@ -185,17 +178,10 @@ class ScheduleList {
     return empty({
       icon: "schedules",
       title: "No schedule yet",
-      body: [
-        h(
-          "p",
-          {},
-          "A schedule sends a task at an interval, at cron times or at a solar event. " +
-            "It needs no Celery beat. Create one here, or with this command:",
-        ),
-        code(`cyme create schedule nightly -a ${anApp(this.context.live)} task=shop.report cron='30 2 * * *'`, {
-          copy: true,
-        }),
-      ],
+      body:
+        "A schedule sends a task at an interval, at cron times or at a solar event. " +
+        "It needs no Celery beat. Create one here, or with this command:",
+      command: `cyme create schedule nightly -a ${anApp(this.context.live)} task=shop.report cron='30 2 * * *'`,
       actions: this.mayChange
         ? [button("Create schedule", { kind: "primary", icon: "plus", run: () => this.#create() })]
         : [],

@@ -1,7 +1,7 @@
 /* One task: follows it to its result, and offers to retry it, cancel it or show its stack. */
 
 import { fill, h, write } from "../../dom.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { guarded } from "../../instances/instance-actions.js";
 import { button, panel, screenHead } from "../../parts.js";
 import { cancelTask, retryTask, showStack } from "../../tasks/task-actions.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
@@ -14,7 +14,6 @@ export function mount(root, context) {
   const [app, uuid] = context.params;
   const { api, href, session } = context;
   context.setTitle("Task");
-  const refusal = roleRefusal(session);
   const container = h("div", {});
   const log = taskLog(context);
   let follow = null;
@@ -33,7 +32,7 @@ export function mount(root, context) {
     { label: "Cancel", icon: "stop", run: act(cancelTask), fits: (state) => !isFinal(state) },
   ].map(({ label, icon, run, fits }) => ({
     fits,
-    node: button(label, { icon, run, disabled: Boolean(refusal), title: refusal }),
+    node: button(label, { icon, run, ...guarded(session) }),
   }));
   const refresh = (state) => {
     log.update(follow.sighting);

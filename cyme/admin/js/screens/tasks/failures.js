@@ -5,7 +5,7 @@
 
 import { h, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { guarded } from "../../instances/instance-actions.js";
 import { button, failed, link, panel, time } from "../../parts.js";
 
 const SHOWN_FIRST = 5;
@@ -15,7 +15,6 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
   const note = h("span");
   const node = panel({ title: "Failures", note }, container);
   node.hidden = true;
-  const refusal = roleRefusal(session);
   let asking = new AbortController();
   let showsAll = false;
 
@@ -37,8 +36,7 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
         button(group.count === 1 ? "Run it again" : `Run these ${count(group.count)} again`, {
           small: true,
           icon: "restart",
-          disabled: Boolean(refusal),
-          title: refusal,
+          ...guarded(session),
           run: () => retry(group.id),
         }),
       ),

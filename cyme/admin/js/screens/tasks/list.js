@@ -6,8 +6,8 @@ import { anApp } from "../../apps/app-names.js";
 import { seriesChart } from "../../widgets/chart.js";
 import { fill, h, icon, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
-import { button, code, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
+import { button, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
 import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
 import { releaseAnnotations } from "../../apps/release-annotations.js";
 import { sendTask } from "../../tasks/task-actions.js";
@@ -105,8 +105,7 @@ class TaskList {
   }
 
   #build() {
-    const refusal = roleRefusal(this.context.session);
-    const guarded = { disabled: Boolean(refusal), title: refusal };
+    const guard = guarded(this.context.session);
     this.trouble = h("div", { class: "trouble" });
     this.selects = h("div", { class: "filter-selects" });
     this.pause = button("Pause", {
@@ -119,7 +118,7 @@ class TaskList {
       icon: "restart",
       small: true,
       run: () => this.#retry(),
-      ...guarded,
+      ...guard,
     });
     this.chart = seriesChart({
       label: "Tasks a minute",
@@ -161,8 +160,8 @@ class TaskList {
         title: "Tasks",
         lead: "The tasks of the workers, and their outcomes.",
         actions: [
-          button("Queue a URL", { icon: "link", run: () => this.#send(queueUrl), ...guarded }),
-          button("Send a task", { kind: "primary", icon: "plus", run: () => this.#send(sendTask), ...guarded }),
+          button("Queue a URL", { icon: "link", run: () => this.#send(queueUrl), ...guard }),
+          button("Send a task", { kind: "primary", icon: "plus", run: () => this.#send(sendTask), ...guard }),
         ],
       }),
       h("div", { class: "toolbar" }, this.search, this.selects),
@@ -232,10 +231,8 @@ class TaskList {
     return empty({
       icon: "tasks",
       title: `There are no tasks in the ${this.#period()}`,
-      body: [
-        h("p", {}, "Send one above, or from a terminal:"),
-        code(`cyme send ${anApp(this.context.live)} TASK`, { copy: true }),
-      ],
+      body: "Send one above, or from a terminal:",
+      command: `cyme send ${anApp(this.context.live)} TASK`,
     });
   }
 

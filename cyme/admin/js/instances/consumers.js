@@ -1,0 +1,20 @@
+/* Adds and removes consumers, for the screens of an instance and of a queue. */
+
+import { h } from "../dom.js";
+import { button, select } from "../parts.js";
+import { toast } from "../toast.js";
+
+/** `verb` is "put" to make the instance consume from the queue, or "delete" to end that. */
+export async function changeConsumer({ api, live }, verb, { app, name }, queue) {
+  await api[verb](api.path(app, "instances", name, "queues", queue));
+  live.instances.put(await api.get(api.path(app, "instances", name)));
+  toast(`${name} ${verb === "put" ? "consumes" : "no longer consumes"} from ${queue}`);
+}
+
+/** Returns a choice of names with a button. It keeps the choice of the form that `container` shows now. */
+export function adderForm(container, { label, action, names, add }) {
+  const chosen = container.querySelector("select")?.value;
+  const choice = select({ label, options: names, value: names.includes(chosen) ? chosen : names[0], run: () => {} });
+  const run = () => add(choice.input.value);
+  return h("div", { class: "inline-form" }, choice, button(action, { icon: "plus", run }));
+}
