@@ -6,10 +6,6 @@ worker has the path of its directory in the variable ``CYME_WORKER``, and its de
 it. The branch uses that variable to find a worker whose files are lost, and the processes that a
 worker left behind.
 
-A ``python`` may be a wrapper script that runs the interpreter as its child. A signal to the script
-does not reach the worker, and either can end without the other. So the branch uses the pid in
-``worker.pid``, which Celery writes before it consumes anything.
-
 Laws:
 
 * A process is signalled only if its pid, start time and boot all match.
@@ -23,10 +19,8 @@ import logging
 import os
 import shutil
 import signal
-import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
@@ -37,11 +31,12 @@ from cyme.application.environment import MARKER, command_line
 from cyme.application.locations import resolved_launch
 from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
-from cyme.interpreter.children import Child, spawn
+from cyme.interpreter.children import spawn
 from cyme.interpreter.programs import Interpreter, check_paths
 from cyme.models.names import check_name
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
 from cyme.supervisor.celery_multi.fork_servers import Fork, ForkServers, NotForked
+from cyme.supervisor.celery_multi.known_workers import KnownWorkers, Worker
 from cyme.supervisor.celery_multi.log_rotation import (
     LogLimits,
     add_line,
@@ -53,81 +48,21 @@ from cyme.supervisor.celery_multi.log_rotation import (
 from cyme.supervisor.celery_multi.processes import Processes
 from cyme.supervisor.celery_multi.room import lack_of_room
 from cyme.supervisor.celery_multi.worker_files import (
-    PID_FILE,
     facts,
     finishing,
     forget,
     forget_finishing,
     fresh_bytes,
     recorded,
-    recorded_leaving,
     remember,
-    remember_leaving,
 )
 
 logger = logging.getLogger(__name__)
 
 EXIT_STATUS_WAIT_S = 1.0
 
-#: A scan for processes that this branch did not start is reused this long, in seconds.
-LOOK_S = 1.0
-
 #: At most this many processes that left a worker's tree are remembered.
 ESCAPED_MAX = 1_000
-
-
-@dataclass(slots=True, eq=False)
-class Worker:
-    path: Path  # the directory of its instance
-    process: Process  # the process that was started or found; callers use it as the id
-    child: Child | None = None  # that was started; None for a worker that was found
-    main: Process | None = None  # its main process, once Celery has written the pid file
-    #: Its descendants as last seen, and those that left its tree but live.
-    family: Set[Process] = frozenset()
-    is_stopping: bool = False  # whether it was asked to finish its tasks and end
-    is_leaving: bool = False  # whether it finishes its tasks beside its successor
-    why_cold: str = ""  # why it was not forked in spite of ``preload``
-
-    @property
-    def has_let_go(self) -> bool:
-        """Whether it has released its queues and its name (``cyme.inside.worker.handover``).
-
-        It removes its pid file then, which Celery keeps until the end.
-        """
-        if self.main is None or self.is_leaving:
-            return False
-        # pathlib would take five times as long.
-        return not os.access(f"{self.path}/{PID_FILE}", os.F_OK)
-
-    @property
-    def members(self) -> Sequence[Process]:
-        return (self.process, *([self.main] if self.main else []), *self.family)
-
-    def is_of(self, process: Process) -> bool:
-        wanted = (process.pid, process.started, process.boot_id)
-        named = (self.process, self.main or self.process)
-        return wanted in [(each.pid, each.started, each.boot_id) for each in named]
-
-    def known_main(self, processes: Processes) -> Process:
-        """Return the main process, or the started process until Celery writes its pid file.
-
-        The pid in that file must belong to the started process, to a descendant of it, or to a
-        process with the instance's marker.
-        """
-        if self.main is None:
-            try:
-                pid = int((self.path / PID_FILE).read_text(encoding="ascii"))
-            except (OSError, ValueError):
-                return self.process
-            if pid == self.process.pid:
-                self.main = self.process
-            elif (
-                any(each.pid == pid for each in processes.descendants(self.process.pid))
-                or processes.variable(pid, MARKER) == str(self.path)
-            ) and (found := processes.identify(pid, self.process.digest)):
-                self.main = found
-                remember(self.path, found)
-        return self.main or self.process
 
 
 class CeleryMulti:
@@ -149,11 +84,8 @@ class CeleryMulti:
         self._untended: Set[str] = frozenset()  # instances whose logs could not be written last
         self._on_exit: Callable[[str], object] = lambda _: None
         self._processes = Processes()
-        self._workers: dict[int, Worker] = {}  # that were started or found, by their pids
         self._starting: set[str] = set()
         self._forks: dict[str, Fork] = {}  # waiting to become workers, by instance
-        self._seen: Mapping[Process, str] = {}  # the processes with a marker, from the last scan
-        self._looked_at = -LOOK_S
 
     def notify(self, on_exit: Callable[[str], object]) -> None:
         self._on_exit = on_exit
@@ -207,7 +139,7 @@ class CeleryMulti:
         finally:
             self._starting.discard(instance)
         worker.why_cold = why_cold
-        self._keep(worker)
+        self._known.keep(worker)
         remember(directory, worker.process, **({"why_cold": why_cold} if why_cold else {}))
         logger.info("started worker %s as process %d", launch.node, worker.process.pid)
         return worker.process
@@ -262,100 +194,29 @@ class CeleryMulti:
     # --- find -----------------------------------------------------------------------------------
 
     def find(self, instance: str) -> Process | None:
-        directory = self._directory_of(instance)
-        if (found := recorded(directory)) is None:
-            found = self._by_marker(directory) if directory.is_dir() else None
-        elif not self._processes.is_alive(found) or found in recorded_leaving(directory):
-            return None
-        return None if found is None else self._known(directory, found).process
-
-    def _by_marker(self, directory: Path) -> Process | None:
-        """Return a worker whose files are lost; of several candidates it is the oldest."""
-        leaving = {each.pid for each in self.leaving(directory.name)}
-        candidates = [
-            process
-            for process, marker in self._with_marker().items()
-            # Children of a worker carry the marker too, but the worker leads their session.
-            if marker == str(directory)
-            and self._processes.leads_session(process.pid)
-            and process.pid not in leaving
-        ]
-        found = min(candidates, key=lambda process: process.started, default=None)
-        if found is not None:
-            remember(directory, found)
-        return found
+        return self._known.find(self._directory_of(instance))
 
     def orphans(self, instances: Iterable[str]) -> Sequence[str]:
-        names = {marker.rpartition(os.sep)[2] for marker in self._with_marker().values()}
+        names = {marker.rpartition(os.sep)[2] for marker in self._known.with_marker().values()}
         return sorted(filter(_is_name, names.difference(instances)))
 
-    def _with_marker(self) -> Mapping[Process, str]:
-        """Return the living processes with the marker of an instance, and that marker.
-
-        One scan of all processes serves all instances.
-        """
-        if time.monotonic() - self._looked_at > LOOK_S:
-            root = f"{self._root}{os.sep}"
-            self._seen = self._processes.carrying(MARKER, lambda marker: marker.startswith(root))
-            self._looked_at = time.monotonic()
-        is_alive = self._processes.is_alive
-        return {process: marker for process, marker in self._seen.items() if is_alive(process)}
-
-    # --- the workers that are known -------------------------------------------------------------
-
-    def _keep(self, worker: Worker) -> None:
-        """Track a worker in place of its instance's previous one."""
-        for known in self._of(worker.path, is_leaving=False):
-            del self._workers[known.process.pid]
-        self._workers[worker.process.pid] = worker
-
-    def _of(self, directory: Path, *, is_leaving: bool) -> list[Worker]:
-        known = self._workers.values()
-        return [each for each in known if each.path == directory and each.is_leaving is is_leaving]
-
-    def _worker(self, process: Process) -> Worker | None:
-        """Return the entry of a worker, given its started process or its main process."""
-        known = self._workers.get(process.pid)
-        if known is None:
-            known = next((each for each in self._workers.values() if each.is_of(process)), None)
-        return known if known is not None and known.is_of(process) else None
-
-    def _known(self, directory: Path, process: Process) -> Worker:
-        """Return the entry of a living worker, and create it if needed."""
-        if (worker := self._worker(process)) is None:
-            known = facts(directory)
-            worker = Worker(directory, process, is_stopping=known.get("is_stopping") is True)
-            worker.why_cold = str(known.get("why_cold", ""))
-            self._keep(worker)
-        return worker
-
     def leave(self, instance: str, process: Process) -> None:
-        directory = self._directory_of(instance)
-        self._known(directory, process).is_leaving = True
-        remember_leaving(directory, self.leaving(instance))
+        self._known.leave(self._directory_of(instance), process)
 
     def leaving(self, instance: str) -> Sequence[Process]:
-        directory = self._directory_of(instance)
-        for process in recorded_leaving(directory):
-            if self._worker(process) is None and self._processes.is_alive(process):
-                # It is its own main process: the pid file belongs to its successor.
-                self._workers[process.pid] = Worker(
-                    directory, process, main=process, is_leaving=True
-                )
-        known = [each.main or each.process for each in self._of(directory, is_leaving=True)]
-        return [each for each in known if self._processes.is_alive(each)]
+        return self._known.leaving(self._directory_of(instance))
 
     # --- observe --------------------------------------------------------------------------------
 
     def observe(self, process: Process) -> ProcessStatus:
-        worker = self._worker(process)
+        worker = self._known.get(process)
         if worker is None:
             return ProcessStatus(state=ProcessState.GONE)
         main = worker.known_main(self._processes)
         seen = self._processes.sample(main)
         if seen is None:
             if worker.is_leaving:
-                del self._workers[worker.process.pid]
+                self._known.forget(worker)
             # The exit status may arrive a moment after the exit.
             ended = worker.child.ended.wait(EXIT_STATUS_WAIT_S) if worker.child else None
             return ProcessStatus(state=ProcessState.GONE, exit_status=ended)
@@ -379,7 +240,7 @@ class CeleryMulti:
         )
 
     def has_changed(self, process: Process, since: ProcessStatus) -> bool:
-        worker = self._worker(process)
+        worker = self._known.get(process)
         seen = self._processes.sample(worker.known_main(self._processes)) if worker else None
         if worker is None or seen is None:
             return True
@@ -390,13 +251,13 @@ class CeleryMulti:
         return self._processes.proportional_memory(pids)
 
     def fresh_memory(self, process: Process) -> int | None:
-        worker = self._worker(process)
+        worker = self._known.get(process)
         return fresh_bytes(worker.path, worker.known_main(self._processes).pid) if worker else None
 
     # --- end ------------------------------------------------------------------------------------
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
-        worker, directory = self._worker(process), self._directory_of(instance)
+        worker, directory = self._known.get(process), self._directory_of(instance)
         if worker is None:
             return
         if signal != "KILL":
@@ -431,7 +292,7 @@ class CeleryMulti:
         All processes with the instance's marker belong to the latest worker, unless earlier workers
         still run.
         """
-        workers = [leaving] if leaving else self._of(directory, is_leaving=False)
+        workers = [leaving] if leaving else self._known.of(directory, is_leaving=False)
         remembered = [member for each in workers for member in each.members]
         is_alone = not leaving and not self.leaving(directory.name)
 
@@ -479,12 +340,16 @@ class CeleryMulti:
                 in_thread(lambda: leave_log(directory))
             else:
                 in_thread(lambda: shutil.rmtree(directory, ignore_errors=True))
-        self._workers = {pid: each for pid, each in self._workers.items() if each.path != directory}
+        self._known.forget_all(directory)
         self._fork_servers.forget(instance)
 
     def _make(self, directory: Path) -> None:
         for each in (self._root, directory):
             each.mkdir(mode=0o700, exist_ok=True)
+
+    @cached_property
+    def _known(self) -> KnownWorkers:
+        return KnownWorkers(self._root, self._processes)
 
     @cached_property
     def _fork_servers(self) -> ForkServers:

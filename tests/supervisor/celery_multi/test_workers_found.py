@@ -11,7 +11,7 @@ import pytest
 from cyme.errors import InvalidRequest
 from cyme.interpreter.programs import Interpreter
 from cyme.models.workers import ProcessState
-from cyme.supervisor.celery_multi import log_rotation, workers
+from cyme.supervisor.celery_multi import known_workers, log_rotation
 from cyme.supervisor.celery_multi.log_rotation import LogLimits, _add_output
 from cyme.supervisor.celery_multi.processes import Processes
 from cyme.supervisor.celery_multi.workers import CeleryMulti
@@ -170,7 +170,7 @@ def test_a_worker_and_its_pool_go_on_logging_when_the_log_is_rotated(shared):
 def test_those_of_many_instances_that_never_ran_are_looked_for_at_once(tmp_path, monkeypatch):
     looks = []
     monkeypatch.setattr(Processes, "carrying", lambda *_: looks.append(1) or {})
-    monkeypatch.setattr(workers, "LOOK_S", 60.0)
+    monkeypatch.setattr(known_workers, "LOOK_S", 60.0)
     multi = CeleryMulti(tmp_path, Interpreter(tmp_path, {}))
     for name in ("w1", "w2", "w3"):
         multi.log(name, "its application could not be loaded")
