@@ -1,4 +1,3 @@
-import gevent
 import pytest
 
 from cyme.errors import Unavailable
@@ -8,12 +7,16 @@ from cyme.peers.peers import Peers
 from cyme.testing import FakeMembers
 from tests.waiting import eventually
 
+#: An app that needs no step. The duty drops it in its next pass over the apps.
+OTHER = "other"
+
 
 class Work:
     """A duty of branch ``a``. For the app ``shop``, branch ``b`` comes before it."""
 
     def __init__(self):
         self.rounds = []
+        self.passes = 0
         self.is_due = self.is_able = True
         self.is_other_able = False
         self.pause_s = 0.001
@@ -21,12 +24,12 @@ class Work:
             name="releases",
             peers=Peers(FakeMembers(BranchInfo(id="a"), BranchInfo(id="b")), "a"),
             standby_s=0.001,
-            is_due=lambda _: self.is_due,
+            is_due=lambda app: self.is_due and app != OTHER,
             is_able=lambda: self.is_able,
             check=self.check,
             step=lambda app: self.step(app),  # noqa: PLW0108 - tests replace it
             on_standby=lambda _: self.rounds.append("standby"),
-            on_done=lambda _: self.rounds.append("done"),
+            on_done=self.on_done,
         )
 
     def check(self, branch, app):
@@ -36,6 +39,19 @@ class Work:
     def step(self, app):
         self.rounds.append("step")
         return self.pause_s
+
+    def on_done(self, app):
+        if app == OTHER:
+            self.passes += 1
+        else:
+            self.rounds.append("done")
+
+    def wait_for_passes(self):
+        """Wait for two passes over the apps, so that a round from the first has begun."""
+        for _ in range(2):
+            before = self.passes
+            self.duty.watch(OTHER)
+            eventually(lambda before=before: self.passes > before)
 
     def wait_for(self, kind):
         eventually(lambda: self.rounds[-1:] == [kind])
@@ -65,7 +81,7 @@ def test_an_app_that_needs_no_step_is_dropped_until_it_is_watched_again(work):
     work.duty.watch("shop")
     work.wait_for("done")
     work.is_due = True
-    gevent.sleep(0.02)
+    work.wait_for_passes()
     assert work.rounds == ["done"]
     work.duty.watch("shop")
     work.wait_for("step")
@@ -75,14 +91,14 @@ def test_a_pause_ends_early_only_on_request_also_one_that_comes_during_a_step(wo
     def step(app):
         work.rounds.append("step")
         work.duty.watch(app, at_once=len(work.rounds) == 1)
-        gevent.sleep(0.01)
+        work.wait_for_passes()
         work.rounds.append("end")
         return 3600.0
 
     work.step = step
     work.duty.watch("shop")
     eventually(lambda: len(work.rounds) >= 4)
-    gevent.sleep(0.05)
+    work.wait_for_passes()
     assert work.rounds == ["step", "end", "step", "end"]
 
 
