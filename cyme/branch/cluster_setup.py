@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import secrets
 import socket
 from collections.abc import Callable
@@ -20,6 +19,7 @@ from cyme.cluster.protocol.messages import Hello, Sender
 from cyme.cluster.protocol.node import NodeSettings
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.cluster.secret import ensure_secret, read_secret
+from cyme.cluster.sockets.endpoints import is_loopback
 from cyme.cluster.sockets.links import ZmqLinks
 from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, TooLarge
 from cyme.models.member import Profile
@@ -175,8 +175,4 @@ def check_profile(node: NodeSettings, tag: bytes) -> None:
 
 def is_exposed(settings: Settings) -> bool:
     """Return whether other machines can reach the cluster's sockets."""
-    host = settings.bind.host
-    try:
-        return not ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host != "localhost"
+    return not is_loopback(settings.bind.host)
