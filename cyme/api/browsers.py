@@ -7,13 +7,12 @@ that names another site as the source. Programs do not send the last two.
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from typing import Any
 
 from cyme.errors import Forbidden, Misdirected
+from cyme.text.urls import is_address
 
 #: The loopback names, which are always allowed.
 LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
@@ -56,7 +55,7 @@ class BrowserGuard:
             return
         match = _HOST.fullmatch(host)
         name = (match[1] or match[2]).rstrip(".").lower() if match else ""
-        if name not in self._names and not (self._any_address and _is_address(name)):
+        if name not in self._names and not (self._any_address and is_address(name)):
             raise Misdirected(
                 f"This branch does not serve the host name {host[:200]!r}. Use one of its own "
                 "names, or allow this one (cyme-branch --allowed-host)."
@@ -78,10 +77,3 @@ def is_browser(env: Mapping[str, Any]) -> bool:
 def _authority(url: str) -> str:
     """Return host and port of the page that an ``Origin`` or a ``Referer`` names."""
     return url.partition("://")[2].partition("/")[0].lower()
-
-
-def _is_address(name: str) -> bool:
-    with suppress(ValueError):
-        ipaddress.ip_address(name)
-        return True
-    return False

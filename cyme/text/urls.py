@@ -11,6 +11,7 @@ Laws:
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from urllib.parse import SplitResult, quote, unquote, unquote_to_bytes, urlsplit
 
@@ -43,6 +44,15 @@ _PASSWORD_IN_TEXT = re.compile(r"(://[^\s:/@'\"]*):(?!\*+@[^\s'\"@]*(?![^\s'\"])
 _SECRET_IN_TEXT = re.compile(
     r"(?i)([?&][^\s&=?]{0,64}(?:pass|secret|token|key|sig)[^\s&=]{0,64})=[^\s&\"']*"
 )
+
+
+def is_address(host: str) -> bool:
+    """Return whether a host is an IP address, and not a name."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
 
 
 def urls_in(text: str) -> list[str]:

@@ -20,6 +20,7 @@ from gevent.socket import create_connection, getaddrinfo
 
 from cyme.errors import AddressUnavailable
 from cyme.greenlets.rate_limit import RateLimit
+from cyme.text.urls import is_address
 
 logger = logging.getLogger(__name__)
 
@@ -71,14 +72,6 @@ def parsed(endpoint: str) -> tuple[str, int] | None:
         host = host[1:-1]
         return (host, int(port)) if ":" in host and is_address(host) else None
     return (host, int(port)) if _HOST_NAME.fullmatch(host) else None
-
-
-def is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 def is_loopback(host: str) -> bool:

@@ -13,8 +13,9 @@ from cyme.cluster.sockets import discovery, multicast
 from cyme.cluster.sockets.channel import Traffic
 from cyme.cluster.sockets.curve import Keys
 from cyme.cluster.sockets.discovery import Beacon, Signature
-from cyme.cluster.sockets.endpoints import advertised_host, is_address
+from cyme.cluster.sockets.endpoints import advertised_host
 from cyme.cluster.sockets.multicast import DATAGRAM_BYTES_MAX, GROUP, PORT, Multicast, interfaces
+from cyme.text.urls import is_address
 from tests import servers
 from tests.cluster.sockets.ground import SECRET
 from tests.waiting import eventually
