@@ -4,6 +4,7 @@ import sys
 import uuid
 from pathlib import Path
 
+from cyme.application.launch import explicit_spec
 from cyme.models.workers import Launch
 
 APP_DIRECTORY = Path(__file__).parent / "apps"
@@ -49,3 +50,8 @@ def launch(
         workdir=workdir,
         digest=digest,
     )
+
+
+def by_spec(lookup):
+    """Return a ``FindApplication`` that chooses the application by the spec alone."""
+    return lambda instance, app: lookup(explicit_spec(instance, app))

@@ -12,6 +12,7 @@ from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, WorkerListParameters, WorkerParameters
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.queues import QueueReply, queue_reply
+from cyme.api.releases import CodeReply, code_replies
 from cyme.api.replies import Ok, cooperatively, reply
 from cyme.api.workers import AppReply, app_changes, app_reply
 from cyme.application.settings import Origin
@@ -58,6 +59,7 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     restart_order: RestartOrder
     restart_order_reason: str
     tasks: Sequence[str]
+    deployed: Sequence[CodeReply]
     doubts: Sequence[str]
     error: str
     load_failures: Sequence[LoadFailureReply]
@@ -111,7 +113,8 @@ class AppsResource(Resource):
             queues=[queue_reply(QueueReply, each) for each in application.queues],
             restart_order=in_use.restarts.order,
             restart_order_reason=in_use.restarts.reason,
-            doubts=in_use.doubts,
+            deployed=code_replies(self._service.links.revision(app)),
+            doubts=[*self._service.links.doubts(app), *in_use.doubts],
             error=in_use.error,
             load_failures=in_use.load_failures,
         )

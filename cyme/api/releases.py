@@ -22,11 +22,12 @@ from cyme.api.inputs import (
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import cooperatively, path_of, reply
 from cyme.api.workers import BrokerReply, app_changes, spec_shown
+from cyme.application.locations import with_targets
 from cyme.models import releases
 from cyme.models.access import Clearance
 from cyme.models.changes import what_changed
-from cyme.models.records import Release, ReleaseKind, ReleaseState
-from cyme.models.releases import OPEN, WATCH_S, RolloutOptions, read_part
+from cyme.models.records import Release, ReleaseKind, ReleaseState, Revision
+from cyme.models.releases import COMPARISON, OPEN, SAME_CODE, WATCH_S, RolloutOptions, read_part
 
 Part = Annotated[
     Annotated[int, Meta(ge=1)] | Annotated[str, Meta(max_length=16)],
@@ -38,6 +39,7 @@ LISTED_MAX = 500
 
 #: Settings whose entries are shown one by one, as ``env.DEBUG``.
 _MAPS = ("env", "labels")
+_WAIVERS = {"skip_comparison": COMPARISON, "allow_different_code": SAME_CODE}
 
 
 class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, call-arg] # derived
@@ -47,6 +49,8 @@ class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, ca
     at_a_time: Part | None = None
     watch: Delay | None = None
     start_timeout: Delay | None = None
+    skip_comparison: Flag = False
+    allow_different_code: Flag = False
     dry_run: Flag = False
 
 
@@ -73,13 +77,27 @@ class ChangeReply(Struct, frozen=True):
     after: Any
 
 
+class CodeReply(Struct, frozen=True):
+    """The code on some branches, with symbolic links resolved.
+
+    ``python`` is null for the interpreter of the branch. ``digest`` covers the Python files of the
+    application's own packages; it is null until the branches have loaded them.
+    """
+
+    branches: Sequence[str]
+    workdir: str | None
+    python: str | None
+    digest: str | None
+
+
 class ReleaseReply(Struct, frozen=True, kw_only=True):
     """A release: what it changes, who started it, and its progress.
 
     ``updated`` counts the app's instances that the release has reached. ``passed`` is true once
     the first worker has passed. ``way_back`` describes what going back restores, and
     ``can_go_back`` whether a rollback would take back this release now. ``driver`` is the branch
-    that wrote its latest step.
+    that wrote its latest step. ``tried`` names the instances of its trial, ``warnings`` what still
+    refers to tasks that the new code lacks, and ``waits_for`` a task that delays it.
     """
 
     number: int
@@ -93,6 +111,10 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     gate: str | None
     at_a_time: str
     first: str | None
+    tried: Sequence[str]
+    code: Sequence[CodeReply]
+    warnings: Sequence[str]
+    waits_for: str | None
     passed: bool
     updated: int
     instances: int
@@ -142,6 +164,7 @@ class ReleasesResource(Resource):
             at_a_time=read_part(part or 1),
             watch_s=WATCH_S if watch_s is None else watch_s,
             start_timeout_s=given.pop("start_timeout", None),
+            waived=tuple(check for flag, check in _WAIVERS.items() if given.pop(flag)),
         )
         dry_run = given.pop("dry_run")
         release = self._service.releases.deploy(
@@ -161,7 +184,11 @@ class ReleasesResource(Resource):
         statuses=(202, 200),
     )
     def roll_back(self, req: ApiRequest, app: str) -> ReleaseReply:
-        """Revert the release in progress, or undo the last one with a new release."""
+        """Revert the release in progress, or undo the last one with a new release.
+
+        If the latest release has failed, nothing is left to take back, and the reply is that
+        release with the status 200. ``release`` can still name the last completed release.
+        """
         part = req.given.get("at_a_time")
         release = self._service.releases.roll_back(
             app,
@@ -173,7 +200,7 @@ class ReleasesResource(Resource):
         return self._started(req, release)
 
     def _started(self, req: ApiRequest, release: Release) -> ReleaseReply:
-        if req.given["dry_run"]:
+        if req.given["dry_run"] or releases.is_undone(release):
             req.resp.status = 200
         else:
             req.resp.set_header("Location", path_of(release.app, "releases", release.name))
@@ -204,6 +231,10 @@ def _release_reply(
         changes=_changes(release, clearance),
         undoes=release.undoes or None,
         first=release.tried[-1] if release.tried else None,
+        tried=list(dict.fromkeys([*release.tried, *(release.trial or ())])),
+        code=code_replies(release.after),
+        warnings=release.warnings or (),
+        waits_for=release.waits_for if release.state in OPEN else None,
         passed=release.has_passed,
         updated=sum(releases.is_admitted(release, name) for name in instances),
         instances=len(instances),
@@ -212,6 +243,16 @@ def _release_reply(
         driver=release.stamp.origin,
         ended_at=None if release.state in OPEN else release.updated_at,
     )
+
+
+def code_replies(revision: Revision | None) -> list[CodeReply]:
+    if revision is None:
+        return []
+    specs = ((each, with_targets(revision.spec, each.targets)) for each in revision.deployed or ())
+    return [
+        CodeReply(each.names, spec.workdir, spec.python, each.digest or None)
+        for each, spec in specs
+    ]
 
 
 def _changes(release: Release, clearance: Clearance) -> list[ChangeReply]:

@@ -43,17 +43,21 @@ class TasksReply(msgspec.Struct, frozen=True):
 
 
 class Ok(msgspec.Struct, frozen=True):
-    """Success. ``tasks`` describes the tasks that a worker must finish first, if any."""
+    """Success. ``tasks`` describes the tasks that a worker must finish first, if any.
+
+    ``note`` is a sentence for the user about an effect that may be unexpected.
+    """
 
     ok: str = "ok"
     tasks: TasksReply | msgspec.UnsetType = msgspec.UNSET
+    note: str | msgspec.UnsetType = msgspec.UNSET
 
 
-def ok_with(tasks: RunningTasks | None) -> Ok:
+def ok_with(tasks: RunningTasks | None, note: str = "") -> Ok:
     """Return ``Ok`` with the tasks that a worker must finish first."""
     if tasks is None or not tasks.count:
-        return Ok()
-    return Ok(tasks=TasksReply(tasks.count, round(tasks.longest_s, 1)))
+        return Ok(note=note or msgspec.UNSET)
+    return Ok(tasks=TasksReply(tasks.count, round(tasks.longest_s, 1)), note=note or msgspec.UNSET)
 
 
 def reply(kind: type[Reply], model: object, **others: object) -> Reply:

@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
+from itertools import chain
 from typing import Protocol
 
+from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
 from cyme.application.last_good_file import Failure, LastGoodFile
 from cyme.application.launch import explicit_spec, source_of
-from cyme.application.released import is_held, next_spec, wanted_spec
+from cyme.application.locations import deployed_targets, has_own_code, with_targets
+from cyme.application.released import (
+    as_deployed,
+    is_held,
+    named_spec,
+    next_spec,
+    revision_of,
+    wanted_spec,
+)
 from cyme.errors import WorkerStartFailed
 from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource
@@ -54,7 +64,7 @@ class LoadedApplications(Protocol):
 
 
 class KnownApplications:
-    """A ``FindApplication`` that returns the last good answers of the application of a spec.
+    """A ``FindApplication`` that returns the last good answers of the deployed application.
 
     It is also a ``LoadedApplications`` that notes how each load ends. An application can only be
     loaded where its code is. The answers of other branches are kept here too, because any branch is
@@ -115,20 +125,30 @@ class KnownApplications:
     def _want(self, user: User, instance: Instance | None) -> None:
         app = self._records.app(user[0])
         wanted = wanted_spec(self._records, instance, app)
-        source, named = self._source(wanted), self._source(explicit_spec(instance, app))
+        source, named = self._source(wanted), self._source(self._declared(instance, app))
         self._code.want(user, wanted, None if source is None else self.known(source))
         self._code.name(user, None if named == source else named)
 
     # --- answers --------------------------------------------------------------------------------
 
-    def __call__(self, spec: WorkerSpec) -> Application | None:
+    def __call__(self, instance: Instance | None, app: App | None) -> Application | None:
+        if not any(each is not None and each.spec.celery_app for each in (instance, app)):
+            return None
+        return self.of_spec(self._declared(instance, app))
+
+    def _declared(self, instance: Instance | None, app: App | None) -> WorkerSpec:
+        """Return the spec that the records name, in the deployed directories."""
+        return as_deployed(self._records, explicit_spec(instance, app), instance, app)
+
+    def of_spec(self, spec: WorkerSpec) -> Application | None:
+        """Return the answers for exactly the code that a spec names."""
         if spec.celery_app is None or (source := self._source(spec)) is None:
             return None
         good = self._answering_for(source)
         if good is None:
             # Most options change no answer, and those that are new can be checked at once.
             is_new = source.options and self.known(source) is None
-            return self(replace(spec, arguments=None)) if is_new else self.known(source)
+            return self.of_spec(replace(spec, arguments=None)) if is_new else self.known(source)
         return self.known(self._source(good.spec) or source) or good.application
 
     def _answering_for(self, source: ApplicationSource) -> LastGood | None:
@@ -146,7 +166,7 @@ class KnownApplications:
 
     def last_good(self, instance: Instance | None, app: App | None) -> LastGood | None:
         spec = self.spec_in_use(instance, app)
-        application = self(spec)
+        application = self.of_spec(spec)
         if application is None or _user(instance, app) not in self._code.good:
             return None
         return LastGood(spec=with_code(WorkerSpec(), spec), application=application)
@@ -155,9 +175,9 @@ class KnownApplications:
         """Return whether earlier code is in use, because the present code has not loaded."""
         return self._code.fallback(_user(instance, app)) is not None
 
-    def is_stand_in(self, spec: WorkerSpec) -> bool:
-        """Return whether the answers for a spec are those of earlier code."""
-        source = self._source(spec)
+    def is_outdated(self, instance: Instance | None, app: App | None) -> bool:
+        """Return whether the answers for an instance or app are those of earlier code."""
+        source = self._source(self._declared(instance, app))
         good = None if source is None else self._answering_for(source)
         return good is not None and self._source(good.spec) != source
 
@@ -184,7 +204,7 @@ class KnownApplications:
         source = self._source(wanted_spec(self._records, instance, app))
         if source is None:
             return
-        if self._source(good.spec) != source:
+        if self._source(good.spec) not in chain([source], self._sources_elsewhere(instance, app)):
             self._code.adopt(_user(instance, app), good)
             return
         self._heard_at[source] = self._clock.monotonic()
@@ -194,19 +214,36 @@ class KnownApplications:
             if user not in owned:
                 self._code.confirm(user, good.application)
 
+    def _sources_elsewhere(
+        self, instance: Instance | None, app: App
+    ) -> Iterator[ApplicationSource | None]:
+        """Yield the sources of the same code on other machines, whose directories may differ."""
+        named, revision = (
+            named_spec(self._records, instance, app),
+            revision_of(self._records, instance, app),
+        )
+        if revision is not None:
+            own = (
+                each
+                for each in revision.restarted or ()
+                if instance and instance.name in each.names
+            )
+            for each in (*own, *(revision.deployed or ())):
+                yield self._source(with_targets(named, each.targets))
+
     # --- loading --------------------------------------------------------------------------------
 
     def known(self, source: ApplicationSource) -> Application | None:
         return self._applications.known(source)
 
     def load(self, source: ApplicationSource) -> Application:
-        application = self._attempt(self._applications.load, source)
+        application = self._attempt(self._applications.load, source, self._required(source))
         for user in self._code.users_of(source):
             self._code.confirm(user, application)
         return application
 
     def check(self, source: ApplicationSource) -> Application:
-        return self._attempt(self._applications.check, source)
+        return self._attempt(self._applications.check, source, self._required(source))
 
     def break_off(self, source: ApplicationSource) -> None:
         self._breaks += 1
@@ -218,18 +255,24 @@ class KnownApplications:
             self.load(source)
 
     def check_for(self, spec: WorkerSpec) -> Application | None:
-        """Try the application of a spec, and change no answers; raises as ``load``."""
-        return None if (source := self._source(spec)) is None else self.check(source)
+        """Try the code of a release, and change no answers; raises as ``load``."""
+        source = self._source(spec)
+        return None if source is None else self._attempt(self._applications.check, source)
 
     def break_off_for(self, spec: WorkerSpec) -> None:
         if (source := self._source(spec)) is not None:
             self.break_off(source)
 
     def _attempt(
-        self, load: Callable[[ApplicationSource], Application], source: ApplicationSource
+        self,
+        load: Callable[[ApplicationSource], Application],
+        source: ApplicationSource,
+        required: Collection[str] = (),
     ) -> Application:
         breaks = self._breaks
         try:
+            if required:
+                self._check_digest(source, required)
             application = load(source)
         except WorkerStartFailed as exc:
             if breaks == self._breaks:  # a load that was given up proves nothing
@@ -239,6 +282,29 @@ class KnownApplications:
             raise
         self._failures.pop(source, None)
         return application
+
+    def _required(self, source: ApplicationSource) -> set[str]:
+        """Return the digests that some code must have, as it replaces a missing directory."""
+        digests: set[str] = set()
+        for name, own in self._code.users_of(source):
+            app, instance = self._records.app(name), self._records.instance(own)
+            revision = revision_of(self._records, instance, app)
+            if revision is None or (instance and has_own_code(instance.spec)):
+                return set()
+            named = named_spec(self._records, instance, app)
+            if None not in deployed_targets(named, revision, self._records.branch_id, own).values():
+                return set()
+            restarted = (each for each in revision.restarted or () if own in each.names)
+            digests.update(each.digest for each in (*(revision.deployed or ()), *restarted))
+        return digests - {""}
+
+    def _check_digest(self, source: ApplicationSource, required: Collection[str]) -> None:
+        if code_digest(package_digests(self._applications.check(source))) not in required:
+            raise WorkerStartFailed(
+                f"This machine lacks the deployed directory of {source.celery_app!r}, and "
+                f"{source.workdir or source.python} has other code. Copy the deployed code here, "
+                "or deploy again."
+            )
 
     # --- failures -------------------------------------------------------------------------------
 

@@ -7,6 +7,7 @@ that a worker is started with.
 Laws:
 
 * code counts as good for an instance when it loaded after the instance was given it;
+* an app has the code that one of its instances has loaded;
 * a new instance inherits the last good code of its app only if it should run the app's code.
 """
 
@@ -79,6 +80,10 @@ class LastGoodCode:
         good, app = self.good.get(user), (user[0], "")
         if good is None and self._source_of(self._wanted.get(app, WorkerSpec())) == source:
             good = self.good.get(app)
+        if user == app and (good is None or self._source_of(good.spec) != source):
+            # An app gets the code of a deploy last, when its instances have loaded it.
+            of_app = (each for (name, _), each in self.good.items() if name == user[0])
+            good = next((each for each in of_app if self._source_of(each.spec) == source), good)
         if good is not None and self._source_of(good.spec) != source:
             self._by_source = None
             self._set(user, good)

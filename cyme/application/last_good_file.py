@@ -64,7 +64,7 @@ class LastGoodFile:
         for user, each in good:
             users.setdefault(each, []).append(user)
         without_files = [
-            (replace(each, application=replace(each.application, files=())), names)
+            (replace(each, application=each.application.without_details()), names)
             for each, names in users.items()
         ]
         self._path.parent.mkdir(mode=0o700, exist_ok=True)

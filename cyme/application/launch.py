@@ -133,7 +133,7 @@ def effective_spec(
     an instance, the result is the app's spec.
     """
     own = explicit_spec(instance, app)
-    application = lookup(own) or Application()
+    application = lookup(instance, app) or Application()
     usual = replace(DEFAULT_SPEC, pool=application.pool or DEFAULT_SPEC.pool)
     spec = replace(own.over(usual), broker=_broker_of(own, default_broker, application))
     limits = application.autoscale or (application.concurrency or 0,)
@@ -156,7 +156,7 @@ def broker_of(
     if not any(spec.celery_app or spec.extra_config for spec in specs):
         return next((spec.broker for spec in specs if spec.broker is not None), default_broker)
     own = explicit_spec(instance, app)
-    return _broker_of(own, default_broker, lookup(own)) or default_broker
+    return _broker_of(own, default_broker, lookup(instance, app)) or default_broker
 
 
 def _broker_of(

@@ -21,12 +21,14 @@ from typing import Any, BinaryIO
 import gevent
 from gevent.util import wrap_errors
 
+from cyme.application.locations import targets_of
 from cyme.errors import WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource, application_of
 from cyme.models.parameters import uncontrolled
+from cyme.models.records import WorkerSpec
 from cyme.store.files import replace_file
 from cyme.text.masking import masked_text, secrets_of
 
@@ -128,6 +130,9 @@ class ApplicationLoader:
 
     def _ask(self, source: ApplicationSource) -> Mapping[str, object]:
         workdir = self._interpreter.directory(source.workdir)
+        targets = targets_of(
+            WorkerSpec(workdir=source.workdir, python=source.python, env=source.env)
+        )
         answer, output, status = _run_reader(self._interpreter, source)
         self._write(source, ".out", output[-OUTPUT_CHARS_MAX:])
         if status is None:
@@ -153,7 +158,8 @@ class ApplicationLoader:
                 f"{self._file(source, '.out')}"
             )
         environment = str(Path(source.python).parent.parent)
-        return {**data, "files": _as_named(_as_named(data["files"], workdir), environment)}
+        files = _as_named(_as_named(data["files"], workdir), environment)
+        return {**data, "files": files, "targets": targets}
 
     # --- stored settings ------------------------------------------------------------------------
 
@@ -168,7 +174,7 @@ class ApplicationLoader:
     def _kept(self, source: ApplicationSource) -> Application | None:
         try:
             answers = ast.literal_eval(self._file(source, ".said").read_text("utf-8"))
-            if "lifecycle_hooks" not in answers:
+            if "packages" not in answers:
                 self._incomplete.add(source)
             return application_of(answers)
         except FileNotFoundError:

@@ -6,9 +6,9 @@ from dataclasses import replace
 from hashlib import sha256
 
 from cyme.application.launch import explicit_spec
-from cyme.application.locations import redirected_spec
+from cyme.application.locations import deployed_spec
 from cyme.models import releases
-from cyme.models.records import App, Instance, Release, WorkerSpec
+from cyme.models.records import App, Instance, Release, Revision, WorkerSpec
 from cyme.store.records import RecordStore
 
 
@@ -18,15 +18,38 @@ def released_app(records: RecordStore, instance: Instance) -> App | None:
     return app and releases.released(app, records.release(app.name), instance.name)
 
 
+def revision_of(
+    records: RecordStore, instance: Instance | None, app: App | None
+) -> Revision | None:
+    """Return the revision of an instance, or of an app alone; None before the first release."""
+    release = None if app is None else records.release(app.name)
+    if release is None:
+        return None
+    if instance is None:
+        return releases.common_revision(release)
+    return releases.revision_for(release, instance.name)
+
+
+def named_spec(records: RecordStore, instance: Instance | None, app: App | None) -> WorkerSpec:
+    """Return the spec of an instance's revision, or of an app alone, with its links."""
+    if instance is not None and app is not None:
+        app = releases.released(app, records.release(app.name), instance.name)
+    return explicit_spec(instance, app)
+
+
 def wanted_spec(records: RecordStore, instance: Instance | None, app: App | None) -> WorkerSpec:
     """Return the spec of an instance, or of an app alone, with the directory that it runs from."""
-    release = None if app is None else records.release(app.name)
-    if app is None or release is None:
-        return explicit_spec(instance, app)
-    if instance is None:
-        return redirected_spec(app.spec, releases.current(app, release).links)
-    named = explicit_spec(instance, releases.released(app, release, instance.name))
-    return redirected_spec(named, releases.revision_for(release, instance.name).links)
+    return as_deployed(records, named_spec(records, instance, app), instance, app)
+
+
+def as_deployed(
+    records: RecordStore, spec: WorkerSpec, instance: Instance | None, app: App | None
+) -> WorkerSpec:
+    """Return a spec with the deployed directories of an instance or an app in place of links."""
+    revision = revision_of(records, instance, app)
+    if revision is None:
+        return spec
+    return deployed_spec(spec, revision, records.branch_id, instance.name if instance else "")
 
 
 def is_held(records: RecordStore, instance: Instance) -> bool:
@@ -39,7 +62,7 @@ def next_spec(records: RecordStore, instance: Instance) -> WorkerSpec:
     """Return the spec whose code has to load: the wanted one, or the one that is held back."""
     app = records.app(instance.app)
     if is_held(records, instance):
-        return explicit_spec(instance, app)
+        return as_deployed(records, explicit_spec(instance, app), instance, app)
     return wanted_spec(records, instance, app)
 
 

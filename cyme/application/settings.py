@@ -48,7 +48,7 @@ def settings_in_use(
     default_result_backend: str | None = None,
 ) -> Sequence[SettingInUse]:
     """Return the settings of an app's workers, unless an instance overrides them."""
-    spec = effective_spec(None, app, default_broker, lambda _spec: application)
+    spec = effective_spec(None, app, default_broker, lambda *_: application)
     results = result_backend_of(spec, default_broker, default_result_backend) or "rpc://"
     if app.spec.result_backend is not None:
         results = app.spec.result_backend

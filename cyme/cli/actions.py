@@ -183,6 +183,8 @@ def _stop_worker(session: Session, row: Row, verb: str, what: str) -> None:
     answer = session.post(*path, stop_timeout=session.given.stop_timeout_s, until=for_s)
     what += f" for {duration_text(for_s)}" if for_s else ""
     session.info(f"The instance {row['name']} {what}.{_finishing(answer, verb)}")
+    if isinstance(answer, dict) and answer.get("note"):
+        session.warn(answer["note"])
 
 
 def _finishing(answer: Any, verb: str) -> str:

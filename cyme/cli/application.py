@@ -26,6 +26,12 @@ _QUEUES = (
     column("routing_key", flexible=True),
     column("consumed"),
 )
+_CODE = (
+    column("branches", flexible=True),
+    column("workdir", flexible=True, folds=True),
+    column("python", flexible=True, folds=True),
+    column("digest"),
+)
 _ORDERS = {
     "start-first": "the next worker starts while the old one finishes its tasks",
     "stop-first": "the next worker starts when the old one has ended",
@@ -52,6 +58,9 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
         yield "restarts"
         yield f"  {order}: {_ORDERS.get(order, 'see the manual')}"
         yield f"  reason: {one_line(found['restart_order_reason'])}"
+    if deployed := found.get("deployed"):  # an older branch does not report it
+        yield "deployed code"
+        yield from table(session, _CODE, deployed, indent="  ")
     yield "settings"
     yield from table(session, _SETTINGS, found["settings"], indent="  ")
     if found["queues"]:

@@ -13,6 +13,7 @@ from cyme.cli.options import COUNT_MAX
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of
 from cyme.models.status import ChangeState
+from cyme.text.words import first_few
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -38,6 +39,8 @@ ROLLING_WATCH_S = 5.0
 
 #: When a step has taken this long, the command shows which instances it waits for, in seconds.
 SLOW_S = 20.0
+
+BRANCHES_SHOWN_MAX = 5
 
 #: All branches have read a change of an app after this many seconds.
 SEEN_S = 5.0
@@ -78,12 +81,31 @@ def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> 
         session.info(f"~ {kinds.change_text(change)}")
     if release["way_back"] and not undoes:
         session.info(release["way_back"])
+    _show_code(session, release)
+    _warn(session, release)
     return release
 
 
+def _show_code(session: Session, release: Row) -> None:
+    for code in release.get("code", ()):
+        if code["digest"]:
+            where = f" in {code['workdir']}" if code["workdir"] else ""
+            branches = first_few(code["branches"], BRANCHES_SHOWN_MAX)
+            session.info(f"The code{where} has the digest {code['digest']} on {branches}.")
+
+
+def _warn(session: Session, release: Row, before: Row | None = None) -> None:
+    """Show what is new in the warnings of a release. An earlier branch reports none."""
+    shown = before or {}
+    for warning in () if shown.get("warnings") else release.get("warnings", ()):
+        session.warn(warning)
+    if release.get("waits_for") not in (None, shown.get("waits_for")):
+        session.warn(f"waiting: {release['waits_for']}")
+
+
 def is_taken_back(release: Row) -> bool:
-    """Return whether a rollback answered with the open or blocked release that it took back."""
-    return release["state"] in {"reverting", "failed"}
+    """Return whether a rollback answered with a release that it took back, or a failed one."""
+    return release["state"] in {"reverting", "reverted", "failed"}
 
 
 def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
@@ -93,7 +115,10 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
 
     def poll(_is_last: bool) -> bool:
         nonlocal release, shown, since, is_explained
-        release = session.get(app, "releases", number)
+        before, release = release, session.get(app, "releases", number)
+        if release.get("code") != before.get("code"):
+            _show_code(session, release)
+        _warn(session, release, before)
         if (line := _progress(release)) != shown:
             (session.warn if line.startswith(("revert", "failed")) else session.info)(line)
             shown, since, is_explained = line, time.monotonic(), False
@@ -117,7 +142,7 @@ def _explain_delay(session: Session, release: Row) -> None:
             session.info(f"{row['name']}: {row['state']}: {row['reason']}")
     if release["state"] == "first" and release["kind"] == "deploy":
         session.info(
-            "The first worker is watched until it has run 20 tasks, or for --watch seconds."
+            "One worker of each group is watched until it has run 20 tasks, or for --watch seconds."
         )
 
 

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from cyme.client.logs import LogStream
     from cyme.client.messages import Reply, Request, Transport
     from cyme.client.queues import Consumers, Queue, Queues
-    from cyme.client.releases import Release, Releases, SettingChange
+    from cyme.client.releases import Code, Release, Releases, SettingChange
     from cyme.client.scaling import Scaling
     from cyme.client.schedules import NextRun, PastRun, Schedule, Schedules
     from cyme.client.streams import EventStream
@@ -54,7 +54,7 @@ __all__ = [
     "App", "Apps", "Instance", "Instances", "Queue", "Queues", "Consumers",
     "Schedule", "Schedules", "NextRun", "PastRun", "Release", "Releases", "SettingChange",
     "Branch", "Move", "Token", "Tokens", "Task", "TaskResult", "Scaling",
-    "Limit", "Limits",
+    "Code", "Limit", "Limits",
     "Event", "EventStream", "Row", "LogStream", "Info", "plain",
     "Reply", "Request", "Transport",
     "ClientError", "BadReply", "BrokerRefused", "Conflict", "ConnectionFailed", "Fault",
@@ -75,7 +75,7 @@ _MODULES = {
     "logs": ("LogStream",),
     "messages": ("Reply", "Request", "Transport"),
     "queues": ("Consumers", "Queue", "Queues"),
-    "releases": ("Release", "Releases", "SettingChange"),
+    "releases": ("Code", "Release", "Releases", "SettingChange"),
     "scaling": ("Scaling",),
     "schedules": ("NextRun", "PastRun", "Schedule", "Schedules"),
     "streams": ("EventStream",),

@@ -12,7 +12,7 @@ from cyme.client.calls import Calls
 from cyme.client.errors import ConnectionFailed, ReleaseFailed, Timeout, Unavailable
 from cyme.client.info import Info
 from cyme.client.messages import path_of
-from cyme.client.models import Field, Model, WorkerChanges, conditions, moment
+from cyme.client.models import Field, Model, WorkerChanges, conditions, moment, names
 
 #: A release is read this often while a caller waits for it, in seconds.
 POLL_S = 0.5
@@ -31,6 +31,23 @@ def _changes(value: Sequence[Mapping[str, Any]]) -> tuple[SettingChange, ...]:
     return tuple(SettingChange(each["parameter"], each["before"], each["after"]) for each in value)
 
 
+@dataclass(frozen=True, slots=True)
+class Code:
+    """The code of a release on some branches, with symbolic links resolved."""
+
+    branches: tuple[str, ...]
+    workdir: str | None
+    python: str | None
+    digest: str | None
+
+
+def _code(value: Sequence[Mapping[str, Any]] | None) -> tuple[Code, ...]:
+    return tuple(
+        Code(tuple(each["branches"]), each["workdir"], each["python"], each["digest"])
+        for each in value or ()
+    )
+
+
 class Release(Model):
     """A change that the cluster rolls out to the workers of an app."""
 
@@ -45,6 +62,10 @@ class Release(Model):
     by: Field[str] = Field("The caller who started it.")
     changes: Field[tuple[SettingChange, ...]] = Field("The old and the new values.", _changes)
     gate: Field[str | None] = Field("The task that must succeed on the first worker.")
+    code: Field[tuple[Code, ...]] = Field("Its directory, interpreter and digest.", _code)
+    tried: Field[tuple[str, ...]] = Field("The instances that ran it first.", names)
+    warnings: Field[tuple[str, ...]] = Field("What still refers to tasks that it lacks.", names)
+    waits_for: Field[str | None] = Field("The task that delays it, and how to end that.")
     way_back: Field[str] = Field("The settings that a rollback restores.")
     created_at: Field[datetime | None] = Field("When it began.", moment)
     ended_at: Field[datetime | None] = Field("When it ended; None while it is under way.", moment)
@@ -97,6 +118,8 @@ class Releases:
         at_a_time: int | str | None = None,
         watch: float | None = None,
         start_timeout: float | None = None,
+        skip_comparison: bool = False,
+        allow_different_code: bool = False,
         dry_run: bool = False,
         if_match: str | None = None,
         **changes: Unpack[WorkerChanges],
@@ -108,11 +131,15 @@ class Releases:
             at_a_time: How many of the other instances restart together: ``2``, ``"25%"``.
             watch: The longest time for which the first worker is watched, in seconds.
             start_timeout: How long the code may load, and a worker start, in seconds.
+            skip_comparison: Do not judge the release by its tasks.
+            allow_different_code: Deploy although the branches have different Python files.
             dry_run: Only return what the release would change.
             if_match: The ``etag`` that the app must still have.
             changes: Parameters of the app; None resets one.
         """
         options = {"gate": gate, "at_a_time": at_a_time, "watch": watch}
+        flags = {"skip_comparison": skip_comparison, "allow_different_code": allow_different_code}
+        options |= {name: True for name, is_set in flags.items() if is_set}  # for earlier branches
         members = {**changes, **options, "start_timeout": start_timeout, "dry_run": dry_run}
         path, headers = self._path("releases"), conditions(if_match)
         return self._model(self._calls.info("POST", path, members=members, headers=headers))
@@ -122,7 +149,8 @@ class Releases:
     ) -> Release:
         """Roll back the release that is under way, or start a release that undoes the last one.
 
-        With ``release``, raise ``Conflict`` unless that is the number of the release to undo.
+        If the latest release has failed, return it: nothing is left to take back. With ``release``,
+        raise ``Conflict`` unless that is the number of the release to undo.
         """
         members = {"release": release, "at_a_time": at_a_time}
         return self._model(self._calls.info("POST", self._path("rollback"), members=members))

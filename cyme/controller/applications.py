@@ -16,6 +16,7 @@ import gevent
 from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
+from cyme.application.released import as_deployed, wanted_spec
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.brokers.urls import settled
 from cyme.controller.use_cases import UseCases
@@ -69,7 +70,7 @@ class Applications(UseCases):
         failures = self.load_failures(app, timeout_s=ASK_S)
         if not error and self._is_behind(record):
             error = failures[0].error if failures else _still_loading(record.spec)
-        known = self._records.application(record.spec)
+        known = self._records.application(None, record)
         application = None if error else known
         return ApplicationInUse(
             application=application,
@@ -103,19 +104,17 @@ class Applications(UseCases):
         """Return the code that this branch uses for an app, or for one instance."""
         own = self._records.instance(instance) if instance is not None else None
         good = self._known.last_good(own, self._records.app(app))
-        return good and replace(good, application=replace(good.application, files=()))
+        return good and replace(good, application=good.application.without_details())
 
     @remote(writes=False)
     def application_here(self, app: str, instance: str | None = None) -> Application | None:
         """Return the known settings of the application of an app, or of one instance."""
         record = self._records.app(app)
         own = self._records.instance(instance) if instance is not None else None
-        spec, learning = explicit_spec(own, record), self._known
-        if learning.is_stand_in(spec):
+        if self._known.is_outdated(own, record):
             return None  # the caller, an older Cyme, would conclude that the new code loads
-        application = self._records.application(spec)
-        # The modification times of the files are useless on another machine.
-        return replace(application, files=()) if application is not None else None
+        application = self._records.application(own, record)
+        return application and application.without_details()
 
     def learn(self) -> None:
         """Ask other branches for the application settings that this branch lacks."""
@@ -134,7 +133,7 @@ class Applications(UseCases):
         )
 
     def _is_unknown(self, app: App) -> bool:
-        return app.spec.celery_app is not None and self._records.application(app.spec) is None
+        return app.spec.celery_app is not None and self._records.application(None, app) is None
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
         """Make sure that this branch knows the settings of an app's application.
@@ -148,24 +147,24 @@ class Applications(UseCases):
             WorkerStartFailed: The application cannot be loaded here.
             DeadlineExceeded: The application is still loading.
         """
-        learning = self._known
         if app.spec.celery_app is None:
             return
-        is_known = self._records.application(app.spec) is not None
+        learning, spec = self._known, wanted_spec(self._records, None, app)
+        is_known = self._records.application(None, app) is not None
         if is_known and not is_to_be_current and not self._is_behind(app):
             return
         is_heard = self._ask_others(app, None, self._records.instances_of(app.name))
-        is_known = self._records.application(app.spec) is not None
+        is_known = self._records.application(None, app) is not None
         may_be_old = is_known and not is_to_be_current
         if self._is_behind(app):
-            is_to_load = self._has_paths(app.spec) or not is_heard
+            is_to_load = self._has_paths(spec) or not is_heard
         else:
-            is_to_load = not is_heard and (not is_known or learning.is_here(app.spec))
+            is_to_load = not is_heard and (not is_known or learning.is_here(spec))
         if is_to_load and not may_be_old:
-            self.load_here(app.spec, timeout_s)
-        elif is_to_load and not learning.has_failed(learning.source(app.spec)):
+            self.load_here(spec, timeout_s)
+        elif is_to_load and not learning.has_failed(learning.source(spec)):
             with suppress(WorkerStartFailed, DeadlineExceeded):
-                self.load_here(app.spec, timeout_s / 2)  # the caller needs time, too
+                self.load_here(spec, timeout_s / 2)  # the caller needs time, too
 
     def _is_behind(self, app: App) -> bool:
         return self._known.is_behind(None, app)
@@ -177,7 +176,7 @@ class Applications(UseCases):
         """Return the spec of an instance or app, with the last good code until new code loads."""
         return self._known.spec_in_use(instance, app)
 
-    def load_here(self, spec: WorkerSpec, timeout_s: float) -> None:
+    def load_here(self, spec: WorkerSpec, timeout_s: float) -> Application | None:
         """Load an application on this machine if its code changed. Raises like ``insist_on``.
 
         After a timeout, loading continues in the background for the next caller.
@@ -189,6 +188,7 @@ class Applications(UseCases):
             raise DeadlineExceeded(_still_loading(spec)) from None
         if failure is not None:
             raise failure
+        return self._known.of_spec(spec)
 
     def break_off(self, spec: WorkerSpec) -> None:
         """Abort a load in progress, so that the next caller starts a new one."""
@@ -213,8 +213,8 @@ class Applications(UseCases):
         deadline = self._deadlines.after(SERIALIZERS_S)
         with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
             for user in users:
-                spec = explicit_spec(user, record)
-                if spec.celery_app is None or self._records.application(spec) is not None:
+                spec = as_deployed(self._records, explicit_spec(user, record), user, record)
+                if spec.celery_app is None or self._records.application(user, record) is not None:
                     continue
                 if not self._ask_others(record, user, instances if user is None else [user]):
                     self.load_here(spec, self._deadlines.left_s(deadline))
@@ -232,7 +232,7 @@ class Applications(UseCases):
         if is_cymes or self._find.own_queue(record, name) is not None:
             return
         # Code that has failed is loaded in the background, so that a later request sees a repair.
-        has_failed = learning.has_failed(learning.source(record.spec))
+        has_failed = learning.has_failed(learning.source(wanted_spec(self._records, None, record)))
         with suppress(WorkerStartFailed, DeadlineExceeded):
             self.insist_on(record, 0.0 if has_failed else QUEUE_S)
         if self._is_unknown(record):
@@ -291,11 +291,11 @@ class Applications(UseCases):
             NotSupported: The app has no application of its own.
             WorkerStartFailed: The application cannot be loaded.
         """
+        self.insist_on(app, timeout_s)  # which may put newer code in use
         source = self.source_of(app)
         if source is None:
             raise NotSupported(f"The app {app.name!r} has no application that could send tasks.")
-        self.insist_on(app, timeout_s)
-        application = self._records.application(app.spec)
+        application = self._records.application(None, app)
         names_broker = application is not None and application.broker_url
         if names_broker or BROKER_VARIABLE in dict(source.env):
             return source

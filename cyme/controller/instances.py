@@ -12,7 +12,7 @@ from cyme.application.released import next_spec
 from cyme.controller.applications import Applications
 from cyme.controller.apps import Apps
 from cyme.controller.branches import Branches
-from cyme.controller.interfaces import Supervision
+from cyme.controller.interfaces import LinkFollower, Supervision
 from cyme.controller.proposals import Judge, queues_after
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
@@ -43,6 +43,7 @@ class Instances(UseCases):
     _apps: Apps
     _branches: Branches
     _judge: Judge
+    _link_follower: LinkFollower
     _background: BackgroundPool
     _supervisor: Supervision
 
@@ -287,15 +288,17 @@ class Instances(UseCases):
                 f"{obstacle}."
             )
         restart, action = partial(self._supervisor.restart, name), "restart requested"
-        if self._supervisor.status(name).pids:
-            spec = next_spec(self._records, instance)
+        moved = self._link_follower.moved(instance)
+        if moved or self._supervisor.status(name).pids:
+            spec = moved or next_spec(self._records, instance)
             if name in self._loading:  # that load may hang on code that has since been fixed
                 self._applications.break_off(spec)
             try:
                 self._applications.load_here(spec, LOAD_PART * timeout_s)
+                self._link_follower.follow(instance, spec, caller)
             except DeadlineExceeded:
                 action += ", which waits until its application is loaded,"
-                later = partial(self._restart_once_loaded, instance, spec)
+                later = partial(self._restart_once_loaded, instance, spec, caller)
                 restart = partial(self._background.run, later)
                 self._loading.add(name)
             except WorkerStartFailed as exc:
@@ -305,9 +308,10 @@ class Instances(UseCases):
         self._writes.record("instance.restart-asked", caller, action, app=app, instance=name)
         restart()
 
-    def _restart_once_loaded(self, instance: Instance, spec: WorkerSpec) -> None:
+    def _restart_once_loaded(self, instance: Instance, spec: WorkerSpec, caller: Caller) -> None:
         try:
             self._applications.load_here(spec, LOADED_S)
+            self._link_follower.follow(instance, spec, caller)
         except CymeError as exc:
             why = f"its worker is not restarted and keeps running unchanged: {exc.detail}"
             self._journal.record("instance.withheld", why, app=instance.app, instance=instance.name)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
-from cyme.models.records import App, Record, Release
+from cyme.models.access import Caller
+from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals
@@ -60,3 +61,13 @@ class ReleaseStarter(Protocol):
 
     def start(self, app: App, release: Release, deadline: float, *more: Record) -> Release:
         """Write a new release, and other records with it."""
+
+
+class LinkFollower(Protocol):
+    """Lets a requested restart take the code that a moved symbolic link leads to."""
+
+    def moved(self, instance: Instance) -> WorkerSpec | None:
+        """Return the spec with which a restart follows a moved link; None if it follows none."""
+
+    def follow(self, instance: Instance, spec: WorkerSpec, caller: Caller) -> None:
+        """Note that an instance runs with a spec of ``moved`` from now on. Its code has loaded."""

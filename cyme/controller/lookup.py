@@ -35,7 +35,6 @@ EFFECTIVE_KEPT_MAX = 10_000
 class _Effective(NamedTuple):
     instance: Instance
     app: App | None
-    explicit: WorkerSpec
     application: Application | None
     spec: WorkerSpec
 
@@ -90,22 +89,20 @@ class Lookup:
 
     def slip_of_queue(self, app: App, name: str) -> str:
         """Return ``; did you mean ...?`` if the app has a queue with a similar name."""
-        application = self._records.application(app.spec) or Application()
+        application = self._records.application(None, app) or Application()
         known = [queue.name for queue in self._records.queues_of(app.name)]
         return suggestion(name, [*known, *(queue.name for queue in application.queues)])
 
     def own_queue(self, app: App, name: str) -> Queue | None:
         """Return a queue that the app's Celery application declares itself, or None."""
-        application = self._records.application(app.spec)
+        application = self._records.application(None, app)
         if application is None or not application.declares(name):
             return None
         return application.declared(Queue(app=app.name, name=QueueName(name), stamp=EPOCH_STAMP))
 
     def queues_consumed(self, instance: Instance) -> tuple[QueueName, ...]:
         """Return the queues of an instance, or those of its application if it names none."""
-        application = self._records.application(
-            explicit_spec(instance, self._records.app(instance.app))
-        )
+        application = self._records.application(instance, self._records.app(instance.app))
         own = application.consumed if application is not None else ()
         return instance.queues or tuple(map(QueueName, own))
 
@@ -117,7 +114,7 @@ class Lookup:
             for instance in instances or [None]:
                 spec = explicit_spec(instance, app)
                 reason = dict(
-                    (self._records.application(spec) or Application()).missing_additions
+                    (self._records.application(instance, app) or Application()).missing_additions
                 ).get(addition, DISABLED if addition in (spec.disabled_additions or ()) else "")
                 name = f"the workers of {app.name}" if instance is None else instance.name
                 lacking.setdefault(reason, []).append(name)
@@ -153,7 +150,7 @@ class Lookup:
                 f"The instance {instance.name!r} uses a different broker from its app {app!r}, so "
                 "tasks sent to the app do not reach it. Use a queue of the app."
             )
-        application = self._records.application(record.spec)
+        application = self._records.application(None, record)
         return declaration if application is None else application.declared(declaration)
 
     def effective(self, instance: Instance) -> WorkerSpec:
@@ -164,14 +161,13 @@ class Lookup:
         known = self._effective.get(instance.name)
         if known is not None and (known.instance is not instance or known.app is not app):
             known = None
-        explicit = explicit_spec(instance, app) if known is None else known.explicit
-        application = self._records.application(explicit)
+        application = self._records.application(instance, app)
         if known is not None and known.application is application:
             return known.spec
-        spec = effective_spec(instance, app, self._default_broker, lambda _: application)
+        spec = effective_spec(instance, app, self._default_broker, lambda *_: application)
         if len(self._effective) >= EFFECTIVE_KEPT_MAX:
             self._effective.clear()
-        self._effective[instance.name] = _Effective(instance, app, explicit, application, spec)
+        self._effective[instance.name] = _Effective(instance, app, application, spec)
         return spec
 
     def broker_of(self, record: App | Instance) -> Broker:

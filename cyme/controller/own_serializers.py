@@ -75,7 +75,7 @@ class OwnSerializers(UseCases):
         default, lookup, found = self._default_broker, self._records.application, None
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
-                application = lookup(self._applications.spec_in_use(instance, app))
+                application = lookup(instance, app)
                 if application is not None and application.broker_options == broker.options:
                     if broker_key(broker_of(instance, app, default, lookup)) == broker_key(broker):
                         return app, instance
@@ -88,7 +88,7 @@ class OwnSerializers(UseCases):
     ) -> Serialized:
         record = None if instance is None else self._records.instance(instance)
         spec = self._applications.spec_in_use(record, app)
-        source, application = source_of(spec, OWN_PYTHON), self._records.application(spec)
+        source, application = source_of(spec, OWN_PYTHON), self._records.application(record, app)
         if source is None:
             raise NotFound(f"The app {app.name!r} has no application.")
         name = app.name if instance is None else f"{app.name}/{instance}"

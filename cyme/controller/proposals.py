@@ -112,7 +112,7 @@ class Judge:
         for old, new in affected:
             names = " and ".join(changed_connections(old, new))
             # An application has not loaded with the new URL, and only an administrator changes it.
-            accepts = bool(names) and self._accepts_pickle(old if new.celery_app else new)
+            accepts = bool(names) and self._accepts_pickle(old if new.celery_app else new, app)
             if accepts is not False:
                 how = "accepts" if accepts else "has not loaded, and may accept"
                 action = f"change the {names} of an application that {how} pickle,"
@@ -122,14 +122,14 @@ class Judge:
         changed = changed_connections(before, spec)
         return attributed(spec, changed, caller.role, [self._default_broker.url, *trusted])
 
-    def _accepts_pickle(self, spec: WorkerSpec) -> bool | None:
+    def _accepts_pickle(self, spec: WorkerSpec, app: App) -> bool | None:
         """Return whether a worker unpickles messages or results; None if that is not known."""
         settings = dict(settings_in(spec.extra_config or ""))
         if has_pickle(settings.get(name) for name in ("accept_content", "result_accept_content")):
             return True
         if spec.celery_app is None:
             return False
-        application = self._records.application(spec)
+        application = self._records.application(None, replace(app, spec=spec))
         if application is None:
             return None
         # An older branch reports only ``accept_content``.
@@ -204,13 +204,15 @@ class Judge:
 
     def zone_of(self, app: App) -> str:
         """Return the time zone of an app's schedules that name none."""
-        application = self._records.application(app.spec)
+        application = self._records.application(None, app)
         return (application.timezone if application is not None else "") or "UTC"
 
     def _check_together(self, instance: Instance | None, app: App) -> None:
         given, find = explicit_spec(instance, app), self._records.application
-        check_spec(given, effective_spec(instance, app, self._default_broker, find), find(given))
-        if (names := unconfirmed(given)) and self._accepts_pickle(given):
+        check_spec(
+            given, effective_spec(instance, app, self._default_broker, find), find(instance, app)
+        )
+        if (names := unconfirmed(given)) and self._accepts_pickle(given, app):
             raise InvalidRequest.of(names[0], why_refused(" and ".join(names)))
 
     def _has_application(self, app: App) -> bool:
@@ -219,7 +221,7 @@ class Judge:
 
     def _undeclared(self, app: App, queues: Iterable[str]) -> Mapping[Remedy, str]:
         """Return a remedy for each undeclared queue, with a hint if its name looks like a typo."""
-        application = self._records.application(app.spec) or Application()
+        application = self._records.application(None, app) or Application()
         missing = [
             name
             for name in queues
@@ -325,7 +327,9 @@ class Trial(Judge):
 
     def _is_declared(self, app: App, queue: str) -> bool:
         # A write loads the application first. Until that has happened it may declare any queue.
-        is_unknown = app.spec.celery_app is not None and self._records.application(app.spec) is None
+        is_unknown = (
+            app.spec.celery_app is not None and self._records.application(None, app) is None
+        )
         return is_unknown or (app.name, queue) in self._queues or super()._is_declared(app, queue)
 
 

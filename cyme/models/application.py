@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from cyme.models.records import PLAIN, Broker, BrokerOptions, Queue, WorkerSpec
+from cyme.models.records import PLAIN, App, Broker, BrokerOptions, Instance, Queue, Targets
 
 #: Placeholder for the name in the declaration of a queue that the application does not list.
 ANY_QUEUE = "<queue>"
@@ -112,6 +112,15 @@ class Application:
     #: The additions to a worker that its Celery cannot have, each with the reason.
     missing_additions: tuple[tuple[str, str], ...] = ()
     accepts_pickle: bool = False  # in messages or in results
+    #: The name and the path of each of its own packages and top-level modules.
+    packages: tuple[tuple[str, str], ...] = field(default=(), repr=False, compare=False)
+    #: Each task that takes only certain arguments, with their names, separated by spaces.
+    arguments: tuple[tuple[str, str], ...] = field(default=(), repr=False, compare=False)
+    targets: Targets = field(default=(), repr=False, compare=False)  # when it was loaded
+
+    def without_details(self) -> Application:
+        """Return it without the large fields, which only the branch that loaded it needs."""
+        return replace(self, files=(), packages=(), arguments=(), targets=())
 
     @property
     def broker(self) -> Broker | None:
@@ -167,6 +176,9 @@ def application_of(data: Mapping[str, Any]) -> Application:
         own_strategies=tuple(data.get("own_strategies", ())),
         missing_additions=tuple(sorted(data.get("missing_additions", {}).items())),
         accepts_pickle=data.get("accepts_pickle", False),
+        packages=tuple(map(tuple, data.get("packages", ()))),
+        arguments=tuple(sorted(data.get("arguments", {}).items())),
+        targets=tuple(map(tuple, data.get("targets", ()))),
         has_own_tasks=data["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in data["files"]),
     )
@@ -180,10 +192,10 @@ def _declaration(data: Mapping[str, Any]) -> Declaration:
     return Declaration(**texts, options=options)
 
 
-#: Returns the settings of the application that a spec names, or None if the spec names none or the
-#: settings are not known.
-FindApplication = Callable[[WorkerSpec], Application | None]
+#: Returns the settings of the deployed application of an instance, or of an app alone. It returns
+#: None if they name no application, or if its settings are not known.
+FindApplication = Callable[[Instance | None, App | None], Application | None]
 
 
-def no_application(_spec: WorkerSpec) -> None:
+def no_application(_instance: Instance | None, _app: App | None) -> None:
     """A ``FindApplication`` that knows no application."""

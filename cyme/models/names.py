@@ -12,6 +12,8 @@ from cyme.errors import InvalidRequest
 
 NAME_CHARS_MAX = 128
 
+_STAND_IN = "-trial"
+
 #: Top-level paths of the HTTP API, which no app may take.
 RESERVED_APP_NAMES = frozenset({
     "admin", "branches", "cluster", "events", "healthz", "instances", "metrics", "openapi.json",
@@ -75,3 +77,13 @@ def node_name(instance: str, branch: str) -> str:
 
 def _article(kind: str) -> str:
     return f"an {kind}" if kind[0] in "aeiou" else f"a {kind}"
+
+
+def stand_in_name(model: str) -> str:
+    """Return the name of the instance that tries a release for a stopped instance, or an app."""
+    return f"{model[: NAME_CHARS_MAX - len(_STAND_IN)]}{_STAND_IN}"
+
+
+def is_stand_in(name: str, queues: tuple[str, ...]) -> bool:
+    """Return whether a release created an instance. It consumes only from its direct queue."""
+    return name.endswith(_STAND_IN) and queues == (direct_queue(name),)

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import MISSING, dataclass, field, replace
 from enum import StrEnum
-from typing import NewType
+from typing import NamedTuple, NewType
 
 from cyme.models.broker import PLAIN as PLAIN
 from cyme.models.broker import Broker as Broker
@@ -244,6 +244,18 @@ class ReleaseKind(StrEnum):
     ROLLBACK = "rollback"
 
 
+#: Each directory that a spec names, with the directory that it resolves to.
+Targets = tuple[tuple[str, str], ...]
+
+
+class DeployedCode(NamedTuple):
+    """The code of a revision on some branches, or for some instances."""
+
+    names: tuple[str, ...]  # of those branches or instances
+    targets: Targets
+    digest: str = ""  # of the application's packages; empty if it is not known
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Revision:
     """The settings and the code of an app's workers on one side of a release."""
@@ -252,7 +264,10 @@ class Revision:
     #: The latest release that restarted the workers for new code in the same location; 0 for none.
     code: int = 0
     #: Pairs of directories. Where a symbolic link leads to the first, workers use the second.
+    #: A restart follows these. So does every start if ``deployed`` is None, and on an earlier Cyme.
     links: tuple[tuple[str, str], ...] = ()
+    deployed: tuple[DeployedCode, ...] | None = None  # by branches; None until the first deploy
+    restarted: tuple[DeployedCode, ...] | None = None  # by instances that followed a moved link
     unknown: UnknownFields | None = unknown_fields()
 
 
@@ -290,6 +305,11 @@ class Release:
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False
+    #: The instances that run with ``after`` beside ``first``: one of each further group.
+    trial: tuple[str, ...] | None = None
+    waived: tuple[str, ...] | None = None  # the checks that the caller has turned off
+    warnings: tuple[str, ...] | None = None  # sentences about the new code
+    waits_for: str | None = None  # the task that delays it, and how to end that
     unknown: UnknownFields | None = unknown_fields()
 
     @property

@@ -12,6 +12,8 @@ Laws:
 * A caller who changes the app reads the change back at once. A deploy changes the app when it is
   done.
 * A release never overwrites a caller's change of the app.
+* From its first deploy on, an app's revisions name the directories that its links led to. A link
+  that moves then changes nothing until a deploy, or a requested restart, follows it.
 
 Why this is safe without consensus:
 
@@ -34,7 +36,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any
@@ -44,12 +46,14 @@ from cyme.models.changes import next_version, what_changed
 from cyme.models.fields import Effect
 from cyme.models.records import (
     App,
+    DeployedCode,
     Record,
     Release,
     ReleaseKind,
     ReleaseState,
     Revision,
     Stamp,
+    Targets,
     WorkerSpec,
 )
 from cyme.models.trust import with_notes_of
@@ -77,6 +81,11 @@ OPEN = frozenset(
 #: The first worker of a deploy is watched for at most this long by default, in seconds.
 WATCH_S = 120.0
 
+#: The checks that a deploy can leave out: that tasks go no worse than with the earlier code, and
+#: that all branches have the same code.
+COMPARISON = "comparison"
+SAME_CODE = "same-code"
+
 _PART = re.compile(r"[1-9][0-9]{0,5}|([1-9][0-9]?|100)%")
 _EVERYTHING = "100%"
 
@@ -89,6 +98,7 @@ class RolloutOptions:
     at_a_time: str = "1"
     watch_s: float = 0.0
     start_timeout_s: float | None = None
+    waived: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,6 +115,8 @@ class CodeLocations:
 
     links: tuple[tuple[str, str], ...] = ()  # the new and the old target of each moved link
     has_unmoved: bool = False  # whether some worker would restart in the directory that it is in
+    running: tuple[DeployedCode, ...] = ()  # where workers have their code
+    linked: tuple[DeployedCode, ...] = ()  # where the links lead now
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,12 +152,23 @@ def part_size(release: Release, instances: int) -> int:
 def is_admitted(release: Release, instance: str) -> bool:
     """Return whether an instance is to run with the new revision."""
     if release.state in OPEN:
-        return instance == release.first or instance <= release.reached
+        return instance <= release.reached or instance in on_trial(release)
     return release.state is ReleaseState.DONE
+
+
+def on_trial(release: Release) -> tuple[str, ...]:
+    """Return the instances that run an open release before the others, and test it."""
+    first = (release.first,) if release.first else ()
+    return first if release.state is ReleaseState.REVERTING else (*first, *(release.trial or ()))
 
 
 def revision_for(release: Release, instance: str) -> Revision:
     return release.after if is_admitted(release, instance) else release.before
+
+
+def common_revision(release: Release) -> Revision:
+    """Return the revision of the app as a whole: the last one that all workers ran with."""
+    return release.after if _is_everywhere(release) else release.before
 
 
 def released(app: App, release: Release | None, instance: str) -> App:
@@ -249,7 +272,7 @@ def current(app: App, latest: Release | None) -> Revision:
     """Return the last revision that all workers of an app ran with."""
     if latest is None:
         return Revision(spec=app.spec)
-    revision = latest.after if _is_everywhere(latest) else latest.before
+    revision = common_revision(latest)
     return replace(revision, spec=_spec_with(app, latest, revision))
 
 
@@ -268,7 +291,21 @@ def deployed(
     links = locations.links or (() if is_linked_back else running.links)
     is_new_code = locations.links or running.links or not restarts_workers(running.spec, spec)
     code = number if is_new_code else running.code
-    return replace(running, links=links), Revision(spec=spec, code=code)
+    before = replace(running, links=links, deployed=running.deployed or locations.running or None)
+    return before, Revision(spec=spec, code=code, deployed=locations.linked or None)
+
+
+def grouped(code: Mapping[str, tuple[Targets, str]]) -> tuple[DeployedCode, ...]:
+    """Return the targets and digests of branches or instances, with one entry for equal ones."""
+    names: dict[tuple[Targets, str], list[str]] = {}
+    for name, each in sorted(code.items()):
+        names.setdefault(each, []).append(name)
+    return tuple(DeployedCode(tuple(some), *each) for each, some in names.items())
+
+
+def by_name(code: Iterable[DeployedCode] | None) -> dict[str, tuple[Targets, str]]:
+    """The inverse of ``grouped``."""
+    return {name: (each.targets, each.digest) for each in code or () for name in each.names}
 
 
 def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revision, Revision]:
@@ -288,7 +325,12 @@ def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revisi
     # A link may have moved on since, to code that was rejected. That code stays avoided.
     links = earlier | {new: earlier.get(old, old) for new, old in running.links}
     kept = tuple(sorted((new, old) for new, old in links.items() if new != old))
-    return running, Revision(spec=spec, code=number if earlier else running.code, links=kept)
+    if earlier:
+        return running, Revision(
+            spec=spec, code=number, links=kept, deployed=undone.before.deployed
+        )
+    code = undone.before.deployed or running.deployed
+    return running, replace(running, spec=spec, links=kept, deployed=code)
 
 
 def new_release(
@@ -315,6 +357,7 @@ def new_release(
         at_a_time=options.at_a_time,
         watch_s=options.watch_s,
         start_timeout_s=options.start_timeout_s,
+        waived=options.waived or None,
         reason="the branches load the new code",
         stamp=writer.stamp,
         created_at=writer.now,
@@ -382,7 +425,7 @@ def _with_spec(app: App, spec: WorkerSpec, writer: Writer) -> App:
 def going_back(release: Release, reason: str) -> Release:
     """Return the step that reverts an open release and its change of the app."""
     state = ReleaseState.REVERTING
-    return replace(release, state=state, reason=reason, is_declared=False, first="")
+    return replace(release, state=state, reason=reason, is_declared=False, first="", waits_for=None)
 
 
 def taken_back(release: Release, by: str, at_a_time: str) -> Release:
@@ -396,8 +439,14 @@ def taken_back(release: Release, by: str, at_a_time: str) -> Release:
     return replace(going_back(release, reason), at_a_time=at_a_time)
 
 
+def is_undone(release: Release) -> bool:
+    """Return whether a new release has failed and ended, so that nothing of it is left to undo."""
+    is_new = release.kind is not ReleaseKind.ROLLBACK
+    return is_new and release.state not in OPEN and has_gone_wrong(release)
+
+
 def undoable(known: Sequence[Release]) -> Release | None:
-    """Return the release that a rollback would revert. ``known`` has the latest first."""
+    """Return the release that a rollback can revert. ``known`` has the latest first."""
     if known and (known[0].state in OPEN or is_blocked(known[0])):
         return known[0]
     return next((each for each in known if each.state is ReleaseState.DONE), None)
@@ -412,9 +461,20 @@ def can_go_back(release: Release) -> bool:
 
 def moved_links(release: Release) -> list[tuple[str, str]]:
     """Return the directories that a release moves workers from and to by a symbolic link."""
-    before, after = dict(release.before.links), dict(release.after.links)
-    pairs = {(before.get(new, new), after.get(new, new)) for new in {*before, *after}}
-    return sorted((old, new) for old, new in pairs if old != new)
+    if release.before.deployed and release.after.deployed:
+        olds, news = by_name(release.before.deployed), by_name(release.after.deployed)
+        usual = release.before.deployed[0][1:]  # for a branch that had no worker then
+        pairs = {
+            (dict(olds.get(branch, usual)[0]).get(named, new), new)
+            for branch, (targets, _) in news.items()
+            for named, new in targets
+        }
+    else:
+        before, after = dict(release.before.links), dict(release.after.links)
+        pairs = {(before.get(new, new), after.get(new, new)) for new in {*before, *after}}
+    moved = [(old, new) for old, new in pairs if old != new]
+    # An environment that lies in the working directory moves with it.
+    return sorted(one for one in moved if not any(one[0].startswith(f"{old}/") for old, _ in moved))
 
 
 def way_back(release: Release) -> str:

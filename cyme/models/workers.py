@@ -162,3 +162,9 @@ class WorkerProgress:
     started_at: float | None = None  # when that worker started, in seconds since 1970 UTC
     start_took_s: float = 0.0  # how long its last complete start took
     blocking_pid: int | None = None  # of a stopping worker that keeps its successor from starting
+    #: For how many seconds its latest worker ran before it exceeded ``max_memory``, and when that
+    #: was, in seconds since 1970 UTC; None if no worker with that revision did.
+    overflow: tuple[float, float] | None = None
+    earlier_overflow_s: float | None = None  # the same run time, with the revision before
+    stopping_s: float = 0.0  # for how long its last worker has kept its successor from starting
+    stopping_for: FinishingTask | None = None  # the oldest task of that worker, if it lists them

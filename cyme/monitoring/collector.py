@@ -236,7 +236,9 @@ class Collecting(PeriodicTask):
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
         loaded = [
-            self.records.application(app.spec) for app in self.records.apps() if app.spec.celery_app
+            self.records.application(None, app)
+            for app in self.records.apps()
+            if app.spec.celery_app
         ]
         if list(map(id, loaded)) != list(map(id, self._applications)):
             # An application was loaded, and may name another broker than the assumed one.

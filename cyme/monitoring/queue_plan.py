@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
-from cyme.application.launch import broker_of, explicit_spec
+from cyme.application.launch import broker_of
 from cyme.brokers.keys import Access, broker_key, queues_at
 from cyme.models.application import FindApplication, no_application
 from cyme.models.records import App, AppName, Broker, Instance, Queue
@@ -76,7 +76,7 @@ def queues_by_broker(
     declared: list[tuple[AppName, str]] = [(queue.app, queue.name) for queue in queues]
     broadcasts: defaultdict[Access, set[str]] = defaultdict(set)
     for app in records.values():
-        if (loaded := lookup(app.spec)) is not None:
+        if (loaded := lookup(None, app)) is not None:
             declared += [(app.name, queue.name) for queue in loaded.queues]
             names = {queue.name for queue in loaded.queues if queue.is_broadcast}
             broadcasts[access(of_apps[app.name])] |= names
@@ -86,7 +86,7 @@ def queues_by_broker(
     for instance in instances:
         key = access(broker_of(instance, records.get(instance.app), default, lookup))
         consumed: Sequence[str] = instance.queues
-        if not consumed and (loaded := lookup(explicit_spec(instance, records.get(instance.app)))):
+        if not consumed and (loaded := lookup(instance, records.get(instance.app))):
             consumed = loaded.consumed  # a worker without explicit queues consumes from these
         consumers.setdefault(key, {})[instance.name] = frozenset(consumed)
         for name in consumed:

@@ -48,7 +48,7 @@ def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[Broke
     tasks: Mapping[str, Set[str]] = {
         app.name: frozenset(loaded.tasks)
         for app in records.apps()
-        if (loaded := records.application(app.spec)) is not None
+        if (loaded := records.application(None, app)) is not None
     }
     plans: dict[object, BrokerPlan] = {}
     for access, queues in found.items():

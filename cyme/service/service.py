@@ -37,8 +37,14 @@ from cyme.features.diagnosis.facts.queues import QueueFactFinder
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.duty import ReleaseDriver
 from cyme.features.releases.facts import ReleaseChecks
+from cyme.features.releases.gate import Gate
+from cyme.features.releases.links import Links
+from cyme.features.releases.references import References
+from cyme.features.releases.stand_ins import StandIns
+from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.use_cases import Releases
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.features.retrying.use_cases import TaskRetries
@@ -121,6 +127,9 @@ class Service:
         )
         self.statuses = InstanceStatuses(context, supervisor)
         self._release_writer = ReleaseWriter(context, self.statuses)
+        self.links = Links(
+            context, self._release_writer, supervisor, parts.machine, parts.known_applications
+        )
         self.apps = Apps(context, applications, self._release_writer, judge)
         self.branches = branches = Branches(
             context,
@@ -132,7 +141,7 @@ class Service:
             parts.takes,
         )
         self.instances = Instances(
-            context, applications, self.apps, branches, judge, background, supervisor
+            context, applications, self.apps, branches, judge, self.links, background, supervisor
         )
         self.queues = Queues(context, applications, judge)
         self.consumers = Consumers(context, applications)
@@ -204,22 +213,9 @@ class Service:
         self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
 
     def _build_worker_features(self, parts: Parts, context: Context) -> None:
-        applications, reports, writer = self.applications, self.task_reports, self._release_writer
+        applications, reports = self.applications, self.task_reports
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
-        self.release_checks = checks = ReleaseChecks(
-            context,
-            applications,
-            reports,
-            self.tasks,
-            self.workers,
-            parts.supervisor,
-            brokers,
-            parts.gateway,
-            parts.machine,
-            parts.known_applications,
-        )
-        self.release_driver = driver = ReleaseDriver(context, checks, writer, reports, brokers)
-        self.releases = Releases(context, applications, checks, driver, writer, self._judge)
+        self._build_releases(parts, context)
         self.scaling = Scalings(context, self.branches, instances)
         new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
         self.scaler = Scaler(
@@ -236,6 +232,42 @@ class Service:
             unmanaged,
             parts.foreign_workers,
             parts.adoption_file,
+        )
+
+    def _build_releases(self, parts: Parts, context: Context) -> None:
+        applications, reports, writer = self.applications, self.task_reports, self._release_writer
+        brokers, machine, known = parts.brokers, parts.machine, parts.known_applications
+        checker = CodeChecker(context, self.limits, brokers, machine, known)
+        gate = Gate(
+            context,
+            applications,
+            checker,
+            reports,
+            self.tasks,
+            self.workers,
+            brokers,
+            parts.gateway,
+            machine,
+        )
+        self.release_checks = checks = ReleaseChecks(
+            context, checker, gate, reports, parts.supervisor, brokers, known
+        )
+        references = References(context, self.limits, reports, parts.browser)
+        stand_ins = StandIns(context, self.branches, self.instances)
+        tasks = TrialTasks(context, checks, reports, brokers)
+        self.release_driver = driver = ReleaseDriver(
+            context, checks, writer, references, stand_ins, tasks, brokers
+        )
+        self.releases = Releases(
+            context,
+            applications,
+            checks,
+            driver,
+            writer,
+            self.links,
+            references,
+            stand_ins,
+            self._judge,
         )
 
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:

@@ -52,6 +52,11 @@ class RecordIndex:
     def instances_of(self, app: str) -> list[Instance]:
         return self._named(self._names_by_app.get(app, ()))
 
+    def had_instances(self, app: App) -> bool:
+        """Return whether an instance of an app was deleted, as far as tombstones show."""
+        deleted = (each for each in self._all(Instance).values() if each.deleted)
+        return any(each.app == app.name and each.created_at >= app.created_at for each in deleted)
+
     def instances_owned(self, branch: str | None = None) -> list[Instance]:
         """Return the instances that a branch (None: this one) runs."""
         return self._named(self._owned.get(self.branch_id if branch is None else branch, ()))

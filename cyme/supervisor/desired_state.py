@@ -41,9 +41,10 @@ def follow_record(
     app = released_app(records, record)
     current, wanted = spec_in_use(record, app), wanted_spec(records, record, app)
     source = source_of(wanted, defaults.python)
-    in_use, application = source_of(current, defaults.python), records.application(current)
+    as_it_runs = replace(record, spec=current)
+    in_use, application = source_of(current, defaults.python), records.application(as_it_runs, None)
     fallback = None if in_use == source else in_use
-    spec = effective_spec(replace(record, spec=current), None, default_broker, records.application)
+    spec = effective_spec(as_it_runs, None, default_broker, records.application)
     paused = app.paused_queues if app is not None else ()
     consumed = consumed_queues(record, records.queues_consumed(record), application)
     queues = [queue for queue in consumed if queue.name not in paused]

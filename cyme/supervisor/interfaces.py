@@ -6,7 +6,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
-from cyme.models.records import WorkerSpec
+from cyme.application.locations import Links
+from cyme.models.records import Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.stacks import Thread
 from cyme.models.worker_log import LogPiece, LogPosition
@@ -138,8 +139,8 @@ class Machine(Protocol):
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         """Return whether a worker runs beat; False unless the pid is that worker's, here."""
 
-    def place_of(self, spec: WorkerSpec) -> CodeLocation:
-        """Return the directories that a worker would run from if it started now."""
+    def targets_of(self, spec: WorkerSpec, links: Links = ()) -> Targets:
+        """Return where the directories of a spec lead now, avoiding the new ones of ``links``."""
 
     def place_of_worker(self, pid: int) -> CodeLocation | None:
         """Return the directories that a worker was started in; None if it is gone."""

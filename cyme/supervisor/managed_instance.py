@@ -10,6 +10,7 @@ from math import inf
 from gevent import Greenlet
 
 from cyme.brokers.monitor import BrokerView, PollAnswer, Watched
+from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue
 from cyme.models.status import (
@@ -146,6 +147,8 @@ class ManagedInstance:
     worked: tuple[Process, float, float] | None = None
     cpu: float | None = None  # processors that it used lately, once that is known
     last_sample: MemorySample | None = None  # it may be that of an earlier worker
+    #: ``WorkerProgress.overflow`` for the latest launches, by their digests.
+    overflows: Latest[str, tuple[float, float]] = field(default_factory=lambda: Latest(4))
 
     # The status that was last reported, and when.
     reported: tuple[ManagedAs, InstanceStatus] | None = None

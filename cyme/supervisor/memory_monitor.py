@@ -9,6 +9,8 @@ resident sizes is over that limit.
 
 from __future__ import annotations
 
+from math import inf
+
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.status import InstanceState
 from cyme.models.workers import ProcessStatus
@@ -72,5 +74,7 @@ class MemoryMonitor(PeriodicTask):
         managed.memory = measured(
             managed.desired, managed.memory, used_bytes=used, age_s=status.age_s, fresh_bytes=fresh
         )
+        if (life_s := managed.memory.use.exceeded_after_s) < inf:
+            managed.overflows[process.digest] = life_s, self._instances.clock.wall()
         if managed.desired.max_memory_bytes is not None:
             self._instances.touch(managed.name)

@@ -40,6 +40,7 @@ def progress_of(
     if memory.state is InstanceState.STARTING:
         silent_since = memory.since
     status = managed.process_status
+    finishing = status.finishing.tasks if status and status.finishing else ()
     is_idle = managed.worked is not None and now - managed.worked[2] >= IDLE_S
     return WorkerProgress(
         instance=managed.name,
@@ -53,6 +54,9 @@ def progress_of(
         started_at=wall - status.age_s if is_new and status is not None else None,
         start_took_s=memory.start_took_s,
         blocking_pid=_blocking_pid(managed, now),
+        overflow=managed.overflows.get(desired.digest),
+        stopping_s=now - memory.stop.since if memory.stop else 0.0,
+        stopping_for=min(finishing, key=lambda task: task.began_at or inf, default=None),
     )
 
 

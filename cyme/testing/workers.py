@@ -7,8 +7,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+from cyme.application.locations import Links
 from cyme.errors import WorkerStartFailed
-from cyme.models.records import WorkerSpec
+from cyme.models.records import Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import (
     CodeVersion,
@@ -276,6 +277,10 @@ class FakeMachine:
 
     def place_of(self, spec: WorkerSpec) -> CodeLocation:
         return CodeLocation(workdir=self.links.get(spec.workdir, spec.workdir))
+
+    def targets_of(self, spec: WorkerSpec, links: Links = ()) -> Targets:
+        target = self.place_of(spec).workdir
+        return ((spec.workdir, dict(links).get(target, target)),) if spec.workdir and target else ()
 
     def place_of_worker(self, pid: int) -> CodeLocation | None:
         return self.places.get(pid, CodeLocation())

@@ -101,14 +101,14 @@ def branch(tmp_path):
 
 def test_the_last_good_code_is_in_use_until_the_new_code_has_loaded(branch):
     branch.set_app(workdir="/new", pool="threads")
-    assert (branch.workdir("w1"), branch.known(branch.app.spec)) == ("/old", OLD)
+    assert (branch.workdir("w1"), branch.known(None, branch.app)) == ("/old", OLD)
     assert branch.known.spec_in_use(None, branch.app).pool == "threads"
     branch.fail("w1")
     branch.set_app(workdir="/newer")
     assert (branch.workdir("w1"), branch.known.failures()) == ("/old", [])
     branch.disk.releases["/newer"] = NEW
     branch.load("w1")
-    assert (branch.workdir("w1"), branch.known(branch.app.spec)) == ("/newer", NEW)
+    assert (branch.workdir("w1"), branch.known(None, branch.app)) == ("/newer", NEW)
 
 
 def test_an_instance_keeps_its_answers_while_a_release_holds_back_broken_code(branch):
@@ -119,10 +119,10 @@ def test_an_instance_keeps_its_answers_while_a_release_holds_back_broken_code(br
     revisions = releases.changed(running, branch.app)
     blocked = started(branch.app, revisions, ReleaseKind.CHANGE, state=ReleaseState.FAILED)
     branch.records.merge([blocked], 5)
-    named = branch.records.instance("w2").spec.over(branch.app.spec)
-    assert (branch.known(named), branch.known.is_stand_in(named)) == (OLD, True)
+    named = branch.records.instance("w2"), branch.app
+    assert (branch.known(*named), branch.known.is_outdated(*named)) == (OLD, True)
     branch.set_instance("w2", deleted=True)
-    assert branch.known(named) is None
+    assert branch.known(*named) is None
 
 
 def test_a_link_that_a_release_avoids_has_the_answers_of_the_earlier_directory(branch, tmp_path):
@@ -134,7 +134,7 @@ def test_a_link_that_a_release_avoids_has_the_answers_of_the_earlier_directory(b
     branch.records.merge([rejected], 5)
     branch.disk.releases[str(old)] = NEW
     branch.known.load_for(replace(branch.app.spec, workdir=str(old)))
-    assert branch.known(branch.app.spec) == NEW
+    assert branch.known(None, branch.app) == NEW
 
 
 def test_code_that_loaded_long_ago_has_to_load_again(branch):
@@ -142,7 +142,7 @@ def test_code_that_loaded_long_ago_has_to_load_again(branch):
     branch.set_app(workdir="/new")
     branch.load("w1")
     branch.set_app(workdir="/old")
-    assert (branch.workdir("w1"), branch.known(branch.app.spec)) == ("/new", NEW)
+    assert (branch.workdir("w1"), branch.known(None, branch.app)) == ("/new", NEW)
 
 
 def test_a_failure_and_the_last_good_code_outlast_a_restart(branch):
@@ -160,14 +160,14 @@ def test_a_failure_and_the_last_good_code_outlast_a_restart(branch):
     assert branch.known.failures() == [failure]
     assert (failure.instances, failure.workdir, failure.has_fallback) == (("w1",), "/new", True)
     in_use = branch.known.spec_in_use(None, branch.app)
-    assert (in_use.env, in_use.broker, branch.known(in_use)) == (env, broker, OLD)
+    assert (in_use.env, in_use.broker, branch.known.of_spec(in_use)) == (env, broker, OLD)
     assert branch.path.stat().st_mode & 0o077 == 0
 
 
 def test_a_damaged_file_is_ignored(branch):
     branch.path.write_text('{"good": [[')
     branch.start()
-    assert branch.known(branch.app.spec) == OLD
+    assert branch.known(None, branch.app) == OLD
 
 
 def test_only_a_new_instance_with_the_code_of_its_app_inherits_the_last_good_code(branch):
@@ -215,4 +215,4 @@ def test_the_watch_reports_code_that_breaks_in_place_and_leaves_the_answers_alon
     assert look(6) == ["app.code-broken"]
     write(2, NEW)  # as when a missing file is added, which changes none that is watched
     assert look(5) == ["app.code-broken", "app.code-mended"]
-    assert branch.known(branch.app.spec) == OLD
+    assert branch.known(None, branch.app) == OLD

@@ -5,8 +5,13 @@ import sys
 
 import pytest
 
-from cyme.application.locations import location_of_worker, redirected_spec, resolved_launch
-from cyme.models.records import WorkerSpec
+from cyme.application.locations import (
+    deployed_spec,
+    deployed_targets,
+    location_of_worker,
+    resolved_launch,
+)
+from cyme.models.records import DeployedCode, Revision, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import Launch
 
@@ -40,12 +45,39 @@ def test_an_interpreter_without_a_link_stays_as_it_is(python):
     )
 
 
-def test_a_rejected_target_is_avoided_only_while_the_link_leads_to_it(srv):
-    spec = WorkerSpec(workdir=f"{srv}/current", python=f"{srv}/current/venv/bin/python")
-    avoided = redirected_spec(spec, [(f"{srv}/43", f"{srv}/42")])
+def linked(srv):
+    env = (("PYTHONPATH", f"{srv}/current/venv"),)
+    return WorkerSpec(workdir=f"{srv}/current", python=f"{srv}/current/venv/bin/python", env=env)
+
+
+def test_without_a_deploy_a_rejected_target_is_avoided_only_while_the_link_leads_to_it(srv):
+    def with_links(*pair):
+        return deployed_spec(spec, Revision(spec=spec, links=(pair,)), "b1")
+
+    spec = linked(srv)
+    avoided = with_links(f"{srv}/43", f"{srv}/42")
     assert (avoided.workdir, avoided.python) == (f"{srv}/42", f"{srv}/42/venv/bin/python")
-    assert redirected_spec(spec, [(f"{srv}/44", f"{srv}/42")]) is spec
-    assert redirected_spec(spec, [(f"{srv}/43", f"{srv}/deleted")]) is spec
+    assert with_links(f"{srv}/44", f"{srv}/42") == with_links(f"{srv}/43", f"{srv}/gone") == spec
+
+
+def test_a_deployed_target_stays_wherever_the_link_leads(srv):
+    def code(name, target):
+        pairs = ((f"{srv}/current{end}", f"{srv}/{target}{end}") for end in ("", "/venv"))
+        return DeployedCode((name,), tuple(pairs))
+
+    def directory(branch, instance=""):
+        found = deployed_spec(spec, revision, branch, instance)
+        assert found.python == f"{found.workdir}/venv/bin/python"
+        assert found.env == (("PYTHONPATH", f"{found.workdir}/venv"),)
+        return found.workdir.removeprefix(f"{srv}/")
+
+    spec, deployed = linked(srv), (code("b1", "elsewhere"), code("b2", "42"), code("b3", "43"))
+    revision = Revision(spec=spec, deployed=deployed, restarted=(code("w1", "43"),))
+    assert [directory(each) for each in ("b2", "b3", "joined")] == ["42", "43", "42"]
+    assert [directory("b2", each) for each in ("w1", "w2")] == ["43", "42"]
+    revision = Revision(spec=spec, deployed=deployed[:1])
+    assert directory("joined") == "current"
+    assert set(deployed_targets(spec, revision, "joined").values()) == {None}
 
 
 def test_the_location_of_a_worker_is_read_from_its_process(srv):

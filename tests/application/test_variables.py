@@ -89,7 +89,7 @@ def started(project, inherited, **parameters):
     instance = records.instance(**parameters)
     source = source_of(explicit_spec(instance, app), sys.executable)
     application = ApplicationLoader(project / "kept", interpreter).load(source)
-    spec = effective_spec(instance, app, None, lambda _: application)
+    spec = effective_spec(instance, app, None, lambda *_: application)
     queues = consumed_queues(instance, [], application)
     defaults = WorkerDefaults(branch="b1", python=sys.executable)
     launch = launch_of(instance, spec, queues, defaults, application)

@@ -17,6 +17,7 @@ from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchShare, InstanceVitals
 from tests.controller.house import BROKER, House
+from tests.launches import by_spec
 from tests.monitoring.probes import FakeProbes
 from tests.waiting import eventually
 
@@ -244,7 +245,9 @@ def take(house, count, start):
 
 def test_consumers_count_for_all_apps_however_they_reach_the_broker(house):
     options = BrokerOptions(transport="{'visibility_timeout': 9}")
-    house.records.application = lambda spec: spec.celery_app and Application(broker_options=options)
+    house.records.application = by_spec(
+        lambda spec: spec.celery_app and Application(broker_options=options)
+    )
     house.declare("mails")
     house.declare("mails", app="bank")
     house.admin.apps.put("bank", {"celery_app": "bank"})

@@ -71,7 +71,7 @@ ANSWER: dict[str, Any] = {
 def launched(application, *queues, consumes=(), **spec):
     app = records.app(broker=None, celery_app="shop")
     instance = records.instance(**spec)
-    effective = effective_spec(instance, app, DEFAULT, lambda _: application)
+    effective = effective_spec(instance, app, DEFAULT, lambda *_: application)
     return launch_of(instance, effective, queues, DEFAULTS, application)
 
 
@@ -125,22 +125,24 @@ def test_a_queue_is_declared_as_set_in_cyme_else_as_the_application_does():
 
 def test_its_broker_counts_where_none_is_set_in_cyme():
     app = records.app(broker=None, celery_app="shop")
-    assert broker_of(None, app, DEFAULT, lambda _: SHOP) == SHOP.broker
+    assert broker_of(None, app, DEFAULT, lambda *_: SHOP) == SHOP.broker
     assert broker_of(None, app, DEFAULT) == DEFAULT
     nameless = Application(broker_options=OPTIONS)
-    assert broker_of(None, app, DEFAULT, lambda _: nameless) == Broker(DEFAULT.url, OPTIONS)
+    assert broker_of(None, app, DEFAULT, lambda *_: nameless) == Broker(DEFAULT.url, OPTIONS)
     explicit = records.app(celery_app="shop")
-    assert broker_of(None, explicit, DEFAULT, lambda _: SHOP) == Broker(records.BROKER.url, OPTIONS)
-    assert broker_of(None, records.app(), DEFAULT, lambda _: SHOP) == records.BROKER
-    assert effective_spec(None, None, None, lambda _: Application()).broker is None
+    assert broker_of(None, explicit, DEFAULT, lambda *_: SHOP) == Broker(
+        records.BROKER.url, OPTIONS
+    )
+    assert broker_of(None, records.app(), DEFAULT, lambda *_: SHOP) == records.BROKER
+    assert effective_spec(None, None, None, lambda *_: Application()).broker is None
 
 
 def test_its_pool_and_concurrency_count_where_none_is_set_in_cyme():
     threads = Application(pool="threads", concurrency=4)
-    spec = effective_spec(records.instance(celery_app="shop"), None, DEFAULT, lambda _: threads)
+    spec = effective_spec(records.instance(celery_app="shop"), None, DEFAULT, lambda *_: threads)
     assert (spec.pool, spec.min_concurrency, spec.max_concurrency) == ("threads", 4, 4)
     explicit = records.instance(celery_app="shop", max_concurrency=2, pool="prefork")
-    spec = effective_spec(explicit, None, DEFAULT, lambda _: threads)
+    spec = effective_spec(explicit, None, DEFAULT, lambda *_: threads)
     assert (spec.pool, spec.min_concurrency, spec.max_concurrency) == ("prefork", 1, 2)
 
 
@@ -207,12 +209,12 @@ def test_queues_are_watched_that_an_application_consumes_from_by_itself():
     app = records.app(broker=None, celery_app="shop")
     key = broker_key(SHOP.broker)
     access = key, SHOP.broker.options
-    found = queues_by_broker([app], [], [records.instance()], DEFAULT, lambda _: SHOP)
+    found = queues_by_broker([app], [], [records.instance()], DEFAULT, lambda *_: SHOP)
     assert found[access].queues == {"mail": ("shop",)}
     assert found[access].consumers == {"w1": {"mail"}}
-    silent = queues_by_broker([app], [], [], DEFAULT, lambda _: SHOP)
+    silent = queues_by_broker([app], [], [], DEFAULT, lambda *_: SHOP)
     assert silent[access].queues == {"mail": ("shop",)}, "its tasks wait there all the same"
-    brokers, owners = brokers_in_use([app], [records.instance()], DEFAULT, lambda _: SHOP)
+    brokers, owners = brokers_in_use([app], [records.instance()], DEFAULT, lambda *_: SHOP)
     assert brokers == {access: SHOP.broker}
     assert owners == {key: {"b1"}}
 
@@ -268,7 +270,7 @@ def test_options_in_the_environment_win_over_the_defaults_and_not_over_arguments
 def test_autoscale_in_the_environment_gives_the_limits(pool, limits):
     application = replace(SHOP, pool=pool, autoscale=(8, 0), concurrency=3)
     app = records.app(celery_app="shop")
-    spec = effective_spec(None, app, DEFAULT, lambda _: application)
+    spec = effective_spec(None, app, DEFAULT, lambda *_: application)
     assert (spec.min_concurrency, spec.max_concurrency) == limits
 
 

@@ -24,6 +24,7 @@ from cyme.supervisor import supervisor
 from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.state import Decision
 from cyme.testing.brokers import FakeControl
+from tests.launches import by_spec
 from tests.supervisor.world import ADMIN, APP, BRANCH, BROKER, OTHER_BROKER, running
 from tests.waiting import eventually
 
@@ -205,7 +206,7 @@ def hanging(world):
     """Let the application 'hangs' load until it is told to go on, and return what tells it."""
     goes_on, load = Event(), world.load
     applications = {"shop": Application()}
-    world.records.application = lambda spec: applications.get(spec.celery_app)
+    world.records.application = by_spec(lambda spec: applications.get(spec.celery_app))
 
     def load_slowly(source):
         if source.celery_app == "hangs":
@@ -259,7 +260,7 @@ def test_a_worker_follows_its_application_to_another_broker_whoever_had_that_loa
         name="<queue>", exchange="<queue>", exchange_type="direct", routing_key="<queue>"
     )
     applications = {"shop": Application(broker_url=BROKER.url, missing_queue=queue)}
-    world.records.application = lambda spec: applications.get(spec.celery_app)
+    world.records.application = by_spec(lambda spec: applications.get(spec.celery_app))
     world.load = lambda source: applications[source.celery_app]
     running(world, "w1", celery_app="shop")
     applications["shop"] = replace(applications["shop"], broker_url=OTHER_BROKER.url)

@@ -64,8 +64,8 @@ class NoApplications:
     def _nothing(self, *_: object) -> None:
         return None
 
-    last_good = is_behind = is_stand_in = is_here = is_due = has_failed = source = _nothing
-    load_for = check_for = break_off_for = _nothing
+    last_good = is_behind = is_outdated = is_here = is_due = has_failed = source = _nothing
+    load_for = of_spec = check_for = break_off_for = _nothing
     failures = tuple
     spec_in_use = staticmethod(explicit_spec)
 

@@ -34,9 +34,9 @@ _COMMON = together(
 @command(
     "deploy",
     "Roll out new code or settings to the workers of an app. Every branch loads the code first. "
-    "Then one worker runs it, and must stay up, pass the gate and fail no more tasks than the "
-    "others. Then the rest follow. If the release fails, the workers are rolled back and the exit "
-    "code is 1. The cluster continues the release if this command ends.",
+    "Then one worker of each group of queues runs it, and must stay up and fail no more tasks than "
+    "the earlier code. Then the rest follow. If the release fails, the workers are rolled back and "
+    "the exit code is 1. The cluster continues the release if this command ends.",
     """
     cyme deploy shop workdir=/srv/shop-43
     cyme deploy shop workdir=/srv/shop-43 --gate shop.selftest --at-a-time 25%
@@ -54,6 +54,10 @@ _COMMON = together(
     "Time for the code to load, a worker to answer and the gate to run.  [default: 35, or three "
     "times the last start]",
 )
+@option(
+    "--skip-comparison", "Do not judge the release by its tasks, as for a fix during an outage."
+)
+@option("--allow-different-code", "Deploy although the branches have different Python files.")
 @_COMMON
 def deploy(
     session: Session,
@@ -67,7 +71,9 @@ def deploy(
         raise BadUsage(f"{names[1]!r} is not a parameter; write it as workdir=/srv/shop-43.")
     app = names[0] if names else session.need_app()
     changes = parameters_in(parameters, row_of(session, kinds.APPS, app))
-    members = {**changes, **present({**options, "at_a_time": part}), "dry_run": dry_run}
+    # An earlier branch refuses a flag that it does not know, even if it is false.
+    given = {name: value for name, value in options.items() if value is not False}
+    members = {**changes, **present({**given, "at_a_time": part}), "dry_run": dry_run}
     release = releases.start(session, app, "releases", members)
     return _finish(session, release, "done", dry_run=dry_run)
 
@@ -75,7 +81,9 @@ def deploy(
 @command(
     "rollback",
     "Roll back the release that is under way. If there is none, undo the last completed release: "
-    "a new release restores the settings and the directory that the workers had before it.",
+    "a new release restores the settings and the directory that the workers had before it. "
+    "After a release that has failed, nothing is left to take back, and --release must name the "
+    "release to undo.",
     """
     cyme rollback shop
     cyme rollback shop --dry-run                what would be restored
@@ -89,13 +97,27 @@ def rollback(
     session: Session, app_name: str | None, release: int | None, part: str | None, dry_run: bool
 ) -> int:
     members = present({"release": release, "at_a_time": part, "dry_run": dry_run})
-    started = releases.start(session, app_name or session.need_app(), "rollback", members)
+    app = app_name or session.need_app()
+    latest = session.get(app, "releases")[:1]
+    started = releases.start(session, app, "rollback", members)
+    if started["ended_at"] and [started] == latest:
+        return _nothing_left(session, started)
     if not releases.is_taken_back(started):
         return _finish(session, started, "done", dry_run=dry_run)
     will_be = "would be" if dry_run else "is"
     session.info(f"Release {started['number']} {will_be} rolled back. {started['way_back']}")
     goal = "failed" if started["ended_at"] else "reverted"
     return _finish(session, started, goal, dry_run=dry_run)
+
+
+def _nothing_left(session: Session, failed: Row) -> int:
+    app = failed["app"]
+    session.info(
+        f"Nothing is left to take back. Release {failed['number']} has ended: {failed['reason']}"
+    )
+    if last := next((each for each in session.get(app, "releases") if each["can_go_back"]), None):
+        session.info(f"'cyme rollback {app} --release {last['number']}' undoes the one before it.")
+    return _finish(session, failed, failed["state"], dry_run=True)
 
 
 def _finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:

@@ -30,6 +30,7 @@ import msgpack
 from cyme import errors
 from cyme.cluster.codec.messages import (
     APP,
+    CODE,
     INSTANCE,
     POLICY,
     QUEUE,
@@ -323,6 +324,7 @@ _READERS: Mapping[object, Callable[..., _Read]] = {
     None: lambda: partial(_scalar, NoneType),
     **{each: partial(partial, _scalar, each) for each in (NoneType, bool, int, float, str, bytes)},
     **{cls: partial(_record, row) for cls, row in _RECORDS.items()},
+    CODE.cls: lambda: partial(converted, type_=CODE.type),
     Literal: lambda *members: _first_of(map(_exactly, members)),
     Union: lambda *types: _first_of(map(_reader_of, types)),
     UnionType: lambda *types: _first_of(map(_reader_of, types)),

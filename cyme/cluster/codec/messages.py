@@ -70,6 +70,7 @@ from cyme.models.records import (
     AppName,
     BranchId,
     Broker,
+    DeployedCode,
     Instance,
     InstanceName,
     Policy,
@@ -197,15 +198,24 @@ SCHEDULE = RowFormat(
     earlier=listed(TYPES[float], EARLIER_MAX),
 )
 INSTANCE = RowFormat(Instance, queues=_queues)
-REVISION = RowFormat(Revision, links=_pairs)
+_names = listed(_branch, PAIRS_MAX)
+CODE = RowFormat(DeployedCode, names=_names, targets=_pairs, digest=_short)
+_code = listed(CODE.type, PAIRS_MAX)
+REVISION = RowFormat(
+    Revision, appended=2, links=_pairs, deployed=_code | None, restarted=_code | None
+)
 RELEASE = RowFormat(
     Release,
+    appended=4,
     name=text(15, r"\A[1-9][0-9]*\Z"),
     at_a_time=text(8, r"\A[1-9][0-9]*%?\Z"),
     watch_s=_duration,
     start_timeout_s=_duration | None,
-    excused=listed(_branch, PAIRS_MAX),
-    tried=listed(_branch, PAIRS_MAX),
+    excused=_names,
+    tried=_names,
+    trial=_names | None,
+    waived=listed(_short, PAIRS_MAX) | None,
+    warnings=listed(_field, PAIRS_MAX) | None,
 )
 POLICY = RowFormat(Policy, name=_name())
 STATUS_UPDATE = RowFormat(

@@ -80,8 +80,7 @@ class Twins(UseCases):
         given = _parameters(worker, wish, app, notes)
         check_changes(given)
         own_spec = spec_with(WorkerSpec(), given).over(base)
-        self._applications.load_here(own_spec, timeout_s - ANSWER_S)
-        application = self._records.application(own_spec) or Application()
+        application = self._applications.load_here(own_spec, timeout_s - ANSWER_S) or Application()
         broker = own_spec.broker or application.broker or self._default_broker
         spec = replace(own_spec, broker=replace(broker, options=application.broker_options))
         profile = self._profile(worker, workers, spec)

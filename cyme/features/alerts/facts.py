@@ -33,6 +33,8 @@ SHALLOW_PART: Final = 0.8
 
 #: A release that failed is an alert for this long, in seconds, unless another release follows.
 RELEASE_FAILED_S: Final = 900.0
+#: Its alert waits for the end of the rollback, unless that makes no progress for this long.
+ROLLBACK_S: Final = 30.0
 
 
 OF_INSTANCES: Final = {
@@ -171,7 +173,9 @@ class Observed:
             # Code that was overwritten in place stays on the first worker until the next release.
             is_left = release.state in OPEN or (release.is_in_place and bool(release.tried))
             is_recent = now - release.updated_at < RELEASE_FAILED_S
-            if (is_left or is_recent) and self._reports(release):
+            # The first message can then report that the earlier code runs again.
+            is_going_back = release.state in OPEN and now - release.updated_at < ROLLBACK_S
+            if (is_left or is_recent) and not is_going_back and self._reports(release):
                 key = AlertKey(AlertKind.RELEASE_FAILED, release.app, release.app)
                 yield Condition(key, release.reason, release.updated_at)
 

@@ -17,7 +17,6 @@ from typing import Final, TypeVar
 
 import gevent
 
-from cyme.application.launch import explicit_spec
 from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
@@ -422,7 +421,7 @@ class CancelRun(UseCases):
 
     def _prefetch(self, node: str) -> int:
         instance, records = self._plan.instances[node], self._records
-        application = records.application(explicit_spec(instance, records.app(instance.app)))
+        application = records.application(instance, records.app(instance.app))
         multiplier = application.prefetch_multiplier if application is not None else None
         slots = self._find.effective(instance).max_concurrency or 1
         return slots * (multiplier or PREFETCH_MULTIPLIER)

@@ -307,7 +307,7 @@ class Diagnoses(UseCases):
         return [each for each in seen if subject in {each.uuid, each.name}]
 
     def _is_task_name(self, subject: str) -> bool:
-        applications = (self._records.application(app.spec) for app in self._records.apps())
+        applications = (self._records.application(None, app) for app in self._records.apps())
         return any(each is not None and subject in each.tasks for each in applications)
 
     def _queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:

@@ -9,22 +9,29 @@ from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge, allow_change
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict
+from cyme.errors import Conflict, NotSupported
 from cyme.features.releases.duty import ReleaseDriver
-from cyme.features.releases.facts import ReleaseChecks, enabled
-from cyme.features.releases.rules.rollout import Fleet, next_step
+from cyme.features.releases.facts import ReleaseChecks
+from cyme.features.releases.groups import enabled, loading
+from cyme.features.releases.links import Links
+from cyme.features.releases.references import References
+from cyme.features.releases.rules import code
+from cyme.features.releases.rules.fleet import Fleet
+from cyme.features.releases.rules.report import named
+from cyme.features.releases.rules.rollout import next_step
+from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.models import releases
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
 from cyme.models.parameters import check_changes
 from cyme.models.records import App, Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import CodeLocations, RolloutOptions
+from cyme.models.releases import RolloutOptions
 from cyme.models.trust import changed_connections
 from cyme.peers.remote import remote
 
-#: Timeout for a branch to report the code locations of its workers, in seconds.
-LOCATIONS_S = 3.0
+#: A dry run waits this part of its remaining time for the code to load.
+LOAD_PART = 0.5
 
 
 class Releases(UseCases):
@@ -34,6 +41,9 @@ class Releases(UseCases):
     _release_checks: ReleaseChecks
     _release_driver: ReleaseDriver
     _release_writer: ReleaseWriter
+    _links: Links
+    _references: References
+    _stand_ins: StandIns
     _judge: Judge
 
     def all(self, app: str) -> list[Release]:
@@ -85,7 +95,8 @@ class Releases(UseCases):
         check_changes(changes)  # the calling branch may know more parameters
         self._owners.merge([app])
         self._applications.learn_serializers(app.name, None, changes, caller.role)
-        locations = self._locations(app.name, changes)
+        app = self._find.app(app.name)
+        locations = self._links.locations(app, self._judge.app_spec(app.spec, changes))
         with self._writes.holding_app(app.name, deadline, alone=True):
             app = self._find.app(app.name)
             check_match("app", app, if_match)
@@ -101,32 +112,60 @@ class Releases(UseCases):
                 app, revisions, ReleaseKind.DEPLOY, caller.name, options
             )
             is_same_spec = not releases.restarts_workers(running.spec, spec)
-            release = replace(release, is_in_place=is_same_spec and locations.has_unmoved)
+            release = replace(
+                release,
+                is_in_place=is_same_spec and locations.has_unmoved,
+                trial=self._stand_ins.needed(replace(app, spec=spec), has_gate=bool(options.gate))
+                or None,
+            )
             self._check(app, release, caller)
-            return release if dry_run else self._deploy(app, release, deadline)
+            if not dry_run:
+                return self._deploy(app, release, deadline)
+        return self._previewed(app, release, LOAD_PART * self._deadlines.left_s(deadline))
+
+    def _previewed(self, app: App, release: Release, timeout_s: float) -> Release:
+        """Return a dry run with what the branches find when they load its code."""
+        owners = {
+            each.owner for each in loading(app, release, self._records.instances_of(app.name))
+        }
+        present = sorted(each for each in owners if not self._peers.is_absent(each))
+        check_here = self._release_checks.check_code_here
+        found = self._peers.ask_all(
+            present, check_here, app=app, release=release, timeout_s=timeout_s
+        )
+        checks = {branch: each for branch, each in sorted(found.items()) if each.has_ended}
+        faults = [
+            f"it does not load on branch {branch}: {each.error}"
+            for branch, each in checks.items()
+            if each.error
+        ]
+        fault = next(iter(faults), "") or code.difference(release, checks)
+        warnings = [f"The release would fail, because {fault.removesuffix('.')}."] if fault else []
+        if late := [
+            each
+            for each in present
+            if each not in checks and each not in found.failed_with(NotSupported)
+        ]:
+            warnings.append(
+                f"The code has not loaded on {named(late)} yet. Try again for its warnings."
+            )
+        warnings += [
+            *self._references.warnings(app, checks.values()),
+            *code.unmoved_links(release, checks),
+        ]
+        return replace(
+            release if fault else code.recorded(release, checks), warnings=tuple(warnings) or None
+        )
 
     def _deploy(self, app: App, release: Release, deadline: float) -> Release:
-        """Start a release. Without a worker to restart it needs no driver, and is done at once."""
+        """Start a release. Without a worker to restart or code to load, it is done at once."""
         release, app = self._release_writer.start(app, release, deadline), self._find.app(app.name)
-        if enabled(app, self._records.instances_of(app.name)):
+        instances = loading(app, release, self._records.instances_of(app.name))
+        has_code = any(each.spec.over(release.after.spec).celery_app for each in instances)
+        if release.trial or has_code or enabled(app, instances):
             return release
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
         return self._release_writer.take_step(app, release, next_step(release, nobody), deadline)
-
-    def _locations(self, app: str, changes: Mapping[str, object]) -> CodeLocations:
-        """Ask the branches which symbolic links have moved since their workers started."""
-        record = self._find.app(app)
-        found = self._peers.ask_all(
-            sorted({each.owner for each in self._records.instances_of(app)}),
-            self._release_checks.code_places_here,
-            app=app,
-            spec=self._judge.app_spec(record.spec, changes),
-            timeout_s=LOCATIONS_S,
-        )
-        return CodeLocations(
-            links=tuple(sorted({pair for each in found.values() for pair in each.links})),
-            has_unmoved=any(each.has_unmoved for each in found.values()),
-        )
 
     def _check(self, app: App, release: Release, caller: Caller) -> None:
         self._allow_urls(caller, app, release.before, release.after)
@@ -149,6 +188,9 @@ class Releases(UseCases):
         timeout_s: float,
     ) -> Release:
         """Revert the release in progress, or else undo the last completed one.
+
+        If the latest release has failed, return it: nothing is left to take back. The last
+        completed release is then undone only by its number.
 
         With ``number``, raise ``Conflict`` if a different release would be undone.
         """
@@ -176,6 +218,9 @@ class Releases(UseCases):
     ) -> Release:
         deadline = self._deadlines.after(timeout_s)
         self._owners.merge([app])
+        latest = self._records.release(app.name)
+        if latest is not None and releases.is_undone(latest) and number in (None, latest.number):
+            return latest
         if last := self.undoable(app.name):
             names = what_changed(last.before.spec, last.after.spec)
             self._applications.learn_serializers(app.name, None, names, caller.role)

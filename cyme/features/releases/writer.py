@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from operator import attrgetter
 
 from cyme.application.launch import effective_spec, pool_of
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
 from cyme.models import releases
-from cyme.models.changes import what_changed
-from cyme.models.records import App, Record, Release, ReleaseKind, ReleaseState, Revision
+from cyme.models.changes import next_version, what_changed
+from cyme.models.records import (
+    App,
+    DeployedCode,
+    Record,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Revision,
+)
 from cyme.models.releases import OPEN, RolloutOptions, Writer
 from cyme.models.status import InstanceState
 
@@ -18,6 +27,8 @@ from cyme.models.status import InstanceState
 KEPT_MAX = 50
 #: In these states an instance has a worker that a change could break.
 _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
+
+_position = attrgetter("state", "reached", "reason")
 
 
 class ReleaseWriter(UseCases):
@@ -94,6 +105,18 @@ class ReleaseWriter(UseCases):
             self._record_step(record, release)
         return self.get(app.name, release.name)
 
+    def note_restarts(
+        self, release: Release, restarted: tuple[DeployedCode, ...] | None, deadline: float
+    ) -> Release:
+        """Write which instances have followed a moved link since a release ended."""
+        if release.state is ReleaseState.DONE:
+            noted = replace(release, after=replace(release.after, restarted=restarted))
+        else:
+            noted = replace(release, before=replace(release.before, restarted=restarted))
+        noted = next_version(noted, self._records.next_stamp(), release.updated_at)
+        self._writes.commit([noted], deadline)
+        return noted
+
     def _record_step(self, record: Record, cause: Release) -> None:
         if not isinstance(record, Release):
             names = what_changed(cause.before.spec, cause.after.spec)
@@ -101,7 +124,15 @@ class ReleaseWriter(UseCases):
             self._record("app.changed", reason, cause)
             return
         reason = record.reason
-        if record.state is cause.state and record.state in OPEN and record.first == cause.first:
+        for warning in (record.warnings or ()) if cause.warnings is None else ():
+            self._record("release.warning", f"release {record.number}: {warning}", record)
+        if record.waits_for != cause.waits_for and _position(record) == _position(cause):
+            if record.waits_for:
+                self._record(
+                    "release.waiting", f"release {record.number}: {record.waits_for}", record
+                )
+            return
+        if record.state is cause.state and record.reached != cause.reached:
             instances = self._records.instances_of(record.app)
             count = sum(releases.is_admitted(record, each.name) for each in instances)
             reason = f"{count} of {len(instances)} instances have it now"

@@ -105,7 +105,7 @@ class ScalingFacts(UseCases):
         records = self._records
         if app.spec.celery_app is None:
             return tuple(each.name for each in records.queues_of(app.name))
-        return tuple(sorted((records.application(app.spec) or Application()).consumed))
+        return tuple(sorted((records.application(None, app) or Application()).consumed))
 
     def groups(
         self, app: App, question: Question, probe: LoadProbe, *, with_outcomes: Iterable[Queues]
@@ -267,7 +267,7 @@ class ScalingFacts(UseCases):
         own, given = spec.max_concurrency or 1, explicit_spec(instance, app)
         if question.is_advice:
             return own, own
-        is_set = _sets_concurrency(given, self._records.application(given) or Application())
+        is_set = _sets_concurrency(given, self._records.application(instance, app) or Application())
         return own, concurrency_max(question.bounds, spec, is_set=is_set)
 
     def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
@@ -285,7 +285,7 @@ class ScalingFacts(UseCases):
     def _due_queues(self, app: App, names: Iterable[Queues]) -> set[str]:
         """Return the queues that need a worker although they may be empty."""
         records, now = self._records, self._clock.wall()
-        application = records.application(app.spec) or Application()
+        application = records.application(None, app) or Application()
         due = {each.name for each in application.queues if each.is_broadcast}
         for schedule in records.schedules_of(app.name):
             with suppress(InvalidRequest):  # a newer Cyme may have written it

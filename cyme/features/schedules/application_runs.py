@@ -216,7 +216,7 @@ class ApplicationRuns(UseCases):
             except CymeError:
                 self._retry_at[app.name] = now + RETRY_S  # the code loaded before stays in use
         source = applications.sender_of(app, timeout_s)
-        application = self._records.application(applications.spec_in_use(None, app))
+        application = self._records.application(None, app)
         return AppCode(app.name, source, hash(application and application.files))
 
     # --- at the event leader ---------------------------------------------------------------------

@@ -128,7 +128,7 @@ class BeatSchedules(UseCases):
     def follow_beat_here(self, app: App, *, timeout_s: float) -> None:
         """Update the schedules of an app if its application changed since the last check."""
         self._insist_on(app, timeout_s)
-        loaded = self._records.application(app.spec)
+        loaded = self._records.application(None, app)
         code, version = self._read.get(app.name, (None, ""))
         if code is not loaded:
             self._schedules.renew(app, timeout_s=timeout_s)
@@ -159,7 +159,7 @@ class BeatSchedules(UseCases):
     ) -> Sequence[TakenOver]:
         """Read beat's entries, unless they and the code are unchanged, and store them."""
         source = self._applications.sender_of(app, timeout_s)
-        loaded = self._records.application(app.spec)
+        loaded = self._records.application(None, app)
         _, known = self._read.get(app.name, (None, ""))
         beat = self._gateway.beat_schedule(
             source, known, is_new=is_new, is_dry_run=dry_run, timeout_s=timeout_s

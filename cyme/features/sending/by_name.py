@@ -159,5 +159,5 @@ class TaskSending(UseCases):
             )
 
     def _names(self, app: App) -> Sequence[str]:
-        application = self._records.application(app.spec)
+        application = self._records.application(None, app)
         return () if application is None else application.tasks

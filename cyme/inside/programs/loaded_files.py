@@ -15,11 +15,13 @@ from pathlib import Path
 from typing import Any
 
 FILES_MAX = 5000
+PACKAGES_MAX = 500
 
 #: Other files that an application reads are data, and may change at any time.
 _SUFFIXES = (".cfg", ".conf", ".env", ".ini", ".json", ".py", ".toml", ".yaml", ".yml")
 _SECRETS = ("/run/secrets/", "/var/run/secrets/")
 _LIBRARIES = ("stdlib", "platstdlib", "purelib", "platlib")
+_NOT_OWN = ("__main__", "__mp_main__", "celery", "cyme", "sitecustomize", "usercustomize")
 
 
 class LoadedFiles:
@@ -48,10 +50,9 @@ class LoadedFiles:
 
         A file that changed after loading began has 0, as it is not known which content was read.
         """
-        installed = {os.path.realpath(sysconfig.get_path(name)) for name in _LIBRARIES}
-        installed.update(os.path.realpath(path) for path in sys.path if "-packages" in path)
+        installed = _installed()
         roots = tuple(path + os.sep for path in installed)
-        modules = [_file_of(module) for module in list(sys.modules.values())]
+        modules = [_attribute(module, "__file__") for module in list(sys.modules.values())]
         # A file that the application writes as it loads would be new each time.
         read = [path for path in list(self._read) if path not in self._written]
         own = dict.fromkeys(
@@ -68,6 +69,35 @@ class LoadedFiles:
         return [[path, moment if moment < limits[path] else 0] for path, moment in moments.items()]
 
 
+def own_packages(task_modules: set[str]) -> list[list[str]]:
+    """Return the name and the path of each loaded package or top-level module of the application.
+
+    An installed package counts if it has tasks, because the application itself may be installed.
+    """
+    roots = tuple(path + os.sep for path in _installed())
+    with_tasks = {name.partition(".")[0] for name in task_modules}
+    found = []
+    for name, module in sorted(sys.modules.items()):
+        if "." in name or name in _NOT_OWN:
+            continue
+        paths = _attribute(module, "__path__") or [_attribute(module, "__file__")]
+        try:
+            path = next(iter(paths))
+        except (TypeError, StopIteration):  # a module may put anything there
+            continue
+        if not isinstance(path, str):
+            continue
+        if name in with_tasks or not os.path.realpath(path).startswith(roots):
+            found.append([name, os.path.abspath(path)])  # noqa: PTH100 - links must stay unresolved
+    return found[:PACKAGES_MAX]
+
+
+def _installed() -> set[str]:
+    """Return the directories of the standard library and of installed packages."""
+    installed = {os.path.realpath(sysconfig.get_path(name)) for name in _LIBRARIES}
+    return installed | {os.path.realpath(path) for path in sys.path if "-packages" in path}
+
+
 def _configuration(name: object) -> str:
     """Return the absolute path of a configuration file, else an empty text."""
     if not isinstance(name, (str, os.PathLike)):
@@ -79,9 +109,9 @@ def _configuration(name: object) -> str:
     return os.path.abspath(path)  # noqa: PTH100 - links must stay unresolved
 
 
-def _file_of(module: Any) -> Any:
-    """Return the file of a module without triggering its lazy imports."""
+def _attribute(module: Any, name: str) -> Any:
+    """Return an attribute of a module without triggering its lazy imports."""
     try:
-        return object.__getattribute__(module, "__dict__").get("__file__")
+        return object.__getattribute__(module, "__dict__").get(name)
     except AttributeError:
         return None

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import faulthandler
 import importlib
+import inspect
 import os
 import sys
 import traceback
@@ -17,7 +18,7 @@ from typing import Any
 from cyme.inside.celery_command import in_namespace
 from cyme.inside.loading import Loaded, accepts_pickle, load
 from cyme.inside.programs.lifecycle import lifecycle_hooks
-from cyme.inside.programs.loaded_files import LoadedFiles
+from cyme.inside.programs.loaded_files import LoadedFiles, own_packages
 from cyme.inside.programs.zone_names import name_of_zone
 from cyme.inside.strategies import has_own_strategy
 from cyme.worker_protocol.additions import ADDITIONS
@@ -215,6 +216,19 @@ def variables_of(options: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def task_arguments(app: Any) -> dict[str, str]:
+    """Return the names of the arguments of each task, except for tasks that take any name."""
+    found = {}
+    for name, task in app.tasks.items():
+        try:
+            parameters = inspect.signature(task.run).parameters
+        except (TypeError, ValueError):  # it is not written in Python
+            continue
+        if all(each.kind is not each.VAR_KEYWORD for each in parameters.values()):
+            found[name] = " ".join(parameters)
+    return found
+
+
 def check_result_backend(app: Any) -> None:
     """Raise an error if the parameter result_backend names none that the application has."""
     from celery.app.backends import by_url  # noqa: PLC0415 - Celery may be missing
@@ -258,6 +272,8 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "said": [name for name in ASKED if is_set(conf, name)],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
+        "arguments": task_arguments(app),
+        "packages": own_packages({str(task.__module__) for task in app.tasks.values()}),
         "own_strategies": sorted(
             name for name, task in app.tasks.items() if has_own_strategy(task)
         ),

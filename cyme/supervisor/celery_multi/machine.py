@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 
 from cyme.application import locations
-from cyme.models.records import WorkerSpec
+from cyme.models.records import Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 
 #: The files in which a container sees how much memory it may use, and does use: of version 2 of
@@ -59,8 +59,8 @@ class LocalMachine:
             return f"the branch's user may not enter its working directory {workdir!r}"
         return ""
 
-    def place_of(self, spec: WorkerSpec) -> CodeLocation:
-        return locations.location_of(spec.workdir, spec.python)
+    def targets_of(self, spec: WorkerSpec, links: locations.Links = ()) -> Targets:
+        return locations.targets_of(spec, links)
 
     def place_of_worker(self, pid: int) -> CodeLocation | None:
         return locations.location_of_worker(pid)

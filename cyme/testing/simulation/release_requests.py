@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from cyme.errors import Conflict
-from cyme.features.releases.rules.rollout import BranchReport, CodeCheck
+from cyme.features.releases.rules.fleet import BranchReport, CodeCheck
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models import releases
 from cyme.models.changes import next_version

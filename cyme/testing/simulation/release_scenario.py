@@ -18,7 +18,7 @@ from functools import cache
 from random import Random
 
 from cyme.features.releases.rules import rollout
-from cyme.features.releases.rules.rollout import BranchReport, Fleet
+from cyme.features.releases.rules.fleet import BranchReport, Fleet
 from cyme.models import releases
 from cyme.models.records import (
     App,

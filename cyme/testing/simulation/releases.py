@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from cyme.features.releases.rules.rollout import BranchReport, Fleet, is_loaded, next_step
+from cyme.features.releases.rules.fleet import BranchReport, Fleet
+from cyme.features.releases.rules.rollout import is_loaded, next_step
 from cyme.models import releases
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.member import PRESENT

@@ -214,7 +214,7 @@ def test_a_result_backend_may_have_its_password_in_the_settings(town, settings, 
     runs(town)
     town["b2"].inspections.backend_faults[RESULTS] = NEEDS_PASSWORD
     for house in town:
-        house.records.application = lambda _spec: Application(said=settings)
+        house.records.application = lambda *_: Application(said=settings)
     assert cause(town["b1"].service.diagnoses.why("orders")) is found
 
 
@@ -230,7 +230,7 @@ def test_a_queue_is_full_at_the_limit_that_it_is_declared_with(town):
     town["b1"].admin.apps.put("shop", {"broker": Broker("amqp://mq//")})
     town.gossip()
     for house in town:
-        house.records.application = lambda _spec: Application(queues=(limited,))
+        house.records.application = lambda *_: Application(queues=(limited,))
         house.watching.depths = {"orders": 20}
     assert "orders is full: RabbitMQ rejects" in town["b1"].service.diagnoses.why("orders").summary
 

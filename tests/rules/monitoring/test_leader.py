@@ -5,6 +5,7 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import BranchId, Broker, BrokerOptions
 from cyme.monitoring.leader import brokers_in_use, leader_of
+from tests.launches import by_spec
 from tests.rules import records
 
 BRANCHES = [BranchInfo(id=BranchId(f"b{number}")) for number in range(10)]
@@ -119,7 +120,7 @@ def test_applications_with_other_options_use_one_broker_apart():
         records.app("two", celery_app="{'global_keyprefix': 'x'}"),
         records.app("three", celery_app="{'global_keyprefix': 'x'}"),
     ]
-    brokers, _ = brokers_in_use(apps, [], records.BROKER, lookup)
+    brokers, _ = brokers_in_use(apps, [], records.BROKER, by_spec(lookup))
     plain, one, two = brokers.values()
     assert {key for key, _ in brokers} == {broker_key(records.BROKER)}
     assert heard_at(plain) == heard_at(one) != heard_at(two)

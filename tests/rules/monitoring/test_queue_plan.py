@@ -41,7 +41,7 @@ def test_a_broadcast_is_known_as_one():
     fanout = {"exchange": "x", "exchange_type": "fanout", "routing_key": ""}
     own = Declaration(name="all", options='{"queue_auto_delete": true}', **fanout)
     application = Application(queues=(own, Declaration(name="shared", **fanout)))
-    (plan,) = queues_by_broker([app()], [], [], BROKER, lambda _: application).values()
+    (plan,) = queues_by_broker([app()], [], [], BROKER, lambda *_: application).values()
     assert (set(plan.queues), plan.broadcasts) == ({"all", "shared"}, {"all"})
 
 

@@ -4,15 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.releases.rules.rollout import (
-    BranchReport,
-    CodeCheck,
-    Fleet,
-    GateRun,
-    next_step,
-    stranded,
-)
-from cyme.features.releases.rules.task_comparison import Comparison
+from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, Fleet, GateRun
+from cyme.features.releases.rules.rollout import next_step, stranded
+from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.records import Instance, ReleaseKind, ReleaseState, WorkerSpec
 from cyme.models.releases import EVERYONE
 from cyme.models.workers import WorkerProgress
@@ -22,10 +16,16 @@ CHECKING, FIRST, RUNNING, REVERTING, REVERTED, FAILED, DONE = ReleaseState
 OWNERS = {"w1": "b1", "w2": "b2", "w3": "b1"}
 LOADED = CodeCheck(has_ended=True)
 UP = {"is_current": True, "up_s": 200.0}
-BUSY = Comparison(ended=20, failed=1, has_baseline=True)
 
 
-def fleet(*, checks=None, gate=None, tasks=None, without=(), own=None, **more):
+def ran(ended, **more):
+    return Comparison(tallies={"w2": Tally(ended=ended, **more)}, has_baseline=True)
+
+
+BUSY = ran(20, failed=1)
+
+
+def fleet(*, checks=None, gate=None, tasks=None, without=(), own=None, without_groups=(), **more):
     """Return a fleet in which every worker is up, except for what ``more`` says by its name."""
     workers = {name: WorkerProgress(instance=name, **more.pop(name, UP)) for name in OWNERS}
     unheard = {*without, *more.get("silent", ()), *more.get("older", ())}
@@ -42,6 +42,7 @@ def fleet(*, checks=None, gate=None, tasks=None, without=(), own=None, **more):
                 check=(checks or {}).get(branch, LOADED),
                 workers=tuple(each for name, each in workers.items() if OWNERS[name] == branch),
                 gate=gate or GateRun(),
+                knows_groups=branch not in without_groups,
             )
             for branch in {"b1", "b2"} - unheard
         },
@@ -100,8 +101,8 @@ def test_a_change_is_done_at_once_if_no_worker_runs():
     [
         (9.0, BUSY, False),
         (10.0, BUSY, True),
-        (119.0, replace(BUSY, ended=19), False),
-        (120.0, replace(BUSY, ended=19), True),
+        (119.0, ran(19), False),
+        (120.0, ran(19), True),
         (120.0, replace(BUSY, is_undecided=True), False),
     ],
 )
@@ -115,9 +116,7 @@ def test_the_verdict_shows_what_it_rests_on():
     assert step.reason == "w2 ran 20 tasks, of which 1 failed; it passed the gate shop.selftest"
     assert (step.state, step.has_passed, step.reached) == (RUNNING, True, "w1")
     assert next_step(first(), fleet()).reason == "w2 answers, but received no task during the check"
-    assert (
-        "none of its 2 tasks ended" in next_step(first(), fleet(tasks=Comparison(running=2))).reason
-    )
+    assert "none of its 2 tasks ended" in next_step(first(), fleet(tasks=ran(0, running=2))).reason
 
 
 @pytest.mark.parametrize(
@@ -237,7 +236,7 @@ def test_workers_go_back_a_part_at_a_time():
         assert waits(release, w3={}) == (release.reached != EVERYONE)
         release = next_step(release, fleet())
     assert reached == [EVERYONE, "w2", "w1", ""]
-    assert (release.state, release.reason) == (REVERTED, "the cause")
+    assert (release.state, release.reason) == (REVERTED, "the earlier code runs again: the cause")
 
 
 def test_the_end_reports_what_did_not_go_back():

@@ -24,9 +24,9 @@ def fault(new, beside=(), earlier=(), *, is_strict=True):
 
 
 def test_the_fault_names_the_task_the_rates_and_the_error():
-    found = compare(ran(9, 20), [], ran(1, 1000), is_strict=True)
+    found = compare(ran(9, 20), [], ran(1, 1000)[::-1], is_strict=True)
     assert found.fault == f"failed 9 of 20 shop.charge (before: 0.1 %): {ERROR}"
-    assert (found.ended, found.failed, found.has_baseline) == (20, 9, True)
+    assert (found.ended, found.of("").failed, found.has_baseline) == (20, 9, True)
 
 
 def test_chance_is_that_of_fishers_tea_tasting():

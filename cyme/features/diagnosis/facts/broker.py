@@ -16,7 +16,7 @@ import gevent
 from gevent.pool import Group
 
 from cyme.application.launch import result_backend_of
-from cyme.application.released import wanted_spec
+from cyme.application.released import released_app
 from cyme.brokers.interfaces import Inspections
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
@@ -195,7 +195,7 @@ class BrokerFactFinder(UseCases):
         workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
         apps = {app for names in asked.there.queues.values() for app in names}
         records = filter(None, map(self._records.app, apps))
-        applications = filter(None, (self._records.application(each.spec) for each in records))
+        applications = filter(None, (self._records.application(None, each) for each in records))
         names = {name for each in applications for name in each.tasks}
         unmanaged = [
             each
@@ -294,8 +294,7 @@ class BrokerFactFinder(UseCases):
         return "" if fault == NEEDS_PASSWORD and has_login else fault
 
     def _application_of(self, instance: Instance) -> Application | None:
-        app = self._records.app(instance.app)
-        return self._records.application(wanted_spec(self._records, instance, app))
+        return self._records.application(instance, released_app(self._records, instance))
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)

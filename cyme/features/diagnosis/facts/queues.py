@@ -170,7 +170,7 @@ class QueueFactFinder(UseCases):
         """Return the virtual hosts of a server that the cluster or an application names."""
         named = [self._default_broker]
         for app in self._records.apps():
-            loaded = self._records.application(app.spec)
+            loaded = self._records.application(None, app)
             named += filter(None, (self._find.broker_of(app), loaded.broker if loaded else None))
         server = broker.hostname, broker.port
         hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}

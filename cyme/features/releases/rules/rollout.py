@@ -3,9 +3,11 @@
 ``cyme.models.releases`` defines what the record means, and why any branch may take the next step.
 
 =============  ==================================================================================
-``checking``   Every branch that runs a worker of the app loads the new code.
-``first``      One worker runs with it. It answers, stays up, passes the gate, and its tasks go no
-               worse than those of the others.
+``checking``   Every branch that runs a worker of the app loads the new code. A deploy needs the
+               same code on all.
+``first``      The trial. One worker runs with it, answers and passes the gate. In a deploy, one
+               worker of each further group joins it. All stay up, and their tasks go no worse than
+               those of the earlier code.
 ``running``    The others follow, a part at a time. Their tasks are compared too.
 ``reverting``  The workers go back, a part at a time.
 =============  ==================================================================================
@@ -13,7 +15,8 @@
 Laws:
 
 * No worker restarts before every branch that is present has loaded the new code.
-* No second worker restarts before the first has passed, and no part before the last part runs.
+* No second worker restarts before the first has passed the gate. No part restarts before every
+  worker on trial has passed, or before the last part runs.
 * A step needs only the record and fresh reports. A branch that takes over remembers nothing.
 * A branch that is silent delays the release. A branch that is gone, or runs an earlier Cyme, does
   not. The reason names its instances at the end.
@@ -25,21 +28,38 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
-from cyme.features.releases.rules.task_comparison import Comparison
-from cyme.models.records import BranchId, Instance, Release, ReleaseKind, ReleaseState
-from cyme.models.releases import EVERYONE, affects, going_back, is_admitted, part_size
+from cyme.features.releases.rules import code, report
+from cyme.features.releases.rules.fleet import CodeCheck, Fleet, GateRun
+from cyme.features.releases.rules.report import NAMED_MAX, named
+from cyme.models.names import is_stand_in
+from cyme.models.records import Instance, Release, ReleaseKind, ReleaseState
+from cyme.models.releases import (
+    COMPARISON,
+    EVERYONE,
+    affects,
+    going_back,
+    is_admitted,
+    on_trial,
+    part_size,
+)
 from cyme.models.workers import FAILURES_FATAL, WorkerProgress
 from cyme.timers import timer_s
 
-#: The first worker must stay up this long, in seconds, and is judged by this many tasks.
+#: A worker on trial must stay up this long, in seconds, and is judged by this many tasks.
 STAYS_UP_S = timer_s(10.0)
 TASKS_JUDGED = 20
 
+#: At most this many workers are watched at a time.
+WATCHED_MAX = 10
 
-#: After a change of the app, the second worker waits this long for failures of the first.
+#: If earlier workers exceeded ``max_memory`` too, a new one fails only this many times sooner. A
+#: shorter life than ``LIFE_S_MIN`` seconds counts as that, because measurements are seconds apart.
+OVERFLOW_FACTOR = 5.0
+LIFE_S_MIN = 10.0
+
+#: The second worker waits this long for failures of the first.
 GLANCE_S = 3.0
 
 #: By default new code has this long to load, and a worker to answer, in seconds. An application
@@ -55,65 +75,26 @@ IDLE_START_FACTOR = 1.5
 #: A worker that is busy with other tasks has this long to begin the gate, in seconds.
 GATE_WAITS_S = 900.0
 
-#: A record names at most this many instances that it does not judge, and a reason, or
-#: the list of first workers, this many.
-EXCUSED_MAX = 1000
-NAMED_MAX = 5
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CodeCheck:
-    """Whether the new code loads on a branch."""
-
-    has_ended: bool = False
-    error: str = ""
-    took_s: float = 0.0  # so far, if it has not ended
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class GateRun:
-    """The gate of a release on the first worker."""
-
-    has_ended: bool = False
-    error: str = ""
-    waits_s: float = 0.0  # since it was sent
-    runs_s: float = 0.0  # since it began, or since nothing keeps it from beginning
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BranchReport:
-    """What a branch reports of a release."""
-
-    check: CodeCheck = CodeCheck()
-    workers: tuple[WorkerProgress, ...] = ()
-    gate: GateRun = GateRun()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Fleet:
-    """The enabled instances of an app, and what the driving branch has heard of them."""
-
-    driver: BranchId
-    instances: Sequence[Instance]  # sorted by name
-    reports: Mapping[BranchId, BranchReport]
-    silent: frozenset[BranchId] = frozenset()  # owners that are present and did not answer
-    older: frozenset[BranchId] = frozenset()  # owners that know no releases
-    tasks: Comparison = field(default_factory=Comparison)
+#: A record names at most this many instances that it does not judge, and as many on trial.
+LISTED_MAX = 1000
 
 
 def next_step(release: Release, fleet: Fleet) -> Release:
     """Return the release after its next step, or unchanged if it has to wait."""
-    return _Rollout(release, fleet).next_step()
+    step = _Rollout(release, fleet).next_step()
+    waits = (each.waits_for for _, each in sorted(fleet.reports.items()))
+    waits_for = next(filter(None, waits), None) if step is release else None
+    return step if step.waits_for == waits_for else replace(step, waits_for=waits_for)
 
 
 def is_loaded(fleet: Fleet) -> bool:
     """Return whether the new code has loaded on all branches that were asked."""
-    checks = [report.check for report in fleet.reports.values()]
+    checks = fleet.checks.values()
     return not fleet.silent and all(check.has_ended and not check.error for check in checks)
 
 
 def stranded(release: Release, fleet: Fleet) -> list[Instance]:
-    """Return the first workers that cannot go back, because their branches are gone.
+    """Return the workers of the trial that cannot go back, because their branches are gone.
 
     Such a worker outlives its branch and would go on failing tasks. It is shut down through the
     broker, and another branch takes its instance over. The tasks of a pinned instance wait in
@@ -121,10 +102,8 @@ def stranded(release: Release, fleet: Fleet) -> list[Instance]:
     """
     if release.state is not ReleaseState.REVERTING:
         return []
-    heard = {*fleet.reports, *fleet.silent, *fleet.older}
-    return [
-        each for each in fleet.instances if each.name in release.tried and each.owner not in heard
-    ]
+    tried = {*release.tried, *(release.trial or ())}
+    return [each for each in fleet.instances if each.name in tried and fleet.is_away(each.owner)]
 
 
 class _Rollout:
@@ -136,8 +115,8 @@ class _Rollout:
         }
         reported = {
             worker.instance: worker
-            for branch, report in fleet.reports.items()
-            for worker in report.workers
+            for branch, each in fleet.reports.items()
+            for worker in each.workers
             if self.owners.get(worker.instance) == branch
         }
         excused = set(release.excused)
@@ -148,6 +127,13 @@ class _Rollout:
             if (owner in fleet.reports or owner in fleet.silent) and name not in excused
         }
         self.admitted = [each for name, each in self.workers.items() if is_admitted(release, name)]
+        self.on_trial = [name for name in dict.fromkeys(on_trial(release)) if name in self.workers]
+        self.stand_ins = {
+            each.name for each in fleet.instances if is_stand_in(each.name, each.queues)
+        }
+        self.compares = release.kind is not ReleaseKind.ROLLBACK and COMPARISON not in (
+            release.waived or ()
+        )
 
     def next_step(self) -> Release:
         match self.release.state:
@@ -165,28 +151,38 @@ class _Rollout:
     def _start_timeout_s(self) -> float:
         if self.release.start_timeout_s is not None:
             return self.release.start_timeout_s
-        checks = (report.check for report in self.fleet.reports.values())
-        took = [check.took_s for check in checks if check.has_ended]
+        took = [check.took_s for check in self.fleet.checks.values() if check.has_ended]
         took += [each.start_took_s for each in self.workers.values()]
         return max(START_TIMEOUT_S, START_FACTOR * max(took, default=0.0))
 
     def _checking(self) -> Release:
-        release = self.release
-        for branch, report in sorted(self.fleet.reports.items()):
-            if error := self._load_error(report.check):
+        release, checks = self.release, self.fleet.checks
+        for branch, check in checks.items():
+            if error := self._load_error(check):
                 reason = f"release {release.number} does not load on branch {branch}: {error}"
                 return replace(release, state=ReleaseState.FAILED, reason=reason)
         if not is_loaded(self.fleet):
             return release
         if self.is_deploy and not self.workers and (away := self._away()):
             # Nobody has loaded the code, and those branches would start all workers with it.
-            return replace(release, reason=f"it waits for the branches of {_named(away)}")
-        failing = [name for name, each in self.workers.items() if each.is_failing]
+            reason = f"it waits for the branches of {named(away)}"
+            return release if reason == release.reason else replace(release, reason=reason)
+        if difference := code.difference(release, checks):
+            reason = f"release {release.number} restarted no worker, because {difference}"
+            return replace(release, state=ReleaseState.FAILED, reason=reason)
+        warnings = (*self.fleet.warnings, *code.unmoved_links(release, checks))
+        release = replace(code.recorded(release, checks), warnings=warnings or None)
+        # A stand-in has never run anything but this release.
+        failing = [
+            name
+            for name, each in self.workers.items()
+            if each.is_failing and name not in self.stand_ins
+        ]
         if len(failing) == len(self.workers):
             if not (failing and self.is_deploy):
-                return self._done("no worker was running to try it on")
+                return self._done(release, report.untried(release, self.fleet))
             failing = []  # the deploy may be the repair, and has to show that
-        return self._with_first(replace(release, excused=tuple(failing[:EXCUSED_MAX])))
+        return self._with_first(replace(release, excused=tuple(failing[:LISTED_MAX])))
 
     def _load_error(self, check: CodeCheck) -> str:
         # A change of the app has all the time that its application needs.
@@ -199,12 +195,19 @@ class _Rollout:
         return check.error
 
     def _with_first(self, release: Release) -> Release:
-        """Choose the first worker. On another branch, it can go back after this branch has died."""
         names = [name for name in self.workers if name not in release.excused]
-        first = min(names, key=lambda name: self.owners[name] == self.fleet.driver)
+        first = min(names, key=self._rank_for_trial)
         reason = f"{first} runs it first"
         tried = (*release.tried, first)[-NAMED_MAX:]
         return replace(release, state=ReleaseState.FIRST, first=first, tried=tried, reason=reason)
+
+    def _rank_for_trial(self, name: str) -> tuple[bool, bool, bool]:
+        """Prefer a worker on another branch, which can go back after this branch has died."""
+        return (
+            name in self.stand_ins,
+            name not in self.on_trial,
+            self.owners[name] == self.fleet.driver,
+        )
 
     def _failed(self) -> Release | None:
         """Return the step that goes back, if a new worker or its tasks have failed."""
@@ -212,21 +215,34 @@ class _Rollout:
         faults = [(self._fault_of(each), each) for each in self.admitted]
         for fault, worker in faults:
             if fault:
-                hung = "" if worker.failures else worker.instance
+                hung = worker.instance if worker.silent_s and not worker.failures else ""
                 return replace(going_back(release, f"release {release.number} {fault}"), hung=hung)
-        if tasks.fault and release.kind is not ReleaseKind.ROLLBACK:
+        if tasks.fault and self.compares:
             reason = f"release {release.number} {tasks.fault}"
             return replace(going_back(release, reason), hung=tasks.hung)
         return None
 
     def _fault_of(self, worker: WorkerProgress) -> str:
-        # Any worker may be killed once. The first worker of a deploy has to stay up.
+        # Any worker may be killed once. A worker on trial in a deploy has to stay up.
         is_on_trial = self.is_deploy and self.release.state is ReleaseState.FIRST
         if worker.failures >= (1 if is_on_trial else FAILURES_FATAL):
             return f"failed on {worker.instance}: {worker.trouble}"
         if worker.silent_s and worker.silent_s > self._silence_max_s(worker):
             return f"hangs on {worker.instance}: it has not answered for {worker.silent_s:.0f} s"
+        if (
+            self.is_deploy
+            and self.compares
+            and worker.overflow
+            and self._is_too_soon(worker.overflow[0])
+        ):
+            return f"exceeds max_memory on {worker.instance} after {worker.overflow[0]:.0f} s"
         return ""
+
+    def _is_too_soon(self, life_s: float) -> bool:
+        earlier = (each.earlier_overflow_s for each in self.workers.values())
+        return all(
+            each > OVERFLOW_FACTOR * max(life_s, LIFE_S_MIN) for each in earlier if each is not None
+        )
 
     def _silence_max_s(self, worker: WorkerProgress) -> float:
         if not worker.is_idle or self.release.start_timeout_s is not None:
@@ -237,7 +253,7 @@ class _Rollout:
         return max(IDLE_START_TIMEOUT_S, IDLE_START_FACTOR * took_s)
 
     def _first(self) -> Release:
-        release, tasks = self.release, self.fleet.tasks
+        release = self.release
         worker = self.workers.get(release.first)
         if worker is None:
             return self._without_first()
@@ -247,20 +263,42 @@ class _Rollout:
             gate = self.fleet.reports[self.owners[release.first]].gate
             if not gate.has_ended or gate.error:
                 return self._without_gate(gate)
-        if not self._is_watched(worker):
+        return self._trial(worker)
+
+    def _trial(self, first: WorkerProgress) -> Release:
+        release, tasks = self.release, self.fleet.tasks
+        watched = [name for name in self.on_trial if not self._is_watched(self.workers[name])]
+        if waiting := self._untried():
+            has_shown = first.up_s >= GLANCE_S or not watched
+            joining = waiting[: max(0, WATCHED_MAX - len(watched))] if has_shown else []
+            return self._joined_by(joining) if joining else release
+        if watched or (self.compares and tasks.doubt and not tasks.is_doubt_due):
             return release
-        verdict = f"{release.first} answers"
-        if tasks.ended:
-            noun = "task" if tasks.ended == 1 else "tasks"
-            verdict = f"{release.first} ran {tasks.ended} {noun}, of which {tasks.failed} failed"
-        elif tasks.running:
-            verdict += f", but none of its {tasks.running} tasks ended during the check"
-        elif self.is_deploy:
-            verdict += ", but received no task during the check"
-        if release.gate is not None:
-            verdict += f"; it passed the gate {release.gate}"
+        if self.compares and tasks.doubt:
+            return going_back(release, f"release {release.number} {tasks.doubt}")
+        verdict = report.verdict(release, self.fleet, self.on_trial)
         passed = replace(release, state=ReleaseState.RUNNING, has_passed=True, reason=verdict)
         return self._next_part(passed)
+
+    def _untried(self) -> list[str]:
+        """Return one instance of each group that has none on trial yet."""
+        if not self.is_deploy:
+            return []
+        group_of, reports = self.fleet.groups.get, self.fleet.reports
+        chosen = {group_of(name): "" for name in self.on_trial}
+        for name in sorted(self.workers, key=self._rank_for_trial):
+            own = reports.get(self.owners[name])
+            if own is None or own.knows_groups:
+                chosen.setdefault(group_of(name), name)
+        return [name for name in chosen.values() if name][
+            : LISTED_MAX - len(self.release.trial or ())
+        ]
+
+    def _joined_by(self, names: list[str]) -> Release:
+        if any(self.owners[name] in self.fleet.silent for name in names):
+            return self.release  # it may run an earlier Cyme
+        reason = f"{named([*self.on_trial, *names])} run it first, each for its group"
+        return replace(self.release, trial=(*(self.release.trial or ()), *names), reason=reason)
 
     def _without_first(self) -> Release:
         """The first instance was stopped or deleted, or its branch is gone."""
@@ -270,7 +308,7 @@ class _Rollout:
             return self.release
         if self.is_deploy and self.release.excused:
             return replace(self.release, excused=())  # as when all were failing at its start
-        return self._done("no worker was running to try it on")
+        return self._done(self.release, report.untried(self.release, self.fleet))
 
     def _without_gate(self, gate: GateRun) -> Release:
         release, error, hung = self.release, gate.error, ""
@@ -283,18 +321,24 @@ class _Rollout:
         reason = f"release {release.number} failed the gate {release.gate} on {release.first}"
         return replace(going_back(release, f"{reason}: {error}"), hung=hung)
 
-    def _is_watched(self, first: WorkerProgress) -> bool:
-        tasks, watch_s = self.fleet.tasks, self.release.watch_s
-        has_enough = tasks.ended >= TASKS_JUDGED
-        if self.is_deploy:
-            is_judged = first.up_s >= watch_s or (has_enough and first.up_s >= STAYS_UP_S)
-            return is_judged and not tasks.is_undecided
-        return has_enough or first.up_s >= GLANCE_S or len(self.workers) == 1 or self._is_blind
+    def _is_watched(self, worker: WorkerProgress) -> bool:
+        """Return whether a worker on trial has been watched for long enough."""
+        tasks, tally = self.fleet.tasks, self.fleet.tasks.of(worker.instance)
+        has_enough = tally.ended >= TASKS_JUDGED
+        if not self.is_deploy:
+            return has_enough or worker.up_s >= GLANCE_S or len(self.workers) == 1 or self._is_blind
+        has_shown = (
+            (has_enough and not tally.awaited and not tasks.doubt)
+            or worker.instance in self.stand_ins
+            or not self.compares
+        )
+        is_judged = worker.up_s >= self.release.watch_s or (has_shown and worker.up_s >= STAYS_UP_S)
+        return worker.is_current and is_judged and not (self.compares and tasks.is_undecided)
 
     @property
     def _is_blind(self) -> bool:
         """Whether waiting for tasks would give no information."""
-        return self.release.kind is ReleaseKind.ROLLBACK or not self.fleet.tasks.has_baseline
+        return not (self.compares and self.fleet.tasks.has_baseline)
 
     def _running(self) -> Release:
         if not all(each.is_current for each in self.admitted):
@@ -304,7 +348,7 @@ class _Rollout:
         up_s = max((each.up_s for each in self.admitted), default=STAYS_UP_S)
         is_judged = self.fleet.tasks.ended >= TASKS_JUDGED or up_s >= STAYS_UP_S
         if self.is_deploy or self._is_blind or is_judged:
-            return self._done(self.release.reason)
+            return self._done(self.release, self.release.reason)
         return self.release
 
     def _next_part(self, release: Release) -> Release:
@@ -312,29 +356,13 @@ class _Rollout:
         size = part_size(release, len(self.workers))
         return replace(release, reached=waiting[size - 1] if len(waiting) > size else EVERYONE)
 
-    def _done(self, verdict: str) -> Release:
-        notes = [verdict]
+    def _done(self, release: Release, verdict: str) -> Release:
         older = [name for name, owner in self.owners.items() if owner in self.fleet.older]
-        if older:
-            is_new_code = self.release.before.code != self.release.after.code
-            how = (
-                "restart those instances to load the new code"
-                if is_new_code
-                else "those instances restart without checks"
-            )
-            notes.append(f"the branches of {_named(older)} run an earlier Cyme: {how}")
-        notes += self._absentees()
-        return replace(
-            self.release, state=ReleaseState.DONE, is_declared=True, reason="; ".join(notes)
-        )
+        notes = [verdict, *report.unchecked(release, self._away(), older)]
+        return replace(release, state=ReleaseState.DONE, is_declared=True, reason="; ".join(notes))
 
     def _away(self) -> list[str]:
-        heard = {*self.fleet.reports, *self.fleet.silent, *self.fleet.older}
-        return [name for name, owner in self.owners.items() if owner not in heard]
-
-    def _absentees(self) -> list[str]:
-        away = self._away()
-        return [f"the branches of {_named(away)} are away, and will follow later"] if away else []
+        return [name for name, owner in self.owners.items() if self.fleet.is_away(owner)]
 
     def _reverting(self) -> Release:
         release = self.release
@@ -345,23 +373,19 @@ class _Rollout:
             names = [each.instance for each in self.admitted]
             staying = names[: -part_size(release, len(self.workers))]
             return replace(release, reached=staying[-1] if staying else "")
-        notes, state = [release.reason, *self._absentees()], ReleaseState.REVERTED
+        notes, state = [release.reason, *report.absentees(self._away())], ReleaseState.REVERTED
         if lost := stranded(release, self.fleet):
-            notes.append(f"{_named(each.name for each in lost)} was asked to shut down")
+            notes.append(f"{named(each.name for each in lost)} was asked to shut down")
         if pinned := [each.name for each in lost if each.pinned]:
-            notes.append(f"{_named(pinned)} is pinned, and has no worker until its branch returns")
+            notes.append(f"{named(pinned)} is pinned, and has no worker until its branch returns")
         if failing := [each.instance for each in returning if not each.is_current]:
-            notes.append(f"{_named(failing)} did not come back")
+            notes.append(f"{named(failing)} did not come back")
         if release.is_in_place:
             state = ReleaseState.FAILED
             notes.append(
                 "the code was replaced in place, so restarted workers still run the new code: "
                 "restore the files and deploy again"
             )
+        elif not (release.taken_back_by or failing or release.kind is ReleaseKind.ROLLBACK):
+            notes[0] = report.after_rollback(release)
         return replace(release, state=state, reason="; ".join(notes))
-
-
-def _named(instances: Iterable[str]) -> str:
-    names = list(instances)
-    more = len(names) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -5,7 +5,10 @@ Laws:
 * Tasks are compared by name, because workers consume from different queues.
 * Chance does not fail a release. More failures count only if Fisher's exact test makes chance less
   likely than ``CHANCE_MAX``. The threshold is strict because the test is repeated every second.
-* An outage does not fail a release: failures do not count while the old workers have them too.
+* An outage does not fail a release. Failures do not count if the earlier code has the same ones,
+  now or in its last runs.
+* A rare task is not outvoted by frequent ones. If it has never failed, and now fails every time,
+  the release waits for it to succeed once.
 * A long task is not a hung task. Tasks hang only if none of their name has ended on a new worker,
   and the other workers needed far less time. Events may be late or lost, so the driver also asks
   the worker before it accepts that verdict.
@@ -15,8 +18,11 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import takewhile
 from math import comb
+
+from cyme.timers import timer_s
 
 CHANCE_MAX = 0.001
 
@@ -25,6 +31,15 @@ FAILURES_MIN = 3
 
 #: A deploy treats a task that never failed as if it had succeeded at least this often.
 ASSUMED_SUCCESSES = 20
+
+#: These last runs of a task with the earlier code show whether an outage is under way.
+LAST_RUNS = 10
+
+#: A task that has only failed has this long to succeed once, in seconds.
+DOUBT_S = timer_s(30.0)
+
+#: A worker awaits a task if it used to run it at least this often within the time of the watch.
+USUAL_RUNS = 3
 
 #: No task counts as hung before it has run this long, in seconds. After ``SLOW_S`` it delays the
 #: verdict.
@@ -45,20 +60,47 @@ class TaskRun:
     has_ended: bool = True
     error: str | None = None  # None unless it failed, was lost or is being retried
     runtime_s: float = 0.0  # so far, if it has not ended
+    is_retried: bool = False
+    age_s: float = 0.0  # since its latest event
+
+    @property
+    def error_class(self) -> str:
+        return (self.error or "").partition("(")[0]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tally:
+    """The tasks of one new worker."""
+
+    ended: int = 0
+    failed: int = 0
+    excused: int = 0  # how many of the failures the earlier code has too
+    running: int = 0
+    awaited: tuple[str, ...] = ()  # the names of its usual tasks of which none has ended yet
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
     """How the tasks of the new workers went."""
 
-    ended: int = 0  # how many of their tasks have ended
-    failed: int = 0
-    running: int = 0
+    tallies: Mapping[str, Tally] = field(default_factory=dict)  # by instance
     has_baseline: bool = False  # whether the app ran any other tasks lately
     is_undecided: bool = False  # whether some tasks may turn out to hang
     fault: str = ""  # why they are worse, as it reads after 'release 43'; empty if they are not
     hung: str = ""  # the instance whose tasks hang
     hung_task: str = ""  # their name
+    doubt: str = ""  # as ``fault``, for a task that has only failed, but too seldom for a verdict
+    is_doubt_due: bool = False  # whether that task has had its time
+
+    def of(self, instance: str) -> Tally:
+        return self.tallies.get(instance, Tally())
+
+    @property
+    def ended(self) -> int:
+        return sum(each.ended for each in self.tallies.values())
+
+
+_Runs = Mapping[str, Sequence[TaskRun]]
 
 
 def compare(
@@ -68,20 +110,21 @@ def compare(
     *,
     is_strict: bool,
     known_to_end: Collection[str] = (),
+    watch_s: float = 0.0,
 ) -> Comparison:
     """Compare the tasks of new workers with those of old workers, now and before the release.
 
     With ``is_strict``, a task that has no history is expected to succeed. Tasks whose names are
     ``known_to_end`` do not hang, even if no event shows an end.
     """
-    new_by, beside_by, old_by = _by_name(new), _by_name(beside), _by_name([*beside, *earlier])
+    old_by = _by_name(sorted([*beside, *earlier], key=lambda run: run.age_s))
+    excused = _excused(_by_name(new), _by_name(beside), old_by)
+    new_by = _by_name(run for run in new if run not in excused)
     groups = [[name] for name in sorted(new_by)]
     # A fault that all tasks share may show only a few times for each name.
     groups.append([name for name in new_by if not _failed(old_by[name])])
     faults = (
-        _more_failures(
-            _of(new_by, names), _of(beside_by, names), _of(old_by, names), is_strict=is_strict
-        )
+        _more_failures(_of(new_by, names), _of(old_by, names), is_strict=is_strict)
         for names in groups
     )
     fault, hung, hung_task = next(filter(None, faults), ""), "", ""
@@ -96,16 +139,85 @@ def compare(
                 f"hangs in {longest.name}: none of {len(runs)} has ended after "
                 f"{longest.runtime_s:.0f} s on {hung} (before: at most {usual_s:.1f} s)"
             )
+    failing = [new_by[name] for name in _only_failing(new_by, old_by)] if is_strict else []
+    worst = _failed(max(failing, key=len)) if failing else []
+    doubt = _failures_text(worst, old_by[worst[0].name]) if worst else ""
+    is_due = any(run.age_s >= DOUBT_S for run in worst)
+    fault = fault or (doubt if is_due and len(worst) > 1 else "")
     return Comparison(
-        ended=len(_ended(new)),
-        failed=len(_failed(new)),
-        running=len(new) - len(_ended(new)),
+        tallies=_tallies(new, earlier, excused, watch_s),
         has_baseline=bool(beside or earlier),
         is_undecided=bool(slow),
         fault=fault,
         hung=hung,
         hung_task=hung_task,
+        doubt=doubt,
+        is_doubt_due=is_due,
     )
+
+
+def _tallies(
+    new: Sequence[TaskRun], earlier: Sequence[TaskRun], excused: Collection[TaskRun], watch_s: float
+) -> dict[str, Tally]:
+    tallies, ended = {}, {run.name for run in _ended(new)}
+    for instance in {run.instance for run in new}:
+        runs = [run for run in new if run.instance == instance]
+        before = _by_name(run for run in earlier if run.instance == instance)
+        tallies[instance] = Tally(
+            ended=len(_ended(runs)),
+            failed=len(_failed(runs)),
+            excused=sum(run in excused for run in runs),
+            running=len(runs) - len(_ended(runs)),
+            awaited=tuple(
+                sorted(each for each in before.keys() - ended if _is_usual(before[each], watch_s))
+            ),
+        )
+    return tallies
+
+
+def _is_usual(runs: Sequence[TaskRun], watch_s: float) -> bool:
+    """Return whether tasks came so often, until just now, that the watch should see one."""
+    span_s = max(run.age_s for run in runs) - min(run.age_s for run in runs)
+    is_recent = min(run.age_s for run in runs) < 2 * watch_s
+    return is_recent and len(runs) > 1 and (len(runs) - 1) * watch_s >= USUAL_RUNS * span_s
+
+
+def _excused(new_by: _Runs, beside_by: _Runs, old_by: _Runs) -> set[TaskRun]:
+    """Return the failed tasks whose errors the earlier code has too."""
+    streaks = {name: _last_failures(runs) for name, runs in old_by.items()}
+    # An outage also hits the tasks that the earlier code has not run since it began.
+    common = {run.error for streak in streaks.values() for run in streak}
+    excused: set[TaskRun] = set()
+    for name, runs in new_by.items():
+        last = _ended(old_by.get(name, ()))[:LAST_RUNS]
+        for error_class in {run.error_class for run in _failed(runs)}:
+            rate = max(_rate(last, error_class), _rate(beside_by.get(name, ()), error_class))
+            has_begun = any(run.error_class == error_class for run in streaks.get(name, ()))
+            if has_begun or rate >= _rate(runs, error_class) / 2:
+                excused.update(run for run in _failed(runs) if run.error_class == error_class)
+        excused.update(run for run in _failed(runs) if run.error in common)
+    return excused
+
+
+def _last_failures(old: Sequence[TaskRun]) -> list[TaskRun]:
+    """Return the failures with which the runs of a task end, the newest first, unless by chance."""
+    streak = list(takewhile(lambda run: run.error is not None, _ended(old)))
+    is_flaky = (
+        len(streak) == 1
+        and _failed(old)[1:]
+        and _failed(old)[1].error_class == streak[0].error_class
+    )
+    return [] if is_flaky else streak
+
+
+def _only_failing(new_by: _Runs, old_by: _Runs) -> list[str]:
+    """Return the names of the tasks that always succeeded before, and have only failed since."""
+    return [
+        name
+        for name, runs in sorted(new_by.items())
+        if _ended(old_by[name]) and not _failed(old_by[name])
+        if _failed(runs) and all(run.error and not run.is_retried for run in _ended(runs))
+    ]
 
 
 def _by_name(runs: Iterable[TaskRun]) -> defaultdict[str, list[TaskRun]]:
@@ -115,7 +227,7 @@ def _by_name(runs: Iterable[TaskRun]) -> defaultdict[str, list[TaskRun]]:
     return by_name
 
 
-def _of(by_name: Mapping[str, Sequence[TaskRun]], names: Iterable[str]) -> list[TaskRun]:
+def _of(by_name: _Runs, names: Iterable[str]) -> list[TaskRun]:
     return [run for name in names for run in by_name[name]]
 
 
@@ -127,26 +239,27 @@ def _failed(runs: Iterable[TaskRun]) -> list[TaskRun]:
     return [run for run in runs if run.error is not None]
 
 
-def _rate(runs: Sequence[TaskRun]) -> float:
-    return len(_failed(runs)) / max(1, len(_ended(runs)))
+def _rate(runs: Sequence[TaskRun], error_class: str | None = None) -> float:
+    failed = [run for run in _failed(runs) if error_class in (None, run.error_class)]
+    return len(failed) / max(1, len(_ended(runs)))
 
 
-def _more_failures(
-    new: Sequence[TaskRun], beside: Sequence[TaskRun], old: Sequence[TaskRun], *, is_strict: bool
-) -> str:
+def _more_failures(new: Sequence[TaskRun], old: Sequence[TaskRun], *, is_strict: bool) -> str:
     """Return in words that the new tasks fail more often than the old ones; empty if not."""
-    failed, ended = _failed(new), len(_ended(new))
+    failed, ended = len(_failed(new)), len(_ended(new))
     old_failed, old_ended = len(_failed(old)), len(_ended(old))
     assumed = max(old_ended, ASSUMED_SUCCESSES) if is_strict and not old_failed else old_ended
-    if len(failed) < FAILURES_MIN or _rate(beside) >= _rate(new) / 2:
+    if failed < FAILURES_MIN or chance_of(failed, ended, old_failed, assumed) >= CHANCE_MAX:
         return ""
-    if chance_of(len(failed), ended, old_failed, assumed) >= CHANCE_MAX:
-        return ""
-    names = {run.name for run in failed}
-    what = names.pop() if len({run.name for run in new}) == 1 else "tasks"
-    before = f"{100 * _rate(old):.1f} %" if old_ended else "none ran"
+    return _failures_text(new, old)
+
+
+def _failures_text(new: Sequence[TaskRun], old: Sequence[TaskRun]) -> str:
+    failed, names = _failed(new), {run.name for run in new}
+    what = (names.pop() if len(names) == 1 else "") or "tasks"
+    before = f"{100 * _rate(old):.1f} %" if _ended(old) else "none ran"
     [(error, _)] = Counter(run.error for run in failed).most_common(1)
-    return f"failed {len(failed)} of {ended} {what} (before: {before}): {error}"
+    return f"failed {len(failed)} of {len(_ended(new))} {what} (before: {before}): {error}"
 
 
 def _is_slow(new: Sequence[TaskRun], old: Sequence[TaskRun]) -> bool:

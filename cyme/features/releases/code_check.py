@@ -1,0 +1,149 @@
+"""Loads the code of a release on this branch, and finds what it has lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from cyme.application.code_digest import code_digest, package_digests
+from cyme.application.known import KnownApplications
+from cyme.application.launch import broker_of
+from cyme.application.locations import (
+    deployed_spec,
+    deployed_targets,
+    has_own_code,
+    named_directories,
+)
+from cyme.brokers.monitor import Brokers
+from cyme.controller.use_cases import UseCases
+from cyme.errors import Conflict, CymeError
+from cyme.features.limits.use_cases import AppLimits
+from cyme.features.releases.groups import loading
+from cyme.features.releases.rules.fleet import CodeCheck
+from cyme.features.releases.rules.report import named
+from cyme.models import releases
+from cyme.models.application import Application, ApplicationSource
+from cyme.models.parameters import check_options
+from cyme.models.records import (
+    App,
+    Instance,
+    Release,
+    ReleaseKind,
+    Revision,
+    WorkerSpec,
+)
+from cyme.models.worker_options import suggestion
+from cyme.supervisor.interfaces import Machine
+from cyme.text.masking import masked_text
+
+#: Timeout for a new broker to answer, in seconds.
+BROKER_S = 10.0
+
+#: A check lists at most this many lost tasks.
+LOST_MAX = 200
+
+REASON_CHARS_MAX = 4000
+
+
+class CodeChecker(UseCases):
+    _limits: AppLimits
+    _brokers: Brokers
+    _machine: Machine
+    _known: KnownApplications
+
+    def check(self, app: App, release: Release) -> tuple[CodeCheck, ApplicationSource | None]:
+        """Return the check of a release, and the code that does not load if there is any."""
+        every = loading(app, release, self._records.instances_of(app.name))
+        here = {each.spec: each for each in every if each.owner == self._peers.here}
+        targets: dict[str, str] = {}
+        packages: dict[tuple[str, str], str] = {}
+        digest, old_tasks, new_tasks, lost_arguments = (
+            "",
+            set[str](),
+            set[str](),
+            set[tuple[str, str]](),
+        )
+        for own, instance in here.items():
+            spec = own.over(release.after.spec)
+            deployed = deployed_targets(spec, release.after, self._peers.here)
+            found = dict(self._machine.targets_of(spec)) | {
+                link: to for link, to in deployed.items() if to
+            }
+            targets |= found
+            if not releases.affects(release, own):
+                continue
+            earlier = self._records.application(instance, app) or Application()
+            try:
+                application = self._try_out(app, release, instance) or Application()
+                digests = package_digests(application)
+                if release.kind is ReleaseKind.ROLLBACK and None in deployed.values():
+                    _check_restored(release.after, deployed, code_digest(digests))
+            except CymeError as exc:
+                source = self._known.source(self.new_spec(release, instance))
+                failed = CodeCheck(has_ended=True, error=without_secrets(exc.detail, release))
+                return failed, source if self._known.has_failed(source) else None
+            directory = next(
+                iter(named_directories(WorkerSpec(workdir=spec.workdir))), spec.python or ""
+            )
+            packages |= {(directory, name): each for name, each in digests.items()}
+            digest = digest or ("" if has_own_code(own) else code_digest(digests))
+            old_tasks.update(earlier.tasks)
+            new_tasks.update(application.tasks)
+            lost_arguments.update(self._lost_arguments(app, application))
+        check = CodeCheck(
+            has_ended=True,
+            targets=tuple(sorted(targets.items())),
+            digest=digest,
+            packages=tuple((*key, each) for key, each in packages.items()),
+            lost_tasks=tuple(sorted(old_tasks - new_tasks)[:LOST_MAX]),
+            lost_arguments=tuple(sorted(lost_arguments)),
+        )
+        return check, None
+
+    def new_spec(self, release: Release, instance: Instance) -> WorkerSpec:
+        """Return the spec of an instance with a release, in the directories of that release."""
+        spec = instance.spec.over(release.after.spec)
+        return deployed_spec(spec, release.after, self._peers.here)
+
+    def _try_out(self, app: App, release: Release, instance: Instance) -> Application | None:
+        """Check everything about a worker's start that can be checked without starting it."""
+        spec = self.new_spec(release, instance)
+        application = self._known.check_for(spec)
+        if lacks := self._machine.lacks(spec.python, spec.workdir):
+            raise Conflict(lacks)
+        check_options(spec, application)
+        if release.gate and application and release.gate not in application.tasks:
+            slip = suggestion(release.gate, application.tasks)
+            raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
+        broker = broker_of(
+            None, replace(app, spec=spec), self._default_broker, lambda *_: application
+        )
+        old = replace(app, spec=instance.spec.over(release.before.spec))
+        if broker != self._find.broker_of(old):
+            self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
+        return application
+
+    def _lost_arguments(self, app: App, application: Application) -> list[tuple[str, str]]:
+        arguments = dict(application.arguments)
+        return [
+            (limit.task, limit.per)
+            for limit in self._limits.all(app.name)
+            if limit.per and limit.per not in arguments.get(limit.task, limit.per).split()
+        ]
+
+
+def _check_restored(revision: Revision, targets: Mapping[str, str | None], digest: str) -> None:
+    """Refuse a link in place of a missing directory, unless it leads to the same code."""
+    deployed = revision.deployed or ()
+    if not digest or all(each.digest != digest for each in deployed):
+        missing = (
+            to for each in deployed for link, to in each.targets if targets.get(link, to) is None
+        )
+        raise Conflict(f"its directory {named(missing)} is gone")
+
+
+def without_secrets(text: str, release: Release, instances: Iterable[Instance] = ()) -> str:
+    """Mask and shorten an application's text for a reason, which every caller can read."""
+    for spec in {release.before.spec, release.after.spec, *(each.spec for each in instances)}:
+        text = masked_text(text, spec.secrets)
+    return text[:REASON_CHARS_MAX].replace("\0", "").encode(errors="replace").decode()

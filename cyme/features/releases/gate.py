@@ -1,0 +1,142 @@
+"""Runs the gate of a release on its first worker.
+
+A gate shows nothing about the release if the broker was down meanwhile, so it is then repeated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from uuid import uuid4
+
+import gevent
+
+from cyme.application.launch import direct_queue_of, source_of
+from cyme.application.locations import (
+    with_targets,
+)
+from cyme.application.released import released_app
+from cyme.brokers.monitor import Brokers
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.brokers.urls import settled
+from cyme.controller.applications import OWN_PYTHON, Applications
+from cyme.controller.use_cases import UseCases
+from cyme.controller.workers import WorkerCommands
+from cyme.errors import CymeError
+from cyme.features.releases.code_check import CodeChecker
+from cyme.features.releases.rules.fleet import GateRun
+from cyme.features.releases.rules.rollout import GATE_WAITS_S
+from cyme.features.sending.use_cases import Tasks
+from cyme.models.records import (
+    App,
+    Instance,
+    Release,
+)
+from cyme.models.tasks import TaskRequest, TaskState
+from cyme.reports.tasks import TaskReports
+from cyme.supervisor.interfaces import Machine
+
+#: Timeouts for a result backend to answer and for the new code to send the gate, in seconds.
+RESULT_S = 10.0
+SEND_S = 120.0
+
+#: Interval between checks of the gate, in seconds. The gate is sent again after ``AGAIN_S``,
+#: because its events are lost if the event leader dies.
+POLL_S = 0.5
+AGAIN_S = 10.0
+GATES_MAX = 3
+
+#: A failure counts after this many checks, by which the branch has noticed a broker that is down.
+CONFIRMING_POLLS = 4
+
+
+class Gate(UseCases):
+    _applications: Applications
+    _code_checker: CodeChecker
+    _task_reports: TaskReports
+    _tasks: Tasks
+    _workers: WorkerCommands
+    _brokers: Brokers
+    _gateway: TaskGateway
+    _machine: Machine
+
+    def runs(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
+        """Send the gate to a worker, and yield its progress until it has ended."""
+        spec = self._code_checker.new_spec(release, instance)
+        app = replace(app, spec=with_targets(spec, self._machine.targets_of(spec)))
+        broker, began_at = self._find.broker_of(instance), self._clock.monotonic()
+        while True:
+            view = self._brokers.view_of(broker)
+            for run in () if view.up is False else self._attempt(app, release, instance):
+                for _ in range(CONFIRMING_POLLS if run.error else 0):
+                    gevent.sleep(POLL_S)
+                if self._brokers.view_of(broker).since != view.since:
+                    break
+                yield replace(run, waits_s=self._clock.monotonic() - began_at)
+                if run.has_ended:
+                    return
+            yield GateRun(waits_s=self._clock.monotonic() - began_at)
+            gevent.sleep(POLL_S)
+
+    def _attempt(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
+        try:
+            yield from self._follow(app, release, instance)
+        except CymeError as exc:
+            yield GateRun(has_ended=True, error=f"it cannot be sent: {exc.detail}")
+
+    def _follow(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
+        ids = [self._send(app, release, instance)]
+        sent_at = free_at = self._clock.monotonic()
+        while True:
+            gevent.sleep(POLL_S)
+            states = dict(self._state(app, each) for each in ids)
+            for state, error in states.items():
+                if state.is_final:
+                    why = "" if state is TaskState.SUCCESS else error or f"it ended as {state}"
+                    yield GateRun(has_ended=True, error=why)
+                    return
+            now, has_begun = self._clock.monotonic(), TaskState.STARTED in states
+            tasks = self._workers.running_tasks(instance.name, app.name)
+            is_idle = tasks is not None and not tasks.count
+            if not (has_begun or is_idle):
+                free_at = now
+            if (is_idle or not has_begun) and now - sent_at >= AGAIN_S and len(ids) < GATES_MAX:
+                ids, sent_at = [*ids, self._send(app, release, instance)], now
+            yield GateRun(runs_s=now - free_at)
+
+    def _send(self, app: App, release: Release, instance: Instance) -> str:
+        """Send the gate to one instance. The new code sends it, as the old may lack the task."""
+        application = self._records.application(instance, released_app(self._records, instance))
+        broker = self._find.broker_of(instance)
+        url = app.spec.broker if application and application.broker else settled(broker)
+        source = source_of(replace(app.spec, broker=url), OWN_PYTHON)
+        queue = direct_queue_of(instance)
+        request = TaskRequest(
+            id=self._gateway.new_id() if source is None else str(uuid4()),
+            name=release.gate or "",
+            queue=queue.name,
+            expires=self._clock.wall() + GATE_WAITS_S,
+        )
+        if source is not None:
+            self._gateway.send_by_application(source, request, timeout_s=SEND_S)
+            return request.id
+        backend = self._applications.results_of(app)
+        self._gateway.send_task(
+            request, broker=broker, result_backend=backend, queue=queue, timeout_s=SEND_S
+        )
+        return request.id
+
+    def _state(self, app: App, task_id: str) -> tuple[TaskState, str]:
+        """Return the state and error of a gate, from its events or else from its result."""
+        state = TaskState.PENDING
+        with suppress(CymeError):
+            seen = self._task_reports.find(task_id)
+            state = TaskState(seen.state)
+            if state.is_final:
+                return state, seen.exception or ""
+        with suppress(CymeError):
+            outcome = self._tasks.outcome(app.name, task_id, timeout_s=RESULT_S)
+            if outcome.state.is_final:
+                return outcome.state, (outcome.traceback or "").strip().rpartition("\n")[2]
+        return state, ""

@@ -1,0 +1,109 @@
+"""What a release records of its code, and when the branches do not have the same.
+
+Branches are compared package by package. A package that only one of them loads, as a setting of its
+machine may cause, is no difference.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from cyme.features.releases.rules.fleet import CodeCheck
+from cyme.features.releases.rules.report import named
+from cyme.models.records import BranchId, DeployedCode, Release, ReleaseKind, Revision, Targets
+from cyme.models.releases import SAME_CODE, by_name, grouped
+
+Checks = Mapping[BranchId, CodeCheck]
+
+
+def difference(release: Release, checks: Checks) -> str:
+    """Return why a deploy must not go on with the code that the branches have; empty if it may."""
+    if release.kind is not ReleaseKind.DEPLOY or SAME_CODE in (release.waived or ()):
+        return ""
+    found: dict[tuple[str, str], dict[str, list[BranchId]]] = defaultdict(lambda: defaultdict(list))
+    for branch, check in checks.items():
+        for directory, package, digest in check.packages:
+            found[directory, package][digest].append(branch)
+    differing = [key for key, digests in found.items() if len(digests) > 1]
+    if not differing:
+        return ""
+    directory = differing[0][0]
+    sides = []
+    for digest, branches in sorted(found[differing[0]].items(), key=lambda each: each[1]):
+        target = dict(checks[branches[0]].targets).get(directory, directory)
+        sides.append(f"{digest} on {named(branches)}" + (f" ({target})" if target else ""))
+    return (
+        f"the branches have different code in {named(package for _, package in differing)}: "
+        f"{'; '.join(sides)}. Put the same code on all, or deploy with allow_different_code"
+    )
+
+
+def unmoved_links(release: Release, checks: Checks) -> list[str]:
+    """Return a warning if a link has moved on some branches and not on others."""
+    before = by_name(release.before.deployed)
+    has_moved = {
+        branch: not set(check.targets) <= set(before[branch][0])
+        for branch, check in checks.items()
+        if branch in before and any(link != target for link, target in check.targets)
+    }
+    unmoved = [branch for branch in has_moved if not has_moved[branch]]
+    if not unmoved or not any(has_moved.values()):
+        return []
+    return [f"A link has moved on other branches, but not on {named(unmoved)}."]
+
+
+def recorded(release: Release, checks: Checks) -> Release:
+    """Return a release whose new revision names the code that the branches have loaded."""
+    after = release.after
+    loaded = {
+        str(b): (each.targets, each.digest)
+        for b, each in checks.items()
+        if each.targets or each.digest
+    }
+    known = {link for each in after.deployed or () for link, _ in each.targets}
+    has_new_links = any(link not in known for targets, _ in loaded.values() for link, _ in targets)
+    is_deploy = release.kind is ReleaseKind.DEPLOY
+    if not loaded or not (is_deploy or (after.deployed and has_new_links)):
+        return release
+    before = by_name(release.before.deployed)
+    is_overwritten = any(
+        targets == before[branch][0] and before[branch][1] not in ("", digest)
+        for branch, (targets, digest) in loaded.items()
+        if branch in before
+    )
+    return replace(
+        release,
+        after=replace(after, deployed=grouped(loaded)),
+        is_in_place=release.is_in_place or is_overwritten,
+    )
+
+
+def with_restart(revision: Revision, code: DeployedCode, branch: str) -> Revision:
+    """Return a revision after an instance on a branch has followed the links to some code."""
+    restarted = by_name(revision.restarted) | by_name([code])
+    if set(code.targets) <= set(by_name(revision.deployed).get(branch, ((), ""))[0]):
+        del restarted[code.names[0]]  # the links lead to the deployed code again
+    return replace(revision, restarted=grouped(restarted) or None)
+
+
+def after_restarts(revision: Revision, owners: Iterable[tuple[str, str]]) -> Revision | None:
+    """Return the revision that restarts have deployed, once all instances have the same code.
+
+    Args:
+        owners: The name and the branch of each enabled instance.
+    """
+    restarted = by_name(revision.restarted)
+    code: dict[str, tuple[Targets, str]] = {}
+    for instance, branch in owners:
+        if instance not in restarted:
+            return None
+        targets, digest = restarted[instance]
+        known, known_digest = code.get(branch, ((), ""))
+        if any(dict(known).get(link, target) != target for link, target in targets):
+            return None
+        code[branch] = tuple(sorted({*known, *targets})), digest or known_digest
+    if not code or len({digest for _, digest in code.values()} - {""}) > 1:
+        return None
+    return replace(revision, deployed=grouped(code), restarted=None, links=())

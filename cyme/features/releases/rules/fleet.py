@@ -1,0 +1,72 @@
+"""What the branches report of a release, and what the driver gathers for its next step."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from cyme.features.releases.rules.task_comparison import Comparison, TaskRun
+from cyme.models.records import BranchId, Instance, Targets
+from cyme.models.workers import WorkerProgress
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CodeCheck:
+    """Whether the new code loads on a branch."""
+
+    has_ended: bool = False
+    error: str = ""
+    took_s: float = 0.0  # so far, if it has not ended
+    targets: Targets = ()  # the directories that it was loaded from
+    digest: str = ""  # of the app's own code
+    #: For each package that was loaded: the directory that names its code, its name, its digest.
+    packages: tuple[tuple[str, str, str], ...] = ()
+    lost_tasks: tuple[str, ...] = ()  # the earlier code has them, and the new code does not
+    lost_arguments: tuple[tuple[str, str], ...] = ()  # of tasks, if a limit counts by them
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GateRun:
+    """The gate of a release on the first worker."""
+
+    has_ended: bool = False
+    error: str = ""
+    waits_s: float = 0.0  # since it was sent
+    runs_s: float = 0.0  # since it began, or since nothing keeps it from beginning
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BranchReport:
+    """What a branch reports of a release."""
+
+    check: CodeCheck = CodeCheck()
+    workers: tuple[WorkerProgress, ...] = ()
+    gate: GateRun = GateRun()
+    knows_groups: bool = False  # an earlier Cyme gives a release only to the first worker
+    #: Since when a broker of its workers answers again, in seconds, if it was down during the
+    #: release. It is 0 while the broker is down.
+    broker_back_s: float | None = None
+    finishing: tuple[TaskRun, ...] = ()  # the tasks of its earlier workers
+    waits_for: str = ""  # as in ``Release``
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Fleet:
+    """The enabled instances of an app, and what the driving branch has heard of them."""
+
+    driver: BranchId
+    instances: Sequence[Instance]  # sorted by name
+    reports: Mapping[BranchId, BranchReport]
+    silent: frozenset[BranchId] = frozenset()  # owners that are present and did not answer
+    older: frozenset[BranchId] = frozenset()  # owners that know no releases
+    tasks: Comparison = field(default_factory=Comparison)
+    #: The group of each instance, also of a stopped one, in words: its queues, and its own pool.
+    groups: Mapping[str, str] = field(default_factory=dict)
+    warnings: tuple[str, ...] = ()  # about what refers to tasks that the new code lacks
+
+    @property
+    def checks(self) -> dict[BranchId, CodeCheck]:
+        return {branch: report.check for branch, report in sorted(self.reports.items())}
+
+    def is_away(self, branch: BranchId) -> bool:
+        return branch not in self.reports and branch not in self.silent | self.older

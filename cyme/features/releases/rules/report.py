@@ -1,0 +1,93 @@
+"""The words in which a release reports what it has tried, and what it has not."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+
+from cyme.features.releases.rules.fleet import Fleet
+from cyme.features.releases.rules.task_comparison import Tally
+from cyme.models.names import is_stand_in
+from cyme.models.records import Release, ReleaseKind
+from cyme.models.releases import COMPARISON
+
+#: A reason names at most this many instances, branches or tasks in one list.
+NAMED_MAX = 5
+#: It describes the trial of at most this many workers.
+DESCRIBED_MAX = 20
+
+
+def named(names: Iterable[str]) -> str:
+    every = list(dict.fromkeys(names))
+    more = len(every) - NAMED_MAX
+    return ", ".join(every[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
+    """Return what the workers on trial have shown, and which groups had no trial."""
+    stand_ins = {each.name for each in fleet.instances if is_stand_in(each.name, each.queues)}
+    groups = {name: fleet.groups.get(name, "") for name in tried}
+    has_groups = release.kind is ReleaseKind.DEPLOY and len(set(fleet.groups.values())) > 1
+    notes = []
+    for name in tried[:DESCRIBED_MAX]:
+        who = f"{name} ({groups[name]})" if has_groups else name
+        if name in stand_ins:
+            notes.append(f"{who} answers, and takes no task because it only stands in")
+        else:
+            notes.append(f"{who} {_tasks_of(fleet.tasks.of(name), release)}")
+    if len(tried) > DESCRIBED_MAX:
+        notes.append(f"workers of {len(tried) - DESCRIBED_MAX} more groups passed")
+    if release.gate is not None:
+        notes.insert(1, f"it passed the gate {release.gate}")
+    if (
+        untried := sorted(set(fleet.groups.values()).difference(groups.values()))
+        if has_groups
+        else ()
+    ):
+        notes.append(f"no worker of {named(untried)} could be tried")
+    if COMPARISON in (release.waived or ()):
+        notes.append("the tasks were not compared with those of the earlier code")
+    return "; ".join(notes)
+
+
+def _tasks_of(tasks: Tally, release: Release) -> str:
+    if tasks.ended:
+        noun = "task" if tasks.ended == 1 else "tasks"
+        excused = f" ({tasks.excused} as with the earlier code)" if tasks.excused else ""
+        awaited = f", but no {named(tasks.awaited)}" if tasks.awaited else ""
+        return f"ran {tasks.ended} {noun}, of which {tasks.failed} failed{excused}{awaited}"
+    if tasks.running:
+        return f"answers, but none of its {tasks.running} tasks ended during the check"
+    is_deploy = release.kind is ReleaseKind.DEPLOY
+    return "answers, but received no task during the check" if is_deploy else "answers"
+
+
+def untried(release: Release, fleet: Fleet) -> str:
+    """Return the verdict of a release that no worker has run."""
+    gate = f", so the gate {release.gate} did not run" if release.gate else ""
+    has_loaded = any(each.digest for each in fleet.checks.values())
+    return f"{'the code loads, but ' if has_loaded else ''}no worker was running to try it on{gate}"
+
+
+def unchecked(release: Release, away: Collection[str], older: Collection[str]) -> list[str]:
+    """Return a note for each kind of instance that a finished release has not checked."""
+    notes = []
+    if release.excused:
+        notes.append(f"{named(release.excused)} had failed before, and went unchecked")
+    if older:
+        how = (
+            "restart those instances to load the new code"
+            if release.before.code != release.after.code
+            else "those instances restart without checks"
+        )
+        notes.append(f"the branches of {named(older)} run an earlier Cyme: {how}")
+    return notes + absentees(away)
+
+
+def absentees(away: Collection[str]) -> list[str]:
+    return [f"the branches of {named(away)} are away, and will follow later"] if away else []
+
+
+def after_rollback(release: Release) -> str:
+    """Return the cause of an automatic rollback, after what matters first: that it has worked."""
+    what = "settings apply" if release.kind is ReleaseKind.CHANGE else "code runs"
+    return f"the earlier {what} again: {release.reason}"

@@ -1,0 +1,149 @@
+"""Instances that try a deploy for groups which have no worker, as in an app that is scaled to zero.
+
+A stand-in copies a stopped instance, or the defaults of its app. It consumes only from its direct
+queue, so it runs the gate and no other task. The driver deletes it when the trial is over.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+
+from cyme.controller.branches import Branches
+from cyme.controller.instances import Instances
+from cyme.controller.use_cases import UseCases
+from cyme.errors import CymeError, NotSupported
+from cyme.features.releases.groups import enabled, group_of
+from cyme.models.access import Caller, Role
+from cyme.models.names import direct_queue, is_stand_in, stand_in_name
+from cyme.models.records import (
+    App,
+    Instance,
+    QueueName,
+    Release,
+    ReleaseState,
+    WorkerSpec,
+)
+from cyme.models.scaling import SCALING
+from cyme.models.worker_options import own_without_beat
+from cyme.peers.remote import remote
+
+RELEASE = Caller(Role.ADMIN, "a release")
+
+#: A release has at most this many stand-ins.
+STAND_INS_MAX = 10
+
+#: Timeout for creating or deleting one, in seconds.
+WRITE_S = 10.0
+
+
+class StandIns(UseCases):
+    _branches: Branches
+    _instances: Instances
+
+    def needed(self, app: App, *, has_gate: bool) -> tuple[str, ...]:
+        """Return the names of the stand-ins for a deploy.
+
+        A user who has stopped the workers of an app gets none, unless the deploy has a gate.
+        """
+        records, groups = self._records, self.groups(app)
+        instances = [each for each in records.instances_of(app.name) if not _stands_in(each)]
+        working = {groups[each.name] for each in enabled(app, instances)}
+        stopped = {
+            groups[each.name]: str(each.name)
+            for each in instances
+            if groups[each.name] not in working
+        }
+        models = sorted(stopped.values()) or ([] if working else [app.name])
+        is_scaled = bool(records.policies_of(app.name, SCALING))
+        is_at_zero = not working and (has_gate or (not instances and records.had_instances(app)))
+        if app.spec.is_enabled is False or not (is_scaled or is_at_zero):
+            return ()
+        names = map(stand_in_name, models[: STAND_INS_MAX if is_scaled else 1])
+        return tuple(
+            name
+            for name in names
+            if (taken := records.instance(name)) is None
+            or (taken.app == app.name and _stands_in(taken))
+        )
+
+    def groups(self, app: App) -> dict[str, str]:
+        """Return the group of each instance of an app. A stand-in is in the group of its model."""
+        instances = self._records.instances_of(app.name)
+        groups = {
+            str(each.name): group_of(each, self._find.queues_consumed(each)) for each in instances
+        }
+        of_models = {stand_in_name(name): group for name, group in groups.items()}
+        return {name: of_models.get(name, group) for name, group in groups.items()}
+
+    def of(self, app: str) -> list[Instance]:
+        return [each for each in self._records.instances_of(app) if _stands_in(each)]
+
+    def follow(self, app: App, release: Release) -> None:
+        """Create the stand-ins that a release needs now, and delete all others."""
+        is_tried = release.state in (ReleaseState.CHECKING, ReleaseState.FIRST)
+        needed = (release.trial or ()) if is_tried else ()
+        for each in self.of(app.name):
+            if each.name not in needed:
+                with suppress(CymeError):  # the next step tries again
+                    self._instances.delete(
+                        each.name, app.name, force=True, caller=RELEASE, timeout_s=WRITE_S
+                    )
+        for name in needed if release.state is ReleaseState.CHECKING else ():
+            if self._records.instance(name) is None:
+                self._create(app, release, name)
+
+    def _create(self, app: App, release: Release, name: str) -> None:
+        instances = self._records.instances_of(app.name)
+        model = next((each for each in instances if stand_in_name(each.name) == name), None)
+        spec = replace(model.spec if model else WorkerSpec(), is_enabled=None)
+        spec = replace(
+            spec, arguments=own_without_beat(spec.arguments, release.after.spec.arguments)
+        )
+        # The code has to be where the stopped instance will start.
+        home = [model.owner] if model and not self._peers.is_absent(model.owner) else []
+        older: list[str] = []
+        while True:  # placing raises when no branch is left
+            branch = (
+                home.pop()
+                if home
+                else self._branches.place(
+                    name, spec.over(release.after.spec), wanted=None, without=older
+                )
+            )
+            try:
+                instance = self._peers.ask(
+                    branch,
+                    self.create_stand_in_here,
+                    app=app,
+                    release=release,
+                    name=name,
+                    spec=spec,
+                    timeout_s=WRITE_S,
+                )
+            except NotSupported:
+                older.append(branch)
+            else:
+                self._owners.merge([instance])
+                return
+
+    @remote(writes=True)
+    def create_stand_in_here(
+        self, app: App, release: Release, name: str, spec: WorkerSpec, *, timeout_s: float
+    ) -> Instance:
+        deadline = self._deadlines.after(timeout_s)
+        self._owners.merge([app, release])  # so that its worker starts with the release
+        with self._writes.holding("instance", app.name, name, deadline):
+            if (known := self._records.instance(name)) is not None:
+                return known
+            blank = self._instances.new_instance(app.name, name)
+            instance = replace(blank, spec=spec, queues=(QueueName(direct_queue(name)),))
+            with self._branches.room_for(name):
+                self._writes.commit([instance], deadline)
+        action = f"created for the trial of release {release.number}"
+        self._journal.record("instance.created", action, app=app.name, instance=name, by=release.by)
+        return instance
+
+
+def _stands_in(instance: Instance) -> bool:
+    return is_stand_in(instance.name, instance.queues)
