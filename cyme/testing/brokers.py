@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+from cyme.brokers.monitor import BrokerView
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import ProcessState, Report, RunningTasks
@@ -21,6 +22,8 @@ class FakeControls:
 
     Attributes:
         down: URLs of brokers that are down.
+        changed_at: When the brokers last went down or came back.
+        revived_s: For how long they have been back, if they were down.
         refused: Names of queues whose declaration brokers and workers refuse, and why.
         deadly: Names of queues that kill a worker when it starts to consume from them.
         calls: Every call to a broker: its name and its arguments.
@@ -31,6 +34,8 @@ class FakeControls:
     def __init__(self, workers: FakeWorkers, *others: FakeWorkers) -> None:
         self.workers = (workers, *others)
         self.down: set[str] = set()
+        self.changed_at = 0.0
+        self.revived_s: float | None = None
         self.refused: dict[str, str] = {}
         self.deadly: set[str] = set()
         self.calls: list[tuple[str, ...]] = []
@@ -39,6 +44,13 @@ class FakeControls:
 
     def control(self, broker: Broker) -> FakeControl:
         return FakeControl(self, broker)
+
+    def view_of(self, broker: Broker) -> BrokerView:
+        is_up = broker.url not in self.down
+        return BrokerView(is_up, since=self.changed_at, revived=bool(self.changed_at))
+
+    def back_s(self, broker: Broker) -> float | None:
+        return self.revived_s if broker.url not in self.down else None
 
     def calls_of(self, name: str) -> list[tuple[str, ...]]:
         """Return the calls of one name, in order."""

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.releases.writer import KEPT_MAX
+from cyme.monitoring.task_filter import WorkerLocation, matcher
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.urls import MASK
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
@@ -117,30 +118,82 @@ def test_a_rollback_undoes_the_last_release_that_is_done(shop):
     assert shop.get("/shop/")["workdir"] == "/srv/42"
 
 
-def test_tasks_of_earlier_workers_count_on_neither_side(shop, monkeypatch):
-    """Both instances still have a worker of a rejected release, which fails its tasks."""
-    now, supervisor = shop.branch.clock.wall(), shop.branch.supervisor
+@pytest.fixture
+def fail(shop, monkeypatch):
+    """Return a function that fails five tasks on an instance."""
+    clock, supervisor, tasks = shop.branch.clock, shop.branch.supervisor, []
     progress = supervisor.progress
-    supervisor.progress = lambda name: replace(progress(name), started_at=now, up_s=5.0)
-    tasks = []
+    shop.started_at = clock.wall()
+    supervisor.progress = lambda name: replace(progress(name), started_at=shop.started_at, up_s=5.0)
 
-    def fail(instance, started_at):
-        for _ in range(5):
-            ended = {"state": "FAILURE", "exception": "KeyError()", "started_at": started_at}
-            tasks.append(TaskSighting(uuid=str(len(tasks)), name="pay", instance=instance, **ended))
+    def fail(instance, exception="KeyError()"):
+        clock.advance(2.0)
+        ended = {
+            "state": "FAILURE",
+            "exception": exception,
+            "at": clock.wall(),
+            "instance": instance,
+        }
+        tasks.extend(TaskSighting(uuid=f"{len(tasks)}-{n}", name="pay", **ended) for n in range(5))
+        clock.advance(2.0)
 
     def recent(wanted, timeout_s):
-        return [each for each in tasks if each.instance in (wanted.instances or ())]
+        locate = lambda worker: WorkerLocation(instance=worker, app="shop")  # noqa: E731
+        seen = (replace(each, worker=each.instance) for each in tasks)
+        return list(filter(matcher(wanted, locate), seen))
 
     monkeypatch.setattr(shop.branch.service.task_reports, "recent", recent)
-    fail("w1", now - 1)
-    fail("w2", now - 1)
-    shop.ask("POST", "/shop/releases/", workdir="/srv/43")
-    assert shop.steps() == ["first"]
-    fail("w1", now + 1)
+    return fail
+
+
+def begin(shop, **body):
     shop.branch.clock.advance(2.0)
-    assert shop.steps() == ["reverting", "reverted"]
-    assert shop.get("/shop/releases/1/")["reason"].startswith("release 1 failed 5 of 5 pay")
+    shop.started_at = shop.branch.clock.wall()
+    shop.ask("POST", "/shop/releases/", workdir="/srv/43", **body)
+    assert shop.steps() == ["first"]
+
+
+def test_failures_of_a_rejected_release_do_not_excuse_the_next(shop, fail):
+    """The messages were refused, so the tasks have no start."""
+    for number in (1, 2):
+        begin(shop)
+        fail("w1")
+        assert shop.steps() == ["reverting", "reverted"]
+        assert shop.get(f"/shop/releases/{number}/")["reason"].startswith(
+            f"the earlier code runs again: release {number} failed 5 of 5 pay"
+        )
+
+
+def test_an_outage_just_before_is_not_blamed_on_the_release(shop, fail):
+    fail("w1", "OperationalError('no database')")
+    begin(shop)
+    fail("w1", "OperationalError('still none')")
+    assert shop.steps() == ["first"]
+
+
+def test_failures_while_the_broker_was_down_do_not_count(shop, fail):
+    begin(shop)
+    fail("w1")
+    shop.branch.controls.revived_s = 1.0
+    assert shop.steps() == ["first"]
+
+
+def test_a_deploy_can_skip_the_comparison(shop, fail):
+    begin(shop, skip_comparison=True)
+    fail("w1")
+    assert shop.steps() == ["first"]
+
+
+def test_a_bare_rollback_after_a_failed_release_undoes_nothing(shop, fail):
+    shop.ask("POST", "/shop/releases/", pool="threads", watch=0)
+    shop.steps()
+    begin(shop)
+    fail("w1")
+    shop.steps()
+    reply = shop.ask("POST", "/shop/rollback/")
+    assert (reply.status_code, reply.json["number"], reply.json["state"]) == (200, 2, "reverted")
+    assert shop.get("/shop/")["pool"] == "threads"
+    assert shop.ask("POST", "/shop/rollback/", release=1).json["undoes"] == 1
 
 
 def test_a_new_release_ends_the_open_one(shop):

@@ -291,7 +291,10 @@ def test_a_file_is_taken_up_by_a_release_and_then_instance_by_instance(cli, file
 def test_a_file_is_taken_up_no_further_than_it_works(cli, branch, workers, failing, code):
     workers.failing.add(failing)
     printed = cli("apply -f fleet.toml --rolling", code=code).err.splitlines()
-    assert f"reverted: release 1 failed on {failing}: no such pool" in printed
+    assert (
+        f"reverted: the earlier code runs again: release 1 failed on {failing}: no such pool"
+        in printed
+    )
     assert printed[-5:] == [
         "The app is not changed.", "0 of 3 changes are made.", "not made: update app shop",
         "not made: create queue shop/mails", "not made: update instance shop/w3",

@@ -83,6 +83,7 @@ specs = every(rows.SPEC, broker=st.none() | st.builds(Broker, texts))
 apps, queues, schedules, instances, status_updates = map(
     every, (rows.APP, rows.QUEUE, rows.SCHEDULE, rows.INSTANCE, rows.STATUS_UPDATE)
 )
+every(rows.CODE)
 every(rows.REVISION)
 releases = every(rows.RELEASE)
 policies = every(rows.POLICY)

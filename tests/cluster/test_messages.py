@@ -84,10 +84,12 @@ ORDER = {
     "Release": (
         "app name kind by before after app_created_at app_stamp is_declared undoes gate at_a_time "
         "watch_s start_timeout_s state reason is_in_place first reached excused tried has_passed "
-        "taken_back_by hung stamp version created_at updated_at deleted"
+        "taken_back_by hung stamp version created_at updated_at deleted trial waived "
+        "warnings waits_for"
     ),
     "Policy": "app name content app_created_at stamp version created_at updated_at deleted",
-    "Revision": "spec code links",
+    "Revision": "spec code links deployed restarted",
+    "DeployedCode": "names targets digest",
     "StatusUpdate": "instance branch epoch boot seq state reason pids restarts since change",
     "Statement": "branch boot incarnation state by profile",
     "Profile": (
@@ -105,7 +107,7 @@ ORDER = {
 
 def test_the_order_of_fields_on_the_wire_is_for_ever():
     rows = [*messages.MESSAGES.values(), *messages.LETTERS.values()]
-    rows += [messages.PROFILE, messages.SPEC, messages.REVISION, messages.STAMP]
+    rows += [messages.PROFILE, messages.SPEC, messages.REVISION, messages.CODE, messages.STAMP]
     assert {row.cls.__name__: " ".join(row.names) for row in rows} == ORDER
 
 

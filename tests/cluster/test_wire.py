@@ -22,8 +22,8 @@ from cyme.cluster.protocol.messages import ITEMS_MAX, Hello
 from cyme.cluster.protocol.sync import ITEM_BYTES_MAX, ITEMS_BYTES_MAX
 from cyme.controller.queues import QUEUES_PAUSED_MAX
 from cyme.errors import ProtocolError, TooLarge
-from cyme.features.releases.facts import ERROR_CHARS_MAX
-from cyme.features.releases.rules.rollout import EXCUSED_MAX
+from cyme.features.releases.code_check import REASON_CHARS_MAX
+from cyme.features.releases.rules.rollout import EXCUSED_MAX, TRIAL_MAX
 from cyme.features.schedules.rules.changes import (
     ARGUMENTS_CHARS_MAX as SCHEDULE_ARGUMENTS_CHARS_MAX,
 )
@@ -228,8 +228,9 @@ def test_the_largest_record_that_the_api_takes_is_taken_and_synced(letter):
         known.release(),
         before=revision,
         after=revision,
-        reason=letter * ERROR_CHARS_MAX,
+        reason=letter * REASON_CHARS_MAX,
         excused=(instance.name,) * EXCUSED_MAX,
+        trial=(instance.name,) * TRIAL_MAX,
     )
     for item in (instance, app, queue, schedule, release):
         assert read(items(item)) == items(item)

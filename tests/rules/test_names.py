@@ -5,7 +5,14 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cyme.errors import InvalidRequest
-from cyme.models.names import NAME_CHARS_MAX, check_name, direct_queue, node_name
+from cyme.models.names import (
+    NAME_CHARS_MAX,
+    check_name,
+    direct_queue,
+    is_stand_in,
+    node_name,
+    stand_in_name,
+)
 
 
 @given(st.text() | st.from_regex(r"[A-Za-z0-9_.-]+"))
@@ -32,3 +39,10 @@ def test_some_names_are_kept_for_the_api_and_for_instances():
     ):
         with pytest.raises(InvalidRequest, match=why):
             check_name(kind, name)
+
+
+def test_a_stand_in_has_a_valid_name_and_only_its_direct_queue():
+    name = stand_in_name("w" * NAME_CHARS_MAX)
+    assert check_name("instance", name).endswith("-trial")
+    assert is_stand_in(name, (f"dq.{name}",))
+    assert not is_stand_in(name, ())

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.releases.rules import rollout
+from cyme.features.releases.rules import code, rollout
 from cyme.models import records, releases
 from cyme.models.changes import next_version
 from cyme.models.records import ReleaseState
@@ -51,7 +51,7 @@ def passes_everything(release, fleet):
     [
         (releases, "STARTED_WITH", ("workdir",), "no worker has half a release"),
         (releases, "released", follows_the_app, "one release runs at a time"),
-        (simulated, "next_step", passes_everything, "broken code stays with the first worker"),
+        (simulated, "next_step", passes_everything, "broken code stays with the trial"),
         (simulated, "next_step", never_ends, "everything settles"),
     ],
 )
@@ -95,10 +95,12 @@ def writes_with_a_fresh_stamp(app, spec, writer):
         (releases, "STARTED_WITH", ("workdir",), "no worker has half a release"),
         (releases, "LIMITS", (), "no worker keeps half a release"),
         (releases, "released", follows_the_app, "one release runs at a time"),
-        (releases, "_is_everywhere", lambda _: True, "broken code stays with the first worker"),
+        (releases, "_is_everywhere", lambda _: True, "broken code stays with the trial"),
         (releases, "_with_spec", writes_with_a_fresh_stamp, "the last request wins"),
         (records, "_progress", takes_the_last_record, "a release only moves forward"),
         (rollout, "next_step", never_ends, "everything settles"),
+        (rollout._Rollout, "_untried", lambda _: [], "broken code stays with the trial"),
+        (code, "difference", lambda *_: "", "a deploy names one code"),
     ],
 )
 def test_the_fast_scenario_finds_a_mistake(monkeypatch, module, name, mistake, rule):

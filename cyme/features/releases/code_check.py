@@ -53,8 +53,6 @@ class CodeChecker(UseCases):
 
     def check(self, app: App, release: Release) -> tuple[CodeCheck, ApplicationSource | None]:
         """Return the check of a release, and the code that does not load if there is any."""
-        every = loading(app, release, self._records.instances_of(app.name))
-        here = {each.spec: each for each in every if each.owner == self._peers.here}
         targets: dict[str, str] = {}
         packages: dict[tuple[str, str], str] = {}
         digest, old_tasks, new_tasks, lost_arguments = (
@@ -63,7 +61,7 @@ class CodeChecker(UseCases):
             set[str](),
             set[tuple[str, str]](),
         )
-        for own, instance in here.items():
+        for own in self.specs(app, release):
             spec = own.over(release.after.spec)
             deployed = deployed_targets(spec, release.after, self._peers.here)
             found = dict(self._machine.targets_of(spec)) | {
@@ -72,14 +70,15 @@ class CodeChecker(UseCases):
             targets |= found
             if not releases.affects(release, own):
                 continue
-            earlier = self._records.application(instance, app) or Application()
+            old = replace(app, spec=own.over(release.before.spec))
+            earlier = self._records.application(None, old) or Application()
             try:
-                application = self._try_out(app, release, instance) or Application()
+                application = self._try_out(old, release, own) or Application()
                 digests = package_digests(application)
                 if release.kind is ReleaseKind.ROLLBACK and None in deployed.values():
                     _check_restored(release.after, deployed, code_digest(digests))
             except CymeError as exc:
-                source = self._known.source(self.new_spec(release, instance))
+                source = self._known.source(self.new_spec(release, own))
                 failed = CodeCheck(has_ended=True, error=without_secrets(exc.detail, release))
                 return failed, source if self._known.has_failed(source) else None
             directory = next(
@@ -100,14 +99,18 @@ class CodeChecker(UseCases):
         )
         return check, None
 
-    def new_spec(self, release: Release, instance: Instance) -> WorkerSpec:
-        """Return the spec of an instance with a release, in the directories of that release."""
-        spec = instance.spec.over(release.after.spec)
-        return deployed_spec(spec, release.after, self._peers.here)
+    def specs(self, app: App, release: Release) -> frozenset[WorkerSpec]:
+        """Return the own settings of the instances for which this branch loads a release."""
+        every = loading(app, release, self._records.instances_of(app.name))
+        return frozenset(every.get(self._peers.here, ()))
 
-    def _try_out(self, app: App, release: Release, instance: Instance) -> Application | None:
+    def new_spec(self, release: Release, own: WorkerSpec) -> WorkerSpec:
+        """Return the spec of an instance with a release, in the directories of that release."""
+        return deployed_spec(own.over(release.after.spec), release.after, self._peers.here)
+
+    def _try_out(self, old: App, release: Release, own: WorkerSpec) -> Application | None:
         """Check everything about a worker's start that can be checked without starting it."""
-        spec = self.new_spec(release, instance)
+        spec = self.new_spec(release, own)
         application = self._known.check_for(spec)
         if lacks := self._machine.lacks(spec.python, spec.workdir):
             raise Conflict(lacks)
@@ -116,9 +119,8 @@ class CodeChecker(UseCases):
             slip = suggestion(release.gate, application.tasks)
             raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
         broker = broker_of(
-            None, replace(app, spec=spec), self._default_broker, lambda *_: application
+            None, replace(old, spec=spec), self._default_broker, lambda *_: application
         )
-        old = replace(app, spec=instance.spec.over(release.before.spec))
         if broker != self._find.broker_of(old):
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
         return application

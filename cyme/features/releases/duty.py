@@ -35,6 +35,7 @@ from cyme.models.records import (
 from cyme.models.releases import OPEN
 from cyme.peers.duty import Duty
 from cyme.peers.remote import remote
+from cyme.store.scaling import mark_of
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
@@ -209,7 +210,7 @@ class ReleaseDriver(UseCases):
 
     def _fleet(self, app: App, release: Release) -> Fleet:
         every = self._records.instances_of(app.name)
-        owners = {each.owner for each in loading(app, release, every)}
+        owners = loading(app, release, every)
         present = {each for each in owners if not self._peers.is_absent(each)}
         report_here = self._release_checks.release_report_here
         reports = self._peers.ask_all(
@@ -224,5 +225,8 @@ class ReleaseDriver(UseCases):
             reports=dict(reports),
             silent=frozenset(present - reports.keys() - older),
             older=older,
+            retiring=frozenset(
+                each.name for each in every if mark_of(self._records, each).is_retiring
+            ),
             groups=self._stand_ins.groups(app),
         )

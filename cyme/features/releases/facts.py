@@ -270,7 +270,7 @@ class ReleaseChecks(UseCases):
 
     def _check(self, app: App, release: Release, work: _Work) -> CodeCheck:
         now, check = self._clock.monotonic(), work.check
-        specs = frozenset(each.spec for each in self._instances(app))
+        specs = self._code_checker.specs(app, release)
         is_due = check is None or (bool(check.error) and self._is_worth_retrying(work))
         is_due |= check is not None and check.has_ended and not specs <= work.checked
         if is_due and release.state in (ReleaseState.CHECKING, ReleaseState.FAILED):

@@ -63,7 +63,7 @@ class Gate(UseCases):
 
     def runs(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
         """Send the gate to a worker, and yield its progress until it has ended."""
-        spec = self._code_checker.new_spec(release, instance)
+        spec = self._code_checker.new_spec(release, instance.spec)
         app = replace(app, spec=with_targets(spec, self._machine.targets_of(spec)))
         broker, began_at = self._find.broker_of(instance), self._clock.monotonic()
         while True:

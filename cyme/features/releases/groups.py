@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from cyme.application.launch import explicit_spec
+from cyme.models.names import is_stand_in
 from cyme.models.records import (
     App,
+    BranchId,
     Instance,
     Release,
     ReleaseKind,
+    WorkerSpec,
 )
+from cyme.models.releases import by_name
 
 
 def enabled(app: App, instances: Iterable[Instance]) -> list[Instance]:
@@ -18,9 +22,24 @@ def enabled(app: App, instances: Iterable[Instance]) -> list[Instance]:
     return [each for each in instances if explicit_spec(each, app).is_enabled is not False]
 
 
-def loading(app: App, release: Release, instances: Sequence[Instance]) -> Sequence[Instance]:
-    """Return the instances whose branches load a release: for a stopped app, the stopped ones."""
-    return enabled(app, instances) or (instances if release.kind is ReleaseKind.DEPLOY else ())
+def loading(
+    app: App, release: Release, instances: Sequence[Instance]
+) -> dict[BranchId, set[WorkerSpec]]:
+    """Return the branches that load a release, each with the own settings of its instances.
+
+    Without an enabled instance, a deploy is loaded where a worker may start later.
+    """
+    chosen = enabled(app, instances)
+    found: dict[BranchId, set[WorkerSpec]] = {}
+    if release.kind is ReleaseKind.DEPLOY and all(
+        is_stand_in(each.name, each.queues) for each in chosen
+    ):
+        chosen = list(instances)
+        if release.trial and all(is_stand_in(each.name, each.queues) for each in chosen):
+            found = {BranchId(name): {WorkerSpec()} for name in by_name(release.after.deployed)}
+    for each in chosen:
+        found.setdefault(each.owner, set()).add(each.spec)
+    return found
 
 
 def group_of(instance: Instance, queues: Iterable[str]) -> str:

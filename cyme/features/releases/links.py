@@ -15,6 +15,7 @@ from cyme.application.known import KnownApplications
 from cyme.application.locations import (
     deployed_targets,
     has_own_code,
+    named_directories,
     targets_of_worker,
     with_targets,
 )
@@ -97,7 +98,7 @@ class Links(UseCases):
         here = (self._peers.here,)
         return CodeLocations(
             links=tuple(sorted(moved)),
-            has_unmoved=not moved and bool(instances or linked),
+            has_unmoved=not moved and bool(instances or linked or not named_directories(spec)),
             running=(DeployedCode(here, tuple(sorted(running.items()))),) if running else (),
             linked=(DeployedCode(here, tuple(sorted(linked.items()))),) if linked else (),
         )

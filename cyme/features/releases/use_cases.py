@@ -16,8 +16,7 @@ from cyme.features.releases.groups import enabled, loading
 from cyme.features.releases.links import Links
 from cyme.features.releases.references import References
 from cyme.features.releases.rules import code
-from cyme.features.releases.rules.fleet import Fleet
-from cyme.features.releases.rules.report import named
+from cyme.features.releases.rules.fleet import CodeCheck, Fleet
 from cyme.features.releases.rules.rollout import next_step
 from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.writer import ReleaseWriter
@@ -125,43 +124,20 @@ class Releases(UseCases):
 
     def _previewed(self, app: App, release: Release, timeout_s: float) -> Release:
         """Return a dry run with what the branches find when they load its code."""
-        owners = {
-            each.owner for each in loading(app, release, self._records.instances_of(app.name))
-        }
+        owners = loading(app, release, self._records.instances_of(app.name))
         present = sorted(each for each in owners if not self._peers.is_absent(each))
-        check_here = self._release_checks.check_code_here
-        found = self._peers.ask_all(
-            present, check_here, app=app, release=release, timeout_s=timeout_s
-        )
-        checks = {branch: each for branch, each in sorted(found.items()) if each.has_ended}
-        faults = [
-            f"it does not load on branch {branch}: {each.error}"
-            for branch, each in checks.items()
-            if each.error
-        ]
-        fault = next(iter(faults), "") or code.difference(release, checks)
-        warnings = [f"The release would fail, because {fault.removesuffix('.')}."] if fault else []
-        if late := [
-            each
-            for each in present
-            if each not in checks and each not in found.failed_with(NotSupported)
-        ]:
-            warnings.append(
-                f"The code has not loaded on {named(late)} yet. Try again for its warnings."
-            )
-        warnings += [
-            *self._references.warnings(app, checks.values()),
-            *code.unmoved_links(release, checks),
-        ]
-        return replace(
-            release if fault else code.recorded(release, checks), warnings=tuple(warnings) or None
-        )
+        check = self._release_checks.check_code_here
+        found = self._peers.ask_all(present, check, app=app, release=release, timeout_s=timeout_s)
+        older = found.failed_with(NotSupported)
+        checks = {each: found.get(each, CodeCheck()) for each in present if each not in older}
+        return code.previewed(release, checks, self._references.warnings(app, checks.values()))
 
     def _deploy(self, app: App, release: Release, deadline: float) -> Release:
         """Start a release. Without a worker to restart or code to load, it is done at once."""
         release, app = self._release_writer.start(app, release, deadline), self._find.app(app.name)
-        instances = loading(app, release, self._records.instances_of(app.name))
-        has_code = any(each.spec.over(release.after.spec).celery_app for each in instances)
+        instances = self._records.instances_of(app.name)
+        specs = (each for some in loading(app, release, instances).values() for each in some)
+        has_code = any(each.over(release.after.spec).celery_app for each in specs)
         if release.trial or has_code or enabled(app, instances):
             return release
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})

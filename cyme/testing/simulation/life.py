@@ -32,7 +32,6 @@ from cyme.models.records import Instance, Record
 from cyme.testing.simulation.machines import SimulatedMachine
 from cyme.testing.simulation.releases import (
     SimulatedReleases,
-    broken_code_stays_with_the_first_worker,
 )
 from cyme.testing.simulation.service import Service
 from cyme.testing.simulation.supervisor import SimulatedSupervisor
@@ -238,7 +237,6 @@ class Life:
                 before, after = self.machine.disk.merge(record)
                 self.service.saw(after.stamp)
                 self.world.watch.applied(self.machine, before, after)
-                broken_code_stays_with_the_first_worker(self, after)
                 now_there.append(after)
             writing.written(now_there)
             self.supervisor.nudge()

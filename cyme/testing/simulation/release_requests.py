@@ -10,12 +10,13 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from cyme.errors import Conflict
-from cyme.features.releases.rules.fleet import BranchReport, CodeCheck
+from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, Fleet
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models import releases
 from cyme.models.changes import next_version
 from cyme.models.records import (
     App,
+    Instance,
     Record,
     Release,
     ReleaseKind,
@@ -25,17 +26,21 @@ from cyme.models.records import (
 )
 from cyme.models.releases import CodeLocations, RolloutOptions, Writer
 from cyme.models.workers import WorkerProgress
+from cyme.testing.simulation.watch import Violation
 
 #: The kinds of request. ``set-unreleased`` is a change of the app by an earlier Cyme.
 REQUESTS = ("deploy", "set", "set-unreleased", "rollback")
 
-#: How code behaves; most of it is good.
-CODE = ("good", "good", "good", "unloadable", "crashes", "fails", "hangs")
+#: How code behaves; most of it is good. ``partial`` code fails only the tasks of one group, and
+#: ``uneven`` code is not the same on the branch ``b2``.
+CODE = ("good",) * 4 + ("unloadable", "crashes", "fails", "hangs", "partial", "uneven")
+
+#: The group whose tasks partial code fails.
+FRAGILE = "reports"
 
 _OPTIONS = [
     RolloutOptions(watch_s=3.0, start_timeout_s=4.0, at_a_time=each) for each in ("1", "2", "50%")
 ]
-_LOADS = CodeCheck(has_ended=True)
 _DOES_NOT_LOAD = CodeCheck(has_ended=True, error="it does not load")
 _TASKS_SUCCEED = Comparison(has_baseline=True)
 _TASKS_FAIL = Comparison(has_baseline=True, fault="failed its tasks")
@@ -120,8 +125,21 @@ def _number_after(latest: Release | None) -> int:
 # --- code, as ``cyme.features.releases.facts`` reports it ---------------------------------------
 
 
-def check_of(release: Release) -> CodeCheck:
-    return _DOES_NOT_LOAD if behaviour_of(release.after.spec) == "unloadable" else _LOADS
+def groups_of(instances: Iterable[Instance]) -> dict[str, str]:
+    """Return the group of each instance. The names alternate between two groups."""
+    return {each.name: _group_of(each.name) for each in instances}
+
+
+def _group_of(instance: str) -> str:
+    return FRAGILE if ord(instance[-1]) % 2 else "mails"
+
+
+def report_of(release: Release, branch: str, workers: Iterable[WorkerProgress]) -> BranchReport:
+    spec, check = release.after.spec, _DOES_NOT_LOAD
+    if behaviour_of(spec) != "unloadable":
+        digest = "other" if (behaviour_of(spec), branch) == ("uneven", "b2") else tag_of(spec)
+        check = CodeCheck(has_ended=True, digest=digest, packages=(("", "shop", digest),))
+    return BranchReport(check=check, workers=tuple(workers), knows_groups=True)
 
 
 def progress_of(release: Release, instance: str, spec: WorkerSpec, age_s: float) -> WorkerProgress:
@@ -138,9 +156,30 @@ def progress_of(release: Release, instance: str, spec: WorkerSpec, age_s: float)
 
 
 def comparison_of(release: Release, reports: Iterable[BranchReport]) -> Comparison:
-    fails = behaviour_of(release.after.spec) == "fails" and any(
-        worker.is_current and releases.is_admitted(release, worker.instance)
+    behaviour = behaviour_of(release.after.spec)
+    fails = any(
+        behaviour == "fails" or (behaviour == "partial" and _group_of(worker.instance) == FRAGILE)
         for report in reports
         for worker in report.workers
+        if worker.is_current and releases.is_admitted(release, worker.instance)
     )
     return _TASKS_FAIL if fails else _TASKS_SUCCEED
+
+
+# --- laws of a step -------------------------------------------------------------------------------
+
+
+def check_step(release: Release, fleet: Fleet, step: Release) -> None:
+    """Raise ``Violation`` if a deploy goes on with less evidence than its driver could get."""
+    if release.kind is not ReleaseKind.DEPLOY:
+        return
+    if release.state is ReleaseState.CHECKING and step.state is ReleaseState.FIRST:
+        loaded = {branch: report.check.digest for branch, report in fleet.reports.items()}
+        named = {name: each.digest for each in step.after.deployed or () for name in each.names}
+        if named != loaded or len(set(loaded.values())) > 1:
+            raise Violation("a deploy names one code", f"{loaded} gave {step}")
+    if step.has_passed and not release.has_passed:
+        there = (each.name for each in fleet.instances if each.owner in fleet.reports)
+        untried = set(map(_group_of, there)).difference(map(_group_of, releases.on_trial(step)))
+        if untried or behaviour_of(release.after.spec) in ("crashes", "fails", "hangs"):
+            raise Violation("broken code stays with the trial", f"{untried} in {step}")

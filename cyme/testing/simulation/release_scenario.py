@@ -40,9 +40,11 @@ from cyme.testing.simulation.release_requests import (
     CODE,
     REQUESTS,
     behaviour_of,
-    check_of,
+    check_step,
     comparison_of,
+    groups_of,
     progress_of,
+    report_of,
     requested,
     spec_of,
     started_again,
@@ -267,18 +269,19 @@ class ReleaseScenario:
             return
         if tag not in (tag_of(release.before.spec), tag_of(release.after.spec)):
             raise Violation("one release runs at a time", f"{name} runs {tag} under {release}")
-        if tag in self._deployed and behaviour_of(spec) != "good":
+        # Other broken code may pass while the branch that would show its fault is away.
+        if tag in self._deployed and behaviour_of(spec) not in ("good", "partial", "uneven"):
             is_on_trial = release.kind is ReleaseKind.DEPLOY and release.after.spec.workdir == tag
-            if not (is_on_trial and name == release.first and release.state in OPEN):
+            if not (is_on_trial and name in releases.on_trial(release) and release.state in OPEN):
                 what = f"{name} runs {tag} under {release}"
-                raise Violation("broken code stays with the first worker", what)
+                raise Violation("broken code stays with the trial", what)
 
     def _report(self, branch: _Branch, release: Release) -> BranchReport:
         workers = tuple(
             progress_of(release, name, spec, self._now - started_at)
             for name, (spec, started_at) in branch.workers.items()
         )
-        return BranchReport(check=check_of(release), workers=workers)
+        return report_of(release, branch.branch_id, workers)
 
     # --- driving, as ``cyme.features.releases.duty`` does --------------------------------------
 
@@ -317,6 +320,7 @@ class ReleaseScenario:
             if rollout.is_loaded(fleet):
                 self._write(branch, started_again(app, release, self._writer(branch)))
         elif (step := rollout.next_step(release, fleet)) is not release and step != release:
+            check_step(release, fleet, step)
             self._write(branch, releases.stepping(app, release, step, self._writer(branch)))
 
     def _catch_up(self, branch: _Branch) -> None:
@@ -345,6 +349,7 @@ class ReleaseScenario:
             reports=reports,
             silent=frozenset(silent),
             tasks=comparison_of(release, reports.values()),
+            groups=groups_of(branch.known_instances),
         )
 
     # --- the end ----------------------------------------------------------------------------------

@@ -10,16 +10,17 @@ from cyme.features.releases.rules.rollout import is_loaded, next_step
 from cyme.models import releases
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.member import PRESENT
-from cyme.models.records import App, BranchId, Record, Release, ReleaseKind, WorkerSpec
+from cyme.models.records import App, BranchId, Record, Release, WorkerSpec
 from cyme.models.releases import OPEN, Writer
 from cyme.peers.ranking import ranking
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
 from cyme.testing.simulation.release_requests import (
     CODE,
-    behaviour_of,
-    check_of,
+    check_step,
     comparison_of,
+    groups_of,
     progress_of,
+    report_of,
     requested,
     spec_of,
     started_again,
@@ -109,6 +110,7 @@ class SimulatedReleases:
             if was_overtaken if self._was_overtaken else is_loaded(fleet):
                 self._write(started_again(app, release, self._writer()))
         elif (step := next_step(release, fleet)) != release:
+            check_step(release, fleet, step)
             self._write(releases.stepping(app, release, step, self._writer()))
 
     def _reached(self, branch: str) -> Life | None:
@@ -146,6 +148,7 @@ class SimulatedReleases:
             reports=reports,
             silent=frozenset(present - reports.keys()),
             tasks=comparison_of(release, reports.values()),
+            groups=groups_of(instances),
         )
 
     def report(self, release: Release) -> BranchReport:
@@ -155,7 +158,7 @@ class SimulatedReleases:
             for each in self._world.broker.on(self._life.name)
             if each.phase is Phase.RUNNING
         )
-        return BranchReport(check=check_of(release), workers=workers)
+        return report_of(release, self._life.machine.branch, workers)
 
 
 # --- invariants -----------------------------------------------------------------------------------
@@ -179,13 +182,6 @@ def one_release_runs_at_a_time(life: Life) -> None:
         if tag_of(worker.spec) not in allowed:
             what = f"{life.name} follows release {release.number} of {allowed}, and runs {worker}"
             raise Violation("one release runs at a time", what)
-
-
-def broken_code_stays_with_the_first_worker(life: Life, record: Record) -> None:
-    if not isinstance(record, Release) or record.kind is not ReleaseKind.DEPLOY:
-        return
-    if record.has_passed and behaviour_of(record.after.spec) != "good":
-        raise Violation("broken code stays with the first worker", f"{life.name} has {record}")
 
 
 def releases_end_on_all_workers(world: World) -> Iterator[str]:

@@ -53,6 +53,11 @@ def test_every_kind_has_its_patience():
     assert DELAYS.keys() == set(AlertKind)
 
 
+def test_a_condition_that_has_not_fired_yet_is_not_open(looking):
+    looking.none_for(1, FAILED)
+    assert not looking.book.is_open(FAILED)
+
+
 def test_trouble_is_reported_once_and_once_when_it_is_over(looking):
     ((began, alert),) = looking.see(DISABLED, since=WALL - 5)
     assert began == "firing"

@@ -4,11 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.features.releases.rules import report, rollout
 from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, Fleet, GateRun
 from cyme.features.releases.rules.rollout import next_step, stranded
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.records import Instance, ReleaseKind, ReleaseState, WorkerSpec
-from cyme.models.releases import EVERYONE
+from cyme.models.releases import COMPARISON, EVERYONE, going_back, is_admitted
 from cyme.models.workers import WorkerProgress
 from tests.rules.releases.samples import NEW, OLD, change, deploy
 
@@ -83,6 +84,7 @@ def test_code_that_hangs_while_it_loads_fails_a_deploy_and_only_delays_a_change(
         ({"older": {"b2"}}, "w1"),
         ({"own": {"w2": OLD, "w1": NEW}}, "w3"),
         ({"w2": {"is_failing": True}}, "w1"),
+        ({"retiring": {"w2"}}, "w1"),
         (dict.fromkeys(OWNERS, {"is_failing": True}), "w2"),  # noqa: RUF024 - only read
     ],
 )
@@ -288,3 +290,146 @@ def test_the_end_reports_that_a_pinned_instance_has_no_worker():
     pinned = [replace(each, pinned=True) for each in without_b2.instances]
     step = next_step(deploy(state=REVERTING, tried=("w2",)), replace(without_b2, instances=pinned))
     assert step.reason.endswith("w2 is pinned, and has no worker until its branch returns")
+
+
+# --- groups ---------------------------------------------------------------------------------------
+
+GROUPS = {"w1": "mails", "w2": "mails", "w3": "reports"}
+
+
+def test_one_worker_of_each_group_joins_the_first_once_that_answers():
+    assert waits(first(), groups=GROUPS, w2={**UP, "up_s": 1.0})
+    assert waits(first(gate="g"), groups=GROUPS)
+    assert waits(first(), groups=GROUPS, silent={"b1"})
+    step = next_step(first(), fleet(groups=GROUPS, w2={**UP, "up_s": 3.0}))
+    assert (step.state, step.trial) == (FIRST, ("w3",))
+    assert [name for name in OWNERS if is_admitted(step, name)] == ["w2", "w3"]
+    assert not is_admitted(going_back(step, "why"), "w3")
+    assert next_step(change(state=FIRST, first="w2")[1], fleet(groups=GROUPS)).trial is None
+
+
+def test_the_last_group_is_watched_like_the_first():
+    release = first(trial=("w3",))
+    assert waits(release, groups=GROUPS, tasks=BUSY, w3={**UP, "up_s": 119.0})
+    assert waits(release, groups=GROUPS, tasks=BUSY, w3={})
+    assert next_step(release, fleet(groups=GROUPS, w3={"failures": 1})).state is REVERTING
+    assert next_step(release, fleet(groups=GROUPS, tasks=BUSY)).reason == (
+        "w2 (mails) ran 20 tasks, of which 1 failed; "
+        "w3 (reports) answers, but received no task during the check"
+    )
+
+
+def test_only_so_many_groups_are_watched_at_a_time(monkeypatch):
+    monkeypatch.setattr(rollout, "WATCHED_MAX", 2)
+    monkeypatch.setattr(report, "DESCRIBED_MAX", 2)
+    groups, young = {name: name for name in OWNERS}, {**UP, "up_s": 5.0}
+    release = next_step(first(), fleet(groups=groups, w2=young))
+    assert release.trial == ("w1",)
+    assert waits(release, groups=groups, w1=young, w2=young)
+    release = next_step(release, fleet(groups=groups, w1=young))
+    assert release.trial == ("w1", "w3")
+    assert next_step(release, fleet(groups=groups)).reason.endswith("of 1 more groups passed")
+
+
+@pytest.mark.parametrize(
+    ("fields", "how"),
+    [({"excused": ("w3",)}, {}), ({}, {"without": ["b1"]}), ({}, {"without_groups": ["b1"]})],
+)
+def test_the_verdict_names_a_group_that_could_not_be_tried(fields, how):
+    step = next_step(first(**fields), fleet(groups=GROUPS, **how))
+    assert step.reason.endswith("no worker of reports could be tried")
+
+
+def test_the_end_names_the_instances_that_had_failed_before():
+    done = next_step(deploy(state=RUNNING, reached=EVERYONE, excused=("w3",)), fleet())
+    assert done.reason.endswith("w3 had failed before, and went unchecked")
+
+
+def test_a_stand_in_is_never_excused_and_waits_for_no_task():
+    name = "w1-trial"
+    instance = Instance(
+        name=name, app="shop", home="b1", owner="b1", spec=WorkerSpec(), queues=(f"dq.{name}",)
+    )
+
+    def alone(**progress):
+        worker = WorkerProgress(instance=name, **progress)
+        reports = {"b1": BranchReport(check=LOADED, workers=(worker,))}
+        return Fleet(driver="b1", instances=[instance], reports=reports)
+
+    release = next_step(deploy(trial=(name,)), alone(is_failing=True))
+    assert (release.first, release.excused) == (name, ())
+    assert next_step(release, alone(is_current=True, up_s=9.0)) == release
+    assert "only stands in" in next_step(release, alone(is_current=True, up_s=10.0)).reason
+
+
+def test_a_stopped_app_reports_what_was_not_tried():
+    reports = {"b1": BranchReport(check=replace(LOADED, digest="abc"))}
+    done = next_step(deploy(gate="g"), Fleet(driver="b1", instances=[], reports=reports))
+    assert (
+        done.reason
+        == "the code loads, but no worker was running to try it on, so the gate g did not run"
+    )
+
+
+# --- what counts against a release ----------------------------------------------------------------
+
+
+def test_a_worker_is_watched_until_its_usual_tasks_have_come():
+    tasks = ran(20, failed=2, excused=2, awaited=("report",))
+    assert waits(first(), tasks=tasks, w2={**UP, "up_s": 119.0})
+    assert next_step(first(), fleet(tasks=tasks)).reason == (
+        "w2 ran 20 tasks, of which 2 failed (2 as with the earlier code), but no report"
+    )
+
+
+def test_a_task_that_has_only_failed_keeps_the_release_waiting_and_then_fails_it():
+    doubtful = replace(BUSY, doubt="failed 1 of 1 report")
+    due = replace(doubtful, is_doubt_due=True)
+    assert waits(first(), tasks=doubtful)
+    assert waits(first(), tasks=due, w2={**UP, "up_s": 119.0})
+    assert next_step(first(), fleet(tasks=due)).reason == "release 43 failed 1 of 1 report"
+
+
+@pytest.mark.parametrize(
+    ("earlier_s", "state"), [(None, REVERTING), (3600, REVERTING), (90, RUNNING)]
+)
+def test_a_restart_for_memory_counts_unless_the_earlier_code_needed_it_too(earlier_s, state):
+    step = next_step(
+        first(),
+        fleet(w2={**UP, "overflow": (20.0, 0.0)}, w1={**UP, "earlier_overflow_s": earlier_s}),
+    )
+    assert (step.state, step.hung) == (state, "")
+    assert ("exceeds max_memory on w2 after 20 s" in step.reason) == (state is REVERTING)
+
+
+def test_a_deploy_without_the_comparison_still_needs_its_gate_and_a_worker_that_stays_up():
+    release = first(waived=(COMPARISON,))
+    bad = Comparison(fault="failed 9 of 20 x", doubt="failed", is_undecided=True)
+    step = next_step(release, fleet(tasks=bad, w2={**UP, "up_s": 10.0, "overflow": (1.0, 0.0)}))
+    assert step.reason.endswith("the tasks were not compared with those of the earlier code")
+    assert next_step(release, fleet(w2={"failures": 1})).state is REVERTING
+    assert waits(replace(release, gate="g"))
+
+
+def test_only_an_automatic_rollback_begins_with_the_good_news():
+    def end(release):
+        return next_step(replace(release, state=REVERTING, reason="why"), fleet()).reason
+
+    assert end(change()[1]) == "the earlier settings apply again: why"
+    assert end(deploy(taken_back_by="ann")) == "why"
+
+
+def test_a_release_names_the_task_that_it_waits_for_as_long_as_it_waits():
+    blocked = fleet(w2={})
+    named = {**blocked.reports, "b2": replace(blocked.reports["b2"], waits_for="w2 waits")}
+    release = next_step(first(), replace(blocked, reports=named))
+    assert release == first(waits_for="w2 waits")
+    assert next_step(release, blocked) == first()
+    assert next_step(release, fleet()).waits_for is None
+
+
+def test_a_deploy_of_different_code_restarts_no_worker():
+    checks = {b: replace(LOADED, packages=(("", "shop", f"of-{b}"),)) for b in ("b1", "b2")}
+    step = next_step(deploy(), fleet(checks=checks))
+    assert (step.state, step.tried) == (FAILED, ())
+    assert "different code in shop: of-b1 on b1; of-b2 on b2" in step.reason

@@ -1,5 +1,6 @@
 """Tasks of a new release count as worse only if neither chance nor an outage explains them."""
 
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -90,3 +91,46 @@ def test_a_long_task_does_not_hang():
 def test_tasks_that_are_always_long_do_not_hang_beside_many_that_have_just_begun():
     always_long = [TaskRun(name="shop.charge", runtime_s=60.0)] * 100
     assert not fault(running(*[26.0] * 100), running(*[1.0] * 100), always_long)
+
+
+def test_an_outage_that_began_just_before_excuses_the_only_worker():
+    for count in (1, 30):
+        found = compare(ran(20, 20), [], ran(count, 500), is_strict=True)
+        assert (found.fault, found.doubt, found.of("").excused) == ("", "", 20)
+
+
+def test_an_outage_excuses_only_its_own_error():
+    other = [replace(run, error="TypeError('bad')") for run in ran(20, 20)]
+    assert "TypeError" in fault(other, ran(30, 30), ran(0, 500))
+    assert "TypeError" in fault(other, earlier=ran(5, 500))
+
+
+def test_an_outage_excuses_a_task_that_the_earlier_code_has_not_run_since():
+    assert not fault(ran(5, 5, "rare"), earlier=ran(9, 400) + ran(0, 50, "rare"))
+
+
+def test_a_flaky_task_whose_last_run_failed_is_no_outage():
+    flaky = [run for _ in range(50) for run in ran(1, 10)]
+    assert fault(ran(20, 20), earlier=flaky)
+
+
+def test_a_rare_task_that_only_fails_is_not_outvoted():
+    def found(*ages_s, **how):
+        reports = [TaskRun(name="report", error=ERROR, age_s=each, **how) for each in ages_s]
+        earlier = ran(0, 400) + ran(0, 2, "report")
+        return compare(ran(0, 199) + reports, [], earlier, is_strict=True)
+
+    assert (found(1.0).fault, found(1.0).is_doubt_due) == ("", False)
+    assert found(1.0).doubt == f"failed 1 of 1 report (before: 0.0 %): {ERROR}"
+    assert (found(31.0).fault, found(31.0).is_doubt_due) == ("", True)
+    assert found(31.0, 2.0).fault.startswith("failed 2 of 2 report")
+    assert not found(31.0, 2.0, is_retried=True).doubt
+
+
+def test_a_worker_awaits_the_tasks_that_it_usually_runs():
+    def every(period_s, name, since_s=0.0):
+        return [TaskRun(name=name, age_s=since_s + n * period_s) for n in range(5)]
+
+    earlier = every(20, "report") + every(600, "hourly") + every(1, "batch", 900) + every(1, "mail")
+    found = compare(ran(0, 20, "mail"), [], earlier, is_strict=True, watch_s=120.0)
+    assert found.of("").awaited == ("report",)

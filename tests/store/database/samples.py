@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from cyme.models.records import (
     App,
     Broker,
+    DeployedCode,
     Instance,
     Policy,
     Queue,
@@ -94,6 +95,8 @@ def _made(kind):
 _MADE["Pairs"] = _MADE["tuple[tuple[str, str], ...]"]
 _MADE["tuple[str, ...]"] = _MADE["tuple[QueueName, ...]"]
 _MADE["UnknownFields"] = st.tuples(st.tuples(st.integers(100, 130), st.binary(max_size=9)))
+_code = st.builds(DeployedCode, _MADE["tuple[str, ...]"], _MADE["Pairs"], _names)
+_MADE["tuple[DeployedCode, ...]"] = st.tuples(_code)
 _MADE["WorkerSpec"] = _made(WorkerSpec)
 _MADE["Revision"] = _made(Revision)
 _MADE["ReleaseKind"], _MADE["ReleaseState"] = map(st.sampled_from, (ReleaseKind, ReleaseState))

@@ -2,6 +2,7 @@
 
    applicationView(context, name)   -> a node that loads its data and has a reload button */
 
+import { codeText } from "./release-list.js";
 import { fill, h } from "../dom.js";
 import { moment } from "../format.js";
 import { breakable, button, facts, failed, notice } from "../parts.js";
@@ -47,6 +48,7 @@ function view(application, load) {
             h("span", { class: "row-note" }, ` ${ORIGINS[origin]}`),
           ),
         ]),
+      ...application.deployed.map((each) => ["Deployed code", breakable(codeText(each))]),
       ["Restart order", `${application.restart_order}: ${application.restart_order_reason}`],
       application.celery && ["Celery", application.celery],
       application.consumed.length > 0 && ["Default queues", application.consumed.join(", ")],

@@ -40,13 +40,19 @@ async function deploy({ api, session }, name) {
     }),
     watch: field({
       name: "watch",
-      label: "Watch the first worker, in seconds",
+      label: "Watch the first workers, in seconds",
       placeholder: "120",
       hint: "The release continues after this long if too few tasks have arrived.",
     }),
+    skip_comparison: field({
+      name: "skip_comparison",
+      type: "checkbox",
+      label: "Do not compare the tasks",
+      hint: "For a fix during an outage. The workers must still stay up and pass the gate.",
+    }),
   };
   const start = async () => {
-    const given = Object.values(fields).map((each) => [each.name, each.value().trim()]);
+    const given = Object.values(fields).map((each) => [each.name, String(each.value() || "").trim()]);
     check({ workdir: app.workdir && !fields.workdir.value().trim() && "Enter the directory of the code." });
     const query = Object.fromEntries(given.filter(([parameter, text]) => text !== app[parameter]));
     const release = await api.post(api.path(name, "releases"), { query, ifMatch: tag });
@@ -54,8 +60,8 @@ async function deploy({ api, session }, name) {
     return release;
   };
   const words =
-    "One worker gets the new code first. If it passes, the others restart one after the other. " +
-    "If it fails, Cyme takes the release back.";
+    "One worker of each group gets the new code first. If they pass, the others restart one after the other. " +
+    "If one fails, Cyme takes the release back.";
   return openDialog({
     title: `Deploy ${name}`,
     body: h(
@@ -67,7 +73,7 @@ async function deploy({ api, session }, name) {
         "details",
         {},
         h("summary", {}, "Gate and speed"),
-        h("div", { class: "form" }, fields.gate.node, fields.at_a_time.node, fields.watch.node),
+        h("div", { class: "form" }, fields.gate.node, fields.at_a_time.node, fields.watch.node, fields.skip_comparison.node),
       ),
     ),
     actions: [{ label: "Cancel" }, { label: "Deploy", kind: "primary", run: start, fields }],

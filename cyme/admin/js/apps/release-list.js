@@ -6,7 +6,7 @@ import { confirm } from "../widgets/dialog.js";
 import { fill, h, refill } from "../dom.js";
 import { plural } from "../format.js";
 import { roleRefusal } from "../instances/instance-actions.js";
-import { badge, button, code, failed, time } from "../parts.js";
+import { badge, button, code, failed, notice, time } from "../parts.js";
 import { toneOf } from "./release-annotations.js";
 import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
@@ -97,7 +97,17 @@ function releaseRow(release, goBack) {
     goBack,
     changeList(release.changes),
     h("p", { class: "release-reason" }, progress, release.reason),
+    release.code.map((each) => each.digest && h("p", { class: "release-reason" }, codeText(each))),
+    [...release.warnings, release.waits_for].map(
+      (body) => body && h("div", { class: "release-changes" }, notice({ kind: "warn", body })),
+    ),
   );
+}
+
+/** Deployed code in words: where it is, and its digest. */
+export function codeText({ branches, workdir, digest }) {
+  const where = branches.length > SHOWN_MAX ? `${branches.length} branches` : branches.join(", ");
+  return `${workdir ?? "The code"} on ${where}${digest ? `, digest ${digest}` : ""}`;
 }
 
 function changeList(changes, { isReversed = false } = {}) {

@@ -7,6 +7,8 @@
    guarded(session, title)           the options of a button that changes something */
 
 const MOVE_TIMEOUT_MS = 75_000;
+import { toast } from "../toast.js";
+
 /** A worker has this long to run again, as in `cyme restart`. */
 const RESTART_MS_MAX = 120_000;
 const LOOK_MS = 500;
@@ -64,7 +66,10 @@ export const ACTIONS = {
     doing: "Restarting",
     done: "asked to restart",
     refusal: (row) => (row.is_enabled ? "" : "The instance is stopped. Start it instead."),
-    run: (api, row) => api.post(pathOf(api, row, "restart")),
+    run: async (api, row) => {
+      const { note } = await api.post(pathOf(api, row, "restart"));
+      if (note) toast(`${row.name}: ${note}`);
+    },
     finish: runsAnew,
   },
   move: {

@@ -80,6 +80,19 @@ def recorded(release: Release, checks: Checks) -> Release:
     )
 
 
+def previewed(release: Release, checks: Checks, warnings: Iterable[str]) -> Release:
+    """Return a dry run with its code, and with a warning for all that its checks have found."""
+    errors = (
+        f"it does not load on branch {b}: {each.error}" for b, each in checks.items() if each.error
+    )
+    fault = next(errors, "") or difference(release, checks)
+    found = [f"The release would fail, because {fault.removesuffix('.')}."] if fault else []
+    if late := [branch for branch, each in checks.items() if not each.has_ended]:
+        found.append(f"The code has not loaded on {named(late)} yet. Try again for its warnings.")
+    found += [*warnings, *unmoved_links(release, checks)]
+    return replace(release if fault else recorded(release, checks), warnings=tuple(found) or None)
+
+
 def with_restart(revision: Revision, code: DeployedCode, branch: str) -> Revision:
     """Return a revision after an instance on a branch has followed the links to some code."""
     restarted = by_name(revision.restarted) | by_name([code])

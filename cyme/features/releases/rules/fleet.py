@@ -60,6 +60,7 @@ class Fleet:
     silent: frozenset[BranchId] = frozenset()  # owners that are present and did not answer
     older: frozenset[BranchId] = frozenset()  # owners that know no releases
     tasks: Comparison = field(default_factory=Comparison)
+    retiring: frozenset[str] = frozenset()  # instances that have left their queues
     #: The group of each instance, also of a stopped one, in words: its queues, and its own pool.
     groups: Mapping[str, str] = field(default_factory=dict)
     warnings: tuple[str, ...] = ()  # about what refers to tasks that the new code lacks

@@ -75,8 +75,9 @@ IDLE_START_FACTOR = 1.5
 #: A worker that is busy with other tasks has this long to begin the gate, in seconds.
 GATE_WAITS_S = 900.0
 
-#: A record names at most this many instances that it does not judge, and as many on trial.
-LISTED_MAX = 1000
+#: A record names at most this many instances that it does not judge, and this many on trial.
+EXCUSED_MAX = 1000
+TRIAL_MAX = 200
 
 
 def next_step(release: Release, fleet: Fleet) -> Release:
@@ -182,7 +183,7 @@ class _Rollout:
             if not (failing and self.is_deploy):
                 return self._done(release, report.untried(release, self.fleet))
             failing = []  # the deploy may be the repair, and has to show that
-        return self._with_first(replace(release, excused=tuple(failing[:LISTED_MAX])))
+        return self._with_first(replace(release, excused=tuple(failing[:EXCUSED_MAX])))
 
     def _load_error(self, check: CodeCheck) -> str:
         # A change of the app has all the time that its application needs.
@@ -201,10 +202,10 @@ class _Rollout:
         tried = (*release.tried, first)[-NAMED_MAX:]
         return replace(release, state=ReleaseState.FIRST, first=first, tried=tried, reason=reason)
 
-    def _rank_for_trial(self, name: str) -> tuple[bool, bool, bool]:
+    def _rank_for_trial(self, name: str) -> tuple[bool, ...]:
         """Prefer a worker on another branch, which can go back after this branch has died."""
         return (
-            name in self.stand_ins,
+            name in self.stand_ins or name in self.fleet.retiring,
             name not in self.on_trial,
             self.owners[name] == self.fleet.driver,
         )
@@ -291,7 +292,7 @@ class _Rollout:
             if own is None or own.knows_groups:
                 chosen.setdefault(group_of(name), name)
         return [name for name in chosen.values() if name][
-            : LISTED_MAX - len(self.release.trial or ())
+            : TRIAL_MAX - len(self.release.trial or ())
         ]
 
     def _joined_by(self, names: list[str]) -> Release:
