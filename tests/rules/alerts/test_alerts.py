@@ -54,8 +54,8 @@ def test_every_kind_has_its_patience():
 
 
 def test_a_condition_that_has_not_fired_yet_is_not_open(looking):
-    looking.none_for(1, FAILED)
-    assert not looking.book.is_open(FAILED)
+    looking.none_for(1, DEEP)
+    assert not looking.book.is_open(DEEP)
 
 
 def test_trouble_is_reported_once_and_once_when_it_is_over(looking):
