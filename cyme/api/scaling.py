@@ -1,21 +1,30 @@
-"""Scaling by waiting time: the policy of an app, and the number of workers that it needs."""
+"""Scaling by waiting time: the policies of an app and its groups, and the workers that it needs."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial
-from typing import Annotated
+from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
 from cyme.api.conditions import CONDITIONS, tag_of
-from cyme.api.inputs import Concurrency, Text, Texts, Until, moment_ahead, whole
+from cyme.api.inputs import Concurrency, Flag, Text, Texts, Until, moment_ahead, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, cooperatively, reply
-from cyme.errors import BrokerUnavailable, NotFound
+from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
+from cyme.models.parameters import QUEUES_PER_INSTANCE_MAX
 from cyme.models.records import Policy
-from cyme.models.scaling import WORKERS_MAX, Scaling
+from cyme.models.scaling import (
+    WORKERS_MAX,
+    Bounds,
+    GroupBounds,
+    GroupScaling,
+    Queues,
+    Scaling,
+    group_of,
+)
 from cyme.text.durations import seconds_in
 
 Span = Annotated[
@@ -31,6 +40,9 @@ Span = Annotated[
 
 #: The fields of ``Bounds`` whose parameters have other names.
 _FIELDS = {"wait_under": "wait_under_s", "calm": "calm_s"}
+_PARAMETERS = {field: parameter for parameter, field in _FIELDS.items()}
+
+_GROUP = "/{app}/scaling/queues/{queues}"
 
 
 class ScalingParameters(Struct, kw_only=True):
@@ -41,6 +53,18 @@ class ScalingParameters(Struct, kw_only=True):
     max: Annotated[int, whole(1, WORKERS_MAX)] | None = None
     max_concurrency: Concurrency | None = None
     calm: Span | None = None
+    until: Until | None = None
+
+
+class EndParameters(Struct, kw_only=True):
+    """With ``keep_groups``, the groups that have their own policy continue to scale."""
+
+    keep_groups: Flag = False
+
+
+class PauseParameters(Struct, kw_only=True):
+    """When the scaling resumes by itself; never by default."""
+
     until: Until | None = None
 
 
@@ -57,7 +81,7 @@ class WantedParameters(Struct, kw_only=True):
     wait_under: Span | None = None
 
 
-class BoundsReply(Struct, frozen=True, kw_only=True, rename={v: k for k, v in _FIELDS.items()}):
+class BoundsReply(Struct, frozen=True, kw_only=True, rename=_PARAMETERS):
     """The bounds of a scaling policy. Durations are in seconds."""
 
     wait_under_s: float
@@ -73,6 +97,26 @@ class ScalingReply(BoundsReply, frozen=True, kw_only=True):
     app: str
     until: datetime | None
     standing: BoundsReply | None
+    is_paused: bool
+    paused_until: datetime | None
+    updated_at: datetime
+
+
+class GroupBoundsReply(BoundsReply, frozen=True, kw_only=True):
+    """The bounds of a group. ``own`` names those that it does not take from its app."""
+
+    own: Sequence[str]
+
+
+class GroupScalingReply(GroupBoundsReply, frozen=True, kw_only=True):
+    """The policy of the workers that consume from exactly some queues; see the app's policy."""
+
+    app: str
+    queues: Sequence[str]
+    until: datetime | None
+    standing: GroupBoundsReply | None
+    is_paused: bool
+    paused_until: datetime | None
     updated_at: datetime
 
 
@@ -98,7 +142,8 @@ class GroupReply(Figures, frozen=True, kw_only=True):
 class WantedReply(Struct, frozen=True, kw_only=True):
     """How many workers an app has, and how many it should have.
 
-    ``obstacles`` explain why the waiting time is over its bound. ``branch`` measured it.
+    ``obstacles`` explain why the waiting time is over its bound. ``branch`` measured it. If that
+    ``is_outdated``, it ignores pauses and the policies of groups.
     """
 
     app: str
@@ -108,6 +153,7 @@ class WantedReply(Struct, frozen=True, kw_only=True):
     obstacles: Sequence[str]
     groups: Sequence[GroupReply]
     branch: str
+    is_outdated: bool
     as_of: datetime
 
 
@@ -118,7 +164,7 @@ class ScalingResource(Resource):
     def list_scaling(self, req: ApiRequest) -> Sequence[ScalingReply]:
         apps = req.given.get("app") or self._service.apps.names()
         found = map(self._service.scaling.find, cooperatively(apps))
-        return [_scaling_reply(*each) for each in found if each is not None]
+        return [self._reply(*each) for each in found if each is not None]
 
     @operation("Show the scaling policy of an app", "GET /{app}/scaling")
     def show_scaling(self, req: ApiRequest, app: str) -> ScalingReply:
@@ -134,18 +180,79 @@ class ScalingResource(Resource):
     def put_scaling(self, req: ApiRequest, app: str) -> ScalingReply:
         """Set or change the policy. A parameter that is left out keeps its value."""
         service = self._service
-        changes = {_FIELDS.get(name, name): value for name, value in req.given.items()}
-        until = moment_ahead(changes.pop("until", None), service.parts.clock.wall())
+        changes, until = self._changes(req)
         put = partial(service.scaling.put, app, changes, until=until)
         self._write(req, put, app, "scaling", find=lambda: service.scaling.get(app)[0])
         return self._tagged(req, app)
 
-    @operation("End the scaling of an app", "DELETE /{app}/scaling", headers=CONDITIONS)
+    @operation(
+        "End the scaling of an app",
+        "DELETE /{app}/scaling",
+        takes=EndParameters,
+        headers=CONDITIONS,
+    )
     def delete_scaling(self, req: ApiRequest, app: str) -> Ok:
-        """Delete the policy. The instances that the scaler added stay, as ordinary instances."""
+        """Delete the policies of the app and its groups. Added instances become ordinary ones."""
         scaling = self._service.scaling
-        delete = partial(scaling.delete, app)
+        delete = partial(scaling.delete, app, keeps_groups=req.given["keep_groups"])
         self._write(req, delete, app, "scaling", find=lambda: scaling.get(app)[0])
+        return Ok()
+
+    @operation("Pause the scaling of an app", "POST /{app}/scaling/pause", takes=PauseParameters)
+    def pause_scaling(self, req: ApiRequest, app: str) -> Ok:
+        """Keep the policies, retire the instances that the scaler added, and add no others."""
+        until = moment_ahead(req.given.get("until"), self._service.parts.clock.wall())
+        self._service.scaling.pause(app, until=until, **req.call)
+        return Ok()
+
+    @operation("Resume the scaling of an app", "POST /{app}/scaling/resume")
+    def resume_scaling(self, req: ApiRequest, app: str) -> Ok:
+        self._service.scaling.resume(app, **req.call)
+        return Ok()
+
+    @operation(
+        "List the scaling policies of the groups of all apps",
+        "GET /cluster/scaling/queues",
+        takes=PoliciesParameters,
+    )
+    def list_group_scaling(self, req: ApiRequest) -> Sequence[GroupScalingReply]:
+        apps = req.given.get("app") or self._service.apps.names()
+        found = map(self._service.scaling.groups, cooperatively(apps))
+        return [self._group_reply(*each) for groups in found for each in groups]
+
+    @operation("Show the scaling policy of a group", f"GET {_GROUP}")
+    def show_group_scaling(self, req: ApiRequest, app: str, queues: str) -> GroupScalingReply:
+        record, scaling = self._service.scaling.get_group(app, _group_in(queues))
+        req.resp.set_header("ETag", tag_of(record))
+        return self._group_reply(record, scaling)
+
+    @operation(
+        "Scale a group by waiting time",
+        f"PUT {_GROUP}",
+        takes=ScalingParameters,
+        statuses=(200, 201),
+        headers=CONDITIONS,
+    )
+    def put_group_scaling(self, req: ApiRequest, app: str, queues: str) -> GroupScalingReply:
+        """Set the policy of the workers that consume from exactly some queues, given with commas.
+
+        A parameter that is left out keeps its value, and an empty one takes that of the app.
+        """
+        scaling, group = self._service.scaling, _group_in(queues)
+        changes, until = self._changes(req)
+        put = partial(scaling.put_group, app, group, changes, until=until)
+        path = (app, "scaling", "queues", ",".join(group))
+        self._write(req, put, *path, find=lambda: scaling.get_group(app, group)[0])
+        record, written = scaling.get_group(app, group)
+        req.resp.set_header("ETag", tag_of(record))
+        return self._group_reply(record, written)
+
+    @operation("Delete the scaling policy of a group", f"DELETE {_GROUP}", headers=CONDITIONS)
+    def delete_group_scaling(self, req: ApiRequest, app: str, queues: str) -> Ok:
+        """Leave the group to the app's policy. Without one, its instances become ordinary ones."""
+        scaling, group = self._service.scaling, _group_in(queues)
+        delete = partial(scaling.delete_group, app, group)
+        self._write(req, delete, app, "scaling", find=lambda: scaling.get_group(app, group)[0])
         return Ok()
 
     @operation("Show how many workers an app needs", "GET /{app}/wanted", takes=WantedParameters)
@@ -178,18 +285,61 @@ class ScalingResource(Resource):
     def _tagged(self, req: ApiRequest, app: str) -> ScalingReply:
         record, scaling = self._service.scaling.get(app)
         req.resp.set_header("ETag", tag_of(record))
-        return _scaling_reply(record, scaling)
+        return self._reply(record, scaling)
+
+    def _changes(self, req: ApiRequest) -> tuple[dict[str, Any], float | None]:
+        """Return the given fields of the bounds, and when they end."""
+        changes = {_FIELDS.get(name, name): value for name, value in req.given.items()}
+        return changes, moment_ahead(changes.pop("until", None), self._service.parts.clock.wall())
+
+    def _reply(self, record: Policy, scaling: Scaling) -> ScalingReply:
+        standing = scaling.temporary and scaling.standing
+        return ScalingReply(
+            **_members(scaling.bounds),
+            **self._common(record, scaling.until),
+            standing=BoundsReply(**_members(standing)) if standing else None,
+        )
+
+    def _group_reply(self, record: Policy, scaling: GroupScaling) -> GroupScalingReply:
+        of_app, standing = self._service.scaling.of_app(record.app), None
+        if scaling.until is not None and scaling.standing:
+            then = of_app.at(scaling.until).bounds
+            standing = GroupBoundsReply(**_group_members(scaling.standing, then))
+        return GroupScalingReply(
+            **_group_members(scaling.bounds or GroupBounds(), of_app.bounds),
+            **self._common(record, scaling.until),
+            queues=scaling.queues,
+            standing=standing,
+        )
+
+    def _common(self, record: Policy, until: float | None) -> dict[str, Any]:
+        pause = self._service.scaling.pause_of(record.app)
+        return {
+            "app": record.app,
+            "until": _moment(until),
+            "is_paused": pause is not None,
+            "paused_until": _moment(pause.until if pause else None),
+            "updated_at": _moment(record.updated_at),
+        }
 
 
-def _scaling_reply(record: Policy, scaling: Scaling) -> ScalingReply:
-    names = BoundsReply.__struct_fields__
-    standing = None
-    if scaling.temporary and scaling.standing:
-        standing = BoundsReply(**{name: getattr(scaling.standing, name) for name in names})
-    return ScalingReply(
-        **{name: getattr(scaling.bounds, name) for name in names},
-        app=record.app,
-        until=None if scaling.until is None else datetime.fromtimestamp(scaling.until, UTC),
-        standing=standing,
-        updated_at=datetime.fromtimestamp(record.updated_at, UTC),
-    )
+def _group_in(text: str) -> Queues:
+    queues = group_of(each.strip() for each in text.split(","))
+    if "" in queues or len(queues) > QUEUES_PER_INSTANCE_MAX:
+        raise InvalidRequest.of(
+            "queues", f"must be 1 to {QUEUES_PER_INSTANCE_MAX} names, separated by commas"
+        )
+    return queues
+
+
+def _members(bounds: Bounds | None) -> dict[str, Any]:
+    return {name: getattr(bounds, name) for name in BoundsReply.__struct_fields__}
+
+
+def _group_members(own: GroupBounds, of_app: Bounds | None) -> dict[str, Any]:
+    names = [_PARAMETERS.get(each, each) for each in own.given]
+    return {**_members(own.over(of_app)), "own": names}
+
+
+def _moment(seconds: float | None) -> datetime | None:
+    return None if seconds is None else datetime.fromtimestamp(seconds, UTC)

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from cyme.client.messages import Reply, Request, Transport
     from cyme.client.queues import Consumers, Queue, Queues
     from cyme.client.releases import Release, Releases, SettingChange
-    from cyme.client.scaling import Scaling
+    from cyme.client.scaling import GroupScaling, Scaling
     from cyme.client.schedules import NextRun, PastRun, Schedule, Schedules
     from cyme.client.streams import EventStream
     from cyme.client.tasks import Task, TaskResult
@@ -53,7 +53,7 @@ __all__ = [
     "Client",
     "App", "Apps", "Instance", "Instances", "Queue", "Queues", "Consumers",
     "Schedule", "Schedules", "NextRun", "PastRun", "Release", "Releases", "SettingChange",
-    "Branch", "Move", "Token", "Tokens", "Task", "TaskResult", "Scaling",
+    "Branch", "Move", "Token", "Tokens", "Task", "TaskResult", "Scaling", "GroupScaling",
     "Limit", "Limits",
     "Event", "EventStream", "Row", "LogStream", "Info", "plain",
     "Reply", "Request", "Transport",
@@ -76,7 +76,7 @@ _MODULES = {
     "messages": ("Reply", "Request", "Transport"),
     "queues": ("Consumers", "Queue", "Queues"),
     "releases": ("Release", "Releases", "SettingChange"),
-    "scaling": ("Scaling",),
+    "scaling": ("GroupScaling", "Scaling"),
     "schedules": ("NextRun", "PastRun", "Schedule", "Schedules"),
     "streams": ("EventStream",),
     "tasks": ("Task", "TaskResult"),

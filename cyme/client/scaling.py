@@ -1,7 +1,8 @@
-"""Scaling by waiting time: the policy of an app, and the number of workers that it needs."""
+"""Scaling by waiting time: the policies of an app and its groups, and the workers that it needs."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
 from typing import TypedDict, Unpack
 
@@ -22,6 +23,34 @@ class ScalingChanges(TypedDict, total=False):
     until: float | str | datetime | None
 
 
+class GroupScaling:
+    """The scaling of the workers of an app that consume from exactly some queues."""
+
+    def __init__(self, calls: Calls, app: str, queues: str | Iterable[str]) -> None:
+        self._calls = calls
+        self._app = app
+        names = queues if isinstance(queues, str) else ",".join(queues)
+        self._path = path_of(app, "scaling", "queues", names)
+
+    def get(self) -> Info | None:
+        """Return the policy, or None if the group has none."""
+        return _policy(self._calls, self._app, self._path)
+
+    def set(self, **changes: Unpack[ScalingChanges]) -> Info:
+        """Set or change the policy, and return it. It needs ``max`` if the app has no policy.
+
+        A parameter that is left out keeps its value, and None takes that of the app.
+        """
+        return self._calls.info("PUT", self._path, members=changes)
+
+    def delete(self) -> None:
+        """Leave the group to the app's policy. Without one, its instances become ordinary ones."""
+        self._calls.ask("DELETE", self._path)
+
+    def __repr__(self) -> str:
+        return f"<GroupScaling {self._path}>"
+
+
 class Scaling:
     """The scaling of one app."""
 
@@ -31,11 +60,7 @@ class Scaling:
 
     def get(self) -> Info | None:
         """Return the policy, or None if the app has none."""
-        try:
-            return self._calls.info("GET", path_of(self._app, "scaling"))
-        except NotFound:
-            self._calls.ask("GET", path_of(self._app))  # raises if it is the app that is missing
-            return None
+        return _policy(self._calls, self._app, path_of(self._app, "scaling"))
 
     def set(self, **changes: Unpack[ScalingChanges]) -> Info:
         """Set or change the policy, and return it. A first policy needs ``max``.
@@ -45,9 +70,29 @@ class Scaling:
         """
         return self._calls.info("PUT", path_of(self._app, "scaling"), members=changes)
 
-    def delete(self) -> None:
-        """End the scaling. The instances that the scaler added stay, as ordinary instances."""
-        self._calls.ask("DELETE", path_of(self._app, "scaling"))
+    def delete(self, *, keep_groups: bool = False) -> None:
+        """End the scaling. The instances that the scaler added stay, as ordinary instances.
+
+        With ``keep_groups``, the groups that have their own policy continue to scale.
+        """
+        query = {"keep_groups": keep_groups or None}
+        self._calls.ask("DELETE", path_of(self._app, "scaling"), query=query)
+
+    def group(self, queues: str | Iterable[str]) -> GroupScaling:
+        """Return the scaling of the workers that consume from exactly these queues."""
+        return GroupScaling(self._calls, self._app, queues)
+
+    def groups(self) -> list[Info]:
+        """Return the policies of the app's groups."""
+        return self._calls.infos("GET", "/cluster/scaling/queues/", query={"app": self._app})
+
+    def pause(self, until: float | str | datetime | None = None) -> None:
+        """Retire the scaler's instances, and add none until ``resume`` or ``until``."""
+        self._calls.ask("POST", path_of(self._app, "scaling", "pause"), query={"until": until})
+
+    def resume(self) -> None:
+        """End a pause of the scaling."""
+        self._calls.ask("POST", path_of(self._app, "scaling", "resume"))
 
     def wanted(self, *, queue: str | None = None, wait_under: float | str | None = None) -> Info:
         """Return how many workers are ``wanted``, and the figures behind that number.
@@ -59,3 +104,11 @@ class Scaling:
 
     def __repr__(self) -> str:
         return f"<Scaling of {path_of(self._app)}>"
+
+
+def _policy(calls: Calls, app: str, path: str) -> Info | None:
+    try:
+        return calls.info("GET", path)
+    except NotFound:
+        calls.ask("GET", path_of(app))  # raises if it is the app that is missing
+        return None

@@ -1,22 +1,24 @@
-"""Scaling by waiting time: the policy of an app, and the marks that it leaves on instances.
+"""Scaling by waiting time: the policies of an app and its groups, and the marks on instances.
 
-Both are stored as policies (``cyme.models.policies``). Callers write the policy. The scaler writes
-marks, and never changes the parameters of an instance, so it does not compete with a caller or
-with a fleet file.
+All are stored as policies (``cyme.models.policies``). Callers write the app's policy, those of its
+groups, and the pause. Each is a record of its own, so a branch of 0.2 reads the app's policy as
+before. The scaler writes marks, and never changes the parameters of an instance, so it does not
+compete with a caller or with a fleet file.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
-from typing import Final
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, replace
+from typing import Any, Final
 
-from cyme.errors import InvalidRequest
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance, WorkerSpec
 
-#: The kinds of the two policies.
+#: The kinds of the policies.
 SCALING: Final = "scaling"
+GROUP_SCALING: Final = "scaling-group"
+PAUSE: Final = "scaling-pause"
 MARK: Final = "scaling-mark"
 
 WORKERS_MAX: Final = 1_000
@@ -28,6 +30,13 @@ CALM_S: Final = 600.0
 
 #: A pool grows to this size if neither Cyme nor the application sets its concurrency.
 CONCURRENCY_USUAL_MAX: Final = 4
+
+#: The queues of a group, sorted. They identify it within its app.
+Queues = tuple[str, ...]
+
+
+def group_of(queues: Iterable[str]) -> Queues:
+    return tuple(sorted(set(queues)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +66,56 @@ class Scaling:
     @property
     def bounds(self) -> Bounds | None:
         return self.temporary or self.standing
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupBounds:
+    """The bounds that a caller has given to one group. None leaves a bound to the app."""
+
+    wait_under_s: float | None = None
+    min: int | None = None
+    max: int | None = None
+    max_concurrency: int | None = None
+    calm_s: float | None = None
+
+    @property
+    def given(self) -> dict[str, Any]:
+        return {name: value for name, value in asdict(self).items() if value is not None}
+
+    def over(self, app: Bounds | None) -> Bounds:
+        """Return the bounds that apply to the group, given those of its app."""
+        # A branch of 0.2 may have deleted the policy that had the only maximum.
+        app = app or Bounds(max=self.min or WORKERS_USUAL_MIN)
+        # The app's minimum counts all its workers, so each group needs only one of them.
+        return replace(app, **{"min": min(app.min, WORKERS_USUAL_MIN), **self.given})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupScaling:
+    """The scaling policy of the workers that consume from exactly some queues; see ``Scaling``."""
+
+    queues: Queues
+    standing: GroupBounds | None = None
+    temporary: GroupBounds | None = None
+    until: float | None = None
+
+    def at(self, now: float) -> GroupScaling:
+        has_ended = self.until is not None and self.until <= now
+        return GroupScaling(queues=self.queues, standing=self.standing) if has_ended else self
+
+    @property
+    def bounds(self) -> GroupBounds | None:
+        return self.temporary or self.standing
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pause:
+    """While an app has this, its policies stay and the scaler runs no worker for it."""
+
+    until: float | None = None  # seconds since 1970 UTC; None lasts until a caller ends it
+
+    def lasts_at(self, now: float) -> bool:
+        return self.until is None or now < self.until
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,28 +156,6 @@ class WorkerLoad:
     begun: int = 0  # tasks that it has begun since it started
     scheduled: int | None = None  # tasks that wait for their ETA; None if it was not asked
     is_throttled: bool = False  # whether it has run a task that has a rate limit
-
-
-def changed(
-    scaling: Scaling, given: Mapping[str, float | None], until: float | None, now: float
-) -> Scaling:
-    """Return a policy after a caller's change of some fields of its ``Bounds``.
-
-    A field that is not given keeps its value, and None resets it. A change with ``until`` leaves
-    the standing bounds alone. A change without it ends the temporary bounds.
-    """
-    scaling = scaling.at(now)
-    before = scaling.bounds if until is not None else scaling.standing or scaling.temporary
-    values = {name: getattr(before, name) for name in Bounds.__dataclass_fields__ if before}
-    values = {name: value for name, value in {**values, **given}.items() if value is not None}
-    if "max" not in values:
-        raise InvalidRequest.of("max", "is required: it limits the number of workers")
-    bounds = Bounds(**values)
-    if bounds.min > bounds.max:
-        raise InvalidRequest.of("min", f"must not be over max, and {bounds.min} > {bounds.max}")
-    if until is None:
-        return Scaling(standing=bounds)
-    return replace(scaling, temporary=bounds, until=until)
 
 
 def concurrency_max(bounds: Bounds, effective: WorkerSpec, *, is_set: bool) -> int:

@@ -220,7 +220,7 @@ class Service:
         )
         self.release_driver = driver = ReleaseDriver(context, checks, writer, reports, brokers)
         self.releases = Releases(context, applications, checks, driver, writer, self._judge)
-        self.scaling = Scalings(context, self.branches, instances)
+        self.scaling = Scalings(context, applications, self.branches, instances)
         new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
         self.scaler = Scaler(
             context, applications, instances, self.scaling, brokers, parts.load_probe_of, new_facts

@@ -1,11 +1,14 @@
 """Scaling through the API, the client and fleet files."""
 
 from datetime import UTC, datetime, timedelta
+from itertools import permutations
 
 import pytest
 
 from cyme.client import Client, NotFound
 from cyme.client.fleet import InvalidFleet, Prune, apply, export, observe, parse, plan
+from cyme.client.fleet.exporting import written
+from cyme.client.fleet.procfile import as_procfile
 from cyme.errors import BrokerUnavailable
 from tests.client.cluster import transport
 
@@ -95,7 +98,7 @@ def test_an_instance_is_temporary_until_it_is_made_permanent(shop):
 
 
 def steps(client, text, prune=Prune.WITHIN):
-    wanted = parse(text, environ={})
+    wanted = parse(text, environ={"SHOP_BROKER_PASSWORD": "hush"})
     return plan(observe(client, wanted), wanted, prune)
 
 
@@ -127,3 +130,117 @@ def test_pruning_a_policy_removes_its_workers_too(branch, client, text, left):
 def test_a_bad_policy_in_a_file_is_refused(line):
     with pytest.raises(InvalidFleet, match=r"\[apps.shop.scaling\]"):
         parse(FILE + line, environ={})
+
+
+# --- groups --------------------------------------------------------------------------------------
+
+ORDERS = "[apps.shop.scaling.queues.orders]\n"
+
+
+def test_the_policy_of_a_group_shows_what_it_takes_from_the_app(branch, shop):
+    shop.queues.add("mails")
+    shop.scaling.set(wait_under="1m", min=4, max=12)
+    made = branch.client.put("/shop/scaling/queues/orders,mails/?max=4&calm=1m")
+    assert (made.status_code, made.json["queues"]) == (201, ["mails", "orders"])
+    group = shop.scaling.group(["mails", "orders"])
+    policy = group.set(min=2, calm=None, until="1h")
+    assert (policy.wait_under, policy.calm, list(policy.own)) == (60, 600, ["min", "max"])
+    assert (policy.standing.min, list(policy.standing.own)) == (1, ["max", "calm"])
+    assert shop.scaling.groups() == [group.get()]
+    assert len(branch.client.get("/cluster/scaling/").json) == 1
+    stale = {"If-Match": made.headers["ETag"]}
+    assert branch.client.delete(made.headers["Location"], headers=stale).status_code == 412
+    group.delete()
+    assert group.get() is None
+
+
+@pytest.mark.parametrize(
+    ("path", "status"), [("orders,/?max=2", 400), ("orders/?min=1", 400), ("none/?max=2", 404)]
+)
+def test_a_bad_policy_of_a_group_is_refused(branch, shop, path, status):
+    assert branch.client.put(f"/shop/scaling/queues/{path}").status_code == status
+    assert shop.scaling.groups() == []
+
+
+def test_a_pause_shows_in_every_policy(shop):
+    shop.scaling.set(max=2)
+    shop.scaling.pause("1h")
+    assert shop.scaling.group("orders").set(max=1).paused_until
+    shop.scaling.resume()
+    assert not shop.scaling.get().is_paused
+
+
+@pytest.mark.parametrize(
+    "tables",
+    [
+        POLICY + ORDERS,
+        POLICY + ORDERS + "min = 0",
+        ORDERS + "max = 2",
+        f"is_paused = true\n{ORDERS}max = 2",
+    ],
+)
+def test_the_policies_of_groups_survive_an_export(client, tables):
+    assert apply(client, steps(client, FILE + tables)).is_complete
+    assert not steps(client, FILE + tables)
+    text = export(client).text
+    assert tables in text.replace("\n\n", "\n")
+    assert apply(client, steps(client, "[apps]", Prune.ALL)).is_complete
+    assert apply(client, steps(client, text)).is_complete
+    assert export(client).text == text
+
+
+def test_any_fleet_becomes_any_other_in_one_apply(branch, client):
+    fleets = [
+        f"max = 9\n{ORDERS}min = 8",
+        f"max = 2\n{ORDERS}min = 2",
+        f"max = 3\nis_paused = true\n{ORDERS}",
+        f"{ORDERS}min = 5\nmax = 5",
+        "max = 1",
+        "",
+    ]
+    for before, after in permutations(fleets, 2):
+        for tables in (before, after):
+            outcome = apply(client, steps(client, FILE + tables))
+            assert outcome.is_complete, (before, after, outcome.text())
+            assert not steps(client, FILE + tables), (before, after)
+            branch.service.scaler.scale("shop")
+
+
+def test_a_file_without_the_pause_resumes_the_scaling(client):
+    apply(client, steps(client, FILE + POLICY))
+    client.get("shop").scaling.pause("1h")
+    assert not steps(client, FILE + POLICY)
+    client.get("shop").scaling.pause()
+    assert "is_paused: true -> false" in steps(client, FILE + POLICY).text().lower()
+
+
+@pytest.mark.parametrize(
+    ("tables", "words"),
+    [
+        (ORDERS + "min = 1", "max: is missing"),
+        (f"max = 2\n{ORDERS}min = 3", "sum of its groups"),
+        (f"max = 2\n{ORDERS}mni = 3", "did you mean min"),
+        ('max = 2\nqueues = ["orders"]', "must have tables"),
+        ("max = 2\nqueues.a.b.max = 1", "dots in quotes"),
+        ('max = 2\nqueues."a," = {}', "separated by commas"),
+        ('max = 2\nqueues."a,b" = {}\nqueues."b,a" = {}', "same queues"),
+        ("is_paused = true", "needs a policy"),
+    ],
+)
+def test_a_bad_group_in_a_file_is_refused(tables, words):
+    with pytest.raises(InvalidFleet, match=words):
+        parse(FILE + tables, environ={})
+
+
+def test_a_procfile_has_a_worker_for_each_scaled_group():
+    text = """
+        [apps.shop]
+        celery_app = "shop"
+        instances.w1 = { queues = ["orders"], is_enabled = false }
+        scaling = { min = 0, max = 4, queues.mails.max = 2 }
+    """
+    lines = as_procfile(written(parse(text, environ={}))).text.splitlines()
+    assert [(each.split()[0], each.split()[-1]) for each in lines[:2]] == [
+        ("w1:", "orders"),
+        ("shop-auto-1:", "mails"),
+    ]

@@ -82,7 +82,7 @@ class Change:
     action: Action  # what the change does
     kind: Kind  # the kind of object
     app: str  # the name of the app
-    name: str  # the name of the object; for an app, the same as ``app``
+    name: str  # the name of the object; ``app`` for an app, ``APP/QUEUES`` for a group's scaling
     fields: tuple[FieldChange, ...] = ()
     parameters: Mapping[str, Any] = field(default_factory=dict, repr=False)
     #: The parameters that the plan found, for a deletion, a move or a scaling policy. With None,

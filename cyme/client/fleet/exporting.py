@@ -15,7 +15,15 @@ from urllib.parse import quote
 
 from cyme.client.client import Client
 from cyme.client.errors import NotFound
-from cyme.client.fleet.model import FOLLOWS_BEAT, SCALING, SECTIONS, Fleet, Parameters
+from cyme.client.fleet.model import (
+    FOLLOWS_BEAT,
+    SCALING,
+    SCALING_GROUPS,
+    SCALING_PAUSED,
+    SECTIONS,
+    Fleet,
+    Parameters,
+)
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.observing import observe
 from cyme.client.fleet.toml import document
@@ -66,8 +74,11 @@ def written(fleet: Fleet) -> Exported:
     for name, app in sorted(fleet.apps.items()):
         following = {FOLLOWS_BEAT: True} if app.follows_beat else {}
         tables["apps", name] = {**following, **writer.parameters(app.parameters, name)}
-        if app.scaling:
-            tables["apps", name, SCALING] = writer.parameters(app.scaling, name)
+        paused = {SCALING_PAUSED: True} if app.is_scaling_paused else {}
+        if app.scaling or paused:
+            tables["apps", name, SCALING] = {**writer.parameters(app.scaling or {}, name), **paused}
+        for group, bounds in sorted(app.group_scaling.items()):
+            tables["apps", name, SCALING, SCALING_GROUPS, group] = writer.parameters(bounds, name)
         for section in SECTIONS:
             for each, parameters in sorted((getattr(app, section) or {}).items()):
                 tables["apps", name, section, each] = writer.parameters(parameters, name, each)

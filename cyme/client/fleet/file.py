@@ -17,7 +17,9 @@ from cyme.client.fleet.model import (
     FOLLOWS_BEAT,
     SCALING,
     SCALING_DEFAULTS,
+    SCALING_GROUPS,
     SCALING_PARAMETERS,
+    SCALING_PAUSED,
     SECTIONS,
     WORKER_PARAMETERS,
     Fleet,
@@ -111,7 +113,7 @@ class _Reader:
     def _app(self, name: str, table: Mapping[str, Any]) -> FleetApp:
         where = f"apps.{_key(name)}"
         own = {key: value for key, value in table.items() if key not in SECTIONS}
-        scaling = self._scaling(where, own.pop(SCALING)) if SCALING in own else None
+        scaling = self._scaling(where, own.pop(SCALING)) if SCALING in own else {}
         if own.pop(FOLLOWS_BEAT, True) is not True:
             self._fault(where, FOLLOWS_BEAT, "must be true, or be left out")
         known = [*WORKER_PARAMETERS, *SECTIONS, SCALING, FOLLOWS_BEAT]
@@ -127,20 +129,60 @@ class _Reader:
         if "schedules" in sections:
             schedules = sections["schedules"].items()
             sections["schedules"] = {each: without_defaults(found) for each, found in schedules}
-        return FleetApp(parameters, follows_beat=FOLLOWS_BEAT in table, scaling=scaling, **sections)
+        fields: dict[str, Any] = {**scaling, **sections}
+        return FleetApp(parameters, follows_beat=FOLLOWS_BEAT in table, **fields)
 
-    def _scaling(self, app: str, table: Any) -> Parameters | None:
+    def _scaling(self, app: str, table: Any) -> dict[str, Any]:
+        """Return the fields of ``FleetApp`` that an app's table ``scaling`` has."""
         if not isinstance(table, dict):
             self._fault(app, SCALING, "must be a table")
-            return None
-        where = f"{app}.{SCALING}"
-        found = self._parameters(where, table, SCALING_PARAMETERS)
+            return {}
+        where, own = f"{app}.{SCALING}", dict(table)
+        is_paused = self._plain(where, SCALING_PAUSED, own.pop(SCALING_PAUSED, False), bool)
+        tables = own.pop(SCALING_GROUPS, {})
+        known = [*SCALING_PARAMETERS, SCALING_GROUPS, SCALING_PAUSED]
+        found = self._bounds(where, own, known, SCALING_DEFAULTS["min"], needs_max=bool(own))
+        groups = self._groups(where, tables, needs_max=not own)
+        if 0 < found.get("max", 0) < (least := sum(each.get("min", 0) for each in groups.values())):
+            self._fault(where, "max", f"must not be under {least}, the sum of its groups' min")
+        if is_paused and not (own or tables):
+            self._fault(where, SCALING_PAUSED, "needs a policy to pause")
+        return {"scaling": found, "group_scaling": groups, "is_scaling_paused": bool(is_paused)}
+
+    def _groups(self, scaling: str, tables: Any, *, needs_max: bool) -> dict[str, Parameters]:
+        where, groups = f"{scaling}.{SCALING_GROUPS}", dict[str, Parameters]()
+        if not isinstance(tables, dict):
+            self._fault(scaling, SCALING_GROUPS, f"must have tables, such as [{where}.mails]")
+            return {}
+        for name, table in tables.items():
+            queues = sorted({each.strip() for each in name.split(",")})
+            if not isinstance(table, dict) or _has_table(table):
+                self._fault(where, name, "must be a table; put a name with dots in quotes")
+            elif "" in queues:
+                self._fault(where, name, "must be names of queues, separated by commas")
+            elif ",".join(queues) in groups:
+                self._fault(where, name, "has the same queues as another table")
+            else:
+                own = f"{where}.{_key(name)}"
+                groups[",".join(queues)] = self._bounds(own, table, None, 0, needs_max=needs_max)
+        return groups
+
+    def _bounds(
+        self,
+        where: str,
+        table: Mapping[str, Any],
+        known: list[str] | None,
+        usual_min: int,
+        *,
+        needs_max: bool,
+    ) -> Parameters:
+        found = self._parameters(where, table, SCALING_PARAMETERS, known)
         for key, value in found.items():
             if value < (least := 0 if key == "min" else 1):
                 self._fault(where, key, f"must be at least {least}")
-        if table and "max" not in table:
+        if needs_max and "max" not in table:
             self._fault(where, "max", "is missing; it limits the number of workers")
-        elif 0 < found.get("max", 0) < found.get("min", SCALING_DEFAULTS["min"]):
+        elif 0 < found.get("max", 0) < found.get("min", usual_min):
             self._fault(where, "min", "must not be over max")
         return found
 

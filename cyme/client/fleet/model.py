@@ -51,6 +51,9 @@ SCALING_PARAMETERS: Mapping[str, type] = {
     "wait_under": float, "min": int, "max": int, "max_concurrency": int, "calm": float,
 }  # fmt: skip
 SCALING_DEFAULTS: Parameters = {"wait_under": 30.0, "min": 1, "calm": 600.0}
+#: Within that table: the tables of groups, each named by its queues, and the pause.
+SCALING_GROUPS = "queues"
+SCALING_PAUSED = "is_paused"
 
 FOLLOWS_BEAT = "follows_beat"
 
@@ -101,6 +104,10 @@ class FleetApp:
     follows_beat: bool = field(default=False, kw_only=True)
     #: Its scaling policy; empty if it has none, and None if the fleet does not mention it.
     scaling: Parameters | None = field(default=None, kw_only=True)
+    #: The policies of its groups, by their sorted queues joined with commas. If ``scaling`` is
+    #: None, the fleet mentions neither these nor the pause.
+    group_scaling: Mapping[str, Parameters] = field(default_factory=dict, kw_only=True)
+    is_scaling_paused: bool = field(default=False, kw_only=True)
     #: By the names of their tasks; None leaves the app's limits as they are.
     limits: Mapping[str, Parameters] | None = field(default=None, repr=False, kw_only=True)
 

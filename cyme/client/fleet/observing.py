@@ -43,7 +43,7 @@ def observe(client: Client, wanted: Fleet | None = None) -> Fleet:
 def _observed(client: Client, wanted: Fleet | None) -> Fleet:
     apps = client.apps.all()
     queues = _by_app(client.all_queues(), queue_parameters)
-    own = [each for each in client.instances.all() if scaling.is_in_fleet(each, wanted)]
+    own = scaling.in_fleet(client, client.instances.all(), wanted)
     instances, policies = _by_app(own, instance_parameters), scaling.policies(client)
     schedules: Mapping[str, Mapping[str, Parameters]] = {}
     with suppress(NotFound, NotSupported):  # an older branch has none
@@ -61,8 +61,8 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
                 instances.get(app.name, {}),
                 schedules.get(app.name, {}),
                 follows_beat=bool(app.info.get(FOLLOWS_BEAT)),
-                scaling=policies.get(app.name),
                 limits=limits.get(app.name),
+                **policies.get(app.name, {}),
             )
             for app in apps
         }

@@ -144,6 +144,8 @@ def _needs(change: Change, missing: Change) -> bool:
 
 def _queues_of(change: Change) -> tuple[str, ...]:
     """Return the queues that a change names."""
+    if change.kind == Kind.SCALING:
+        return tuple(scaling.group_of(change).split(","))
     queue = change.parameters.get("queue")
     return (*(change.parameters.get("queues") or ()), *([queue] if queue else []))
 
@@ -236,7 +238,7 @@ def _check_empty(client: Client, name: str) -> None:
     """
     app = observe(client).apps.get(name, FleetApp())
     left = [f"{kinds[:-1]} {each}" for kinds in SECTIONS for each in getattr(app, kinds) or ()]
-    if app.scaling:
+    if app.scaling or app.group_scaling:
         left.append("scaling policy")
     if left:
         raise PreconditionFailed(

@@ -86,8 +86,7 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
         (
             *first,
             *changes,
-            *scaling.changes(current, wanted),
-            *scaling.deletions(current, wanted, prune),
+            *scaling.changes(current, wanted, prune),
             *last,
         )
     )
@@ -97,12 +96,11 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
 def applied(fleet: Fleet, plan: Plan) -> Fleet:
     """Return the fleet as it will be after a plan has been applied."""
     things = _things(fleet)
-    policies = {name: app.scaling for name, app in fleet.apps.items()}
     for change in plan.changes:
         key = (change.kind, change.app, change.name)
         if change.kind == Kind.SCALING:
-            policies[change.app] = _written({}, change.parameters) or None
-        elif change.action == Action.DELETE:
+            continue
+        if change.action == Action.DELETE:
             things.pop(key, None)
         else:
             things[key] = _written(things.get(key, {}), change.parameters)
@@ -116,9 +114,8 @@ def applied(fleet: Fleet, plan: Plan) -> Fleet:
     for kind, app, name in things:
         if kind != Kind.APP:
             apps[app].setdefault(f"{kind}s", {})[name] = things[kind, app, name]
-    return Fleet(
-        {name: FleetApp(**fields, scaling=policies.get(name)) for name, fields in apps.items()}
-    )
+    policies = scaling.applied(fleet, plan.changes)
+    return Fleet({name: FleetApp(**own, **policies.get(name, {})) for name, own in apps.items()})
 
 
 def _things(fleet: Fleet) -> _Things:

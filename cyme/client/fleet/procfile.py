@@ -21,11 +21,15 @@ def as_procfile(exported: Exported) -> Exported:
     """Return a line for each instance of an exported fleet; secrets stay references."""
     lines = []
     for name, app in tomllib.loads(exported.text)["apps"].items():
-        for instance, own in app.get("instances", {}).items():
+        for instance, own in _with_scaled(name, app).items():
             parameters = {**app, "queues": [], **own, "env": env_of_instance(app, own)}
             is_off = not (parameters.get("is_enabled", True) and "celery_app" in parameters)
             command = _command(parameters, _worker(instance, parameters))
             lines.append(f"{'# ' * is_off}{instance.replace('.', '-')}: {command}")
+        if app.get("scaling"):
+            lines.append(
+                f"# Nothing scales these workers of {name}. Start as many as its load needs."
+            )
         if app.get("follows_beat"):
             lines.append(f"{name.replace('.', '-')}-beat: {_command(app, _beat(app))}")
         lines += [
@@ -37,6 +41,30 @@ def as_procfile(exported: Exported) -> Exported:
             for task in app.get("limits", ())
         ]
     return Exported("".join(f"{line}\n" for line in lines), exported.variables)
+
+
+def _with_scaled(name: str, app: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
+    """Return the instances of an app, with a worker for each group that only the scaler runs."""
+    instances: dict[str, Mapping[str, Any]] = dict(app.get("instances", {}))
+    scaling = app.get("scaling", {})
+    if scaling.get("is_paused"):
+        return instances
+    groups: dict[str, list[str]] = {each: [] for each in scaling.get("queues", ())}
+    for instance, own in instances.items():
+        group = ",".join(sorted(own.get("queues", ())))
+        if "max" in scaling or group in groups:
+            groups.setdefault(group, []).append(instance)
+    if "max" in scaling and not instances:
+        groups[""] = []
+    for number, (group, members) in enumerate(groups.items(), start=1):
+        if not members:
+            instances[f"{name}-auto-{number}"] = {"queues": group.split(",") if group else []}
+        elif not any(instances[each].get("is_enabled", True) for each in members):
+            instances[members[0]] = {
+                **instances[members[0]],
+                "is_enabled": app.get("is_enabled", True),
+            }
+    return instances
 
 
 def _command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from math import inf
-from typing import Final
+from typing import Any, Final
 
 from gevent.lock import BoundedSemaphore
 
@@ -23,18 +23,17 @@ from cyme.controller.applications import Applications
 from cyme.controller.instances import Instances
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, DeadlineExceeded, Unavailable
-from cyme.features.scaling.facts import Question, Queues, ScalingFacts
+from cyme.features.scaling.facts import Question, ScalingFacts
 from cyme.features.scaling.rules.inputs import Group, GroupReport, ScalingAction, Step
-from cyme.features.scaling.rules.plan import Memory, plan, retirements
+from cyme.features.scaling.rules.plan import Memory, ScalingPlan, plan, retirements
 from cyme.features.scaling.use_cases import SCALER, Scalings
 from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.names import NAME_CHARS_MAX
-from cyme.models.records import App, BranchId, Broker, Policy, Record
-from cyme.models.releases import OPEN
-from cyme.models.scaling import MARK, SCALING, WORKERS_MAX, Bounds
+from cyme.models.records import App, BranchId, Broker, Instance, Policy, Record
+from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds, Queues
 from cyme.peers.duty import Duty
 from cyme.peers.remote import remote
-from cyme.store.scaling import mark_of, scaling_of
+from cyme.store.scaling import group_scalings_of, mark_of, pause_of, scaling_of
 from cyme.timers import timer_s
 
 #: The pause between two looks at an app with tasks, and at an idle app. The other branches check
@@ -53,6 +52,11 @@ WRITE_S: Final = 10.0
 #: With these bounds, the scaler removes what it has added.
 _ENDED: Final = Bounds(min=0, max=0, max_concurrency=1)
 
+#: Groups without any policy are measured against these bounds.
+_UNBOUNDED: Final = Bounds(min=0, max=WORKERS_MAX)
+
+_KINDS: Final = (SCALING, GROUP_SCALING, PAUSE, MARK)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScalingStatus:
@@ -61,6 +65,7 @@ class ScalingStatus:
     Attributes:
         obstacle: Why the scaler cannot look at the app or change it; empty if it can.
         is_blind: Whether the look failed, so that there are no figures.
+        is_outdated: Whether the obstacle is a branch that does not know all of the app's policies.
     """
 
     branch: str
@@ -68,10 +73,7 @@ class ScalingStatus:
     groups: tuple[GroupReport, ...] = ()
     obstacle: str = ""
     is_blind: bool = False
-
-    @property
-    def obstacles(self) -> list[str]:
-        return [text for text in (self.obstacle, *(each.obstacle for each in self.groups)) if text]
+    is_outdated: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -129,8 +131,8 @@ class Scaler(UseCases):
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
         for record in records:
-            if isinstance(record, Policy) and record.kind in (SCALING, MARK):
-                self.duty.watch(record.app, at_once=record.kind == SCALING)
+            if isinstance(record, Policy) and record.kind in _KINDS:
+                self.duty.watch(record.app, at_once=record.kind != MARK)
             elif isinstance(record, App) and self._has_work(record.name):
                 self.duty.watch(record.name)  # its policies may have arrived before it
 
@@ -140,7 +142,7 @@ class Scaler(UseCases):
         return self._apps[app]
 
     def _has_work(self, app: str) -> bool:
-        return any(each.kind in (SCALING, MARK) for each in self._records.policies_of(app))
+        return any(each.kind in _KINDS for each in self._records.policies_of(app))
 
     def _is_due(self, app: str) -> bool:
         state = self._state(app)
@@ -184,16 +186,33 @@ class Scaler(UseCases):
     ) -> ScalingStatus:
         """Return the figures of an app. ``wait_under_s`` applies if the app has no policy."""
         deadline = self._deadlines.after(timeout_s)
-        known = self._records.policy_or_tombstone(self._find.app(app).name, SCALING)
+        records = self._records
+        self._find.app(app)
+        known = [records.policy_or_tombstone(app, each) for each in (SCALING, PAUSE)]
         return self._peers.ask(
             self.duty.in_charge(app),
-            self.scaling_status_here,
+            self.scaling_figures_here,
+            self._status_of_older,
             app=app,
-            policy=known,
+            policies=(*filter(None, known), *records.policies_of(app, GROUP_SCALING)),
             wait_under_s=wait_under_s,
             queue=queue,
             timeout_s=self._deadlines.left_s(deadline),
         )
+
+    def _status_of_older(
+        self, branch: BranchId, *, app: str, policies: Sequence[Policy], **arguments: Any
+    ) -> ScalingStatus:
+        policy = next((each for each in policies if each.kind == SCALING), None)
+        call = self.scaling_status_here
+        status = self._peers.ask(branch, call, app=app, policy=policy, **arguments)
+        if status.is_blind or all(each.deleted or each is policy for each in policies):
+            return status
+        obstacle = (
+            f"the branch {branch} scales the app with an earlier Cyme, which ignores pauses and "
+            "the policies of groups; upgrade that branch"
+        )
+        return replace(status, obstacle=obstacle, is_outdated=True)
 
     @remote(writes=False)
     def scaling_status_here(
@@ -205,11 +224,24 @@ class Scaler(UseCases):
         *,
         timeout_s: float,
     ) -> ScalingStatus:
-        self._owners.merge([policy])
+        """Answer a branch of 0.2, which knows only the app's policy."""
+        policies = () if policy is None else (policy,)
+        return self.scaling_figures_here(app, policies, wait_under_s, queue, timeout_s=timeout_s)
+
+    @remote(writes=False)
+    def scaling_figures_here(
+        self,
+        app: str,
+        policies: tuple[Policy, ...],
+        wait_under_s: float | None,
+        queue: str | None,
+        *,
+        timeout_s: float,
+    ) -> ScalingStatus:
+        self._owners.merge(policies)
         record, state = self._find.app(app), self._state(app)
-        if scaling_of(self._records, app) is None:
-            bounds = Bounds(min=0, max=WORKERS_MAX)
-            bounds = replace(bounds, wait_under_s=wait_under_s or bounds.wait_under_s)
+        if self._scaling.find(app) is None:
+            bounds = replace(_UNBOUNDED, wait_under_s=wait_under_s or _UNBOUNDED.wait_under_s)
             queues = state.asked.queues if state.asked else frozenset[str]()
             state.asked = Question(bounds, True, queues | {queue} if queue else queues)
             state.asked_at = self._clock.monotonic()
@@ -236,17 +268,32 @@ class Scaler(UseCases):
     def conditions(self) -> Iterator[Condition]:
         """Yield a condition for each app whose waiting time this branch cannot keep."""
         for app, status in self.statuses_here():
-            if status.obstacles and scaling_of(self._records, app) is not None:
+            question = self._question(app, self._apps[app])
+            if question is None:
+                continue
+            scaled = [each for each in status.groups if not question.advises(each.queues)]
+            obstacles = [*filter(None, [status.obstacle, *(each.obstacle for each in scaled)])]
+            if obstacles and (question.policies or not question.is_advice):
                 key = AlertKey(AlertKind.SCALING_LIMITED, app, app)
-                yield Condition(key, "; ".join(status.obstacles))
+                yield Condition(key, "; ".join(obstacles))
 
     # --- one look -------------------------------------------------------------------------------
 
     def _question(self, app: str, state: _AppState) -> Question | None:
-        scaling = scaling_of(self._records, app)
-        if scaling is None:
+        records, now = self._records, self._clock.wall()
+        scaling, groups = scaling_of(records, app), group_scalings_of(records, app)
+        if scaling is None and not groups:
             return state.asked
-        return Question(scaling.at(self._clock.wall()).bounds or _ENDED)
+        bounds = None if scaling is None else scaling.at(now).bounds
+        policies = {each.queues: own for _, each in groups if (own := each.at(now).bounds)}
+        if not (bounds or policies):
+            return Question(_ENDED)
+        if pause_of(records, app, now):
+            applying = [each.over(bounds) for each in policies.values()] + [*filter(None, [bounds])]
+            return Question(replace(_ENDED, wait_under_s=max(it.wait_under_s for it in applying)))
+        if bounds is not None:
+            return Question(bounds, policies=policies)
+        return replace(state.asked or Question(_UNBOUNDED, True), policies=policies)
 
     def scale(self, name: str) -> None:
         """Look at an app, and take the steps that are due."""
@@ -262,7 +309,7 @@ class Scaler(UseCases):
         )
         if any(each.is_retiring or (each.until or inf) <= now for each in marks):
             groups = self._measure(app, Question(_ENDED), state)
-            self._take(app, _ENDED, list(retirements(groups)), state)
+            self._take(app, Question(_ENDED), list(retirements(groups)), state)
         else:
             state.rest()
 
@@ -272,9 +319,12 @@ class Scaler(UseCases):
         if state.probe is None or state.probe[0] != broker:
             state.rest()
             state.probe = broker, self._load_probe_of(broker)
-        memory = {} if question.is_advice else state.memory
         # Failures matter before a group grows, and until it is calm again.
-        growing = [key for key, each in memory.items() if each.demand.waiting or each.demand.active]
+        growing = [
+            queues
+            for queues, each in state.memory.items()
+            if not question.advises(queues) and (each.demand.waiting or each.demand.active)
+        ]
         return state.facts.groups(app, question, state.probe[1], with_outcomes=growing)
 
     def _look(self, app: App, question: Question, state: _AppState, *, may_act: bool) -> None:
@@ -285,39 +335,58 @@ class Scaler(UseCases):
             obstacle, state.status_of = f"its load is not known: {exc.detail}", question
             state.status = replace(status, obstacle=obstacle, is_blind=True)
             return
-        scaled, others = (
-            [each for each in groups if each.queues],
-            [each for each in groups if not each.queues],
+        planned = self._plan(app, question, groups, state)
+        obstacle = (
+            "" if planned.reports else "it has no queue; create one, or an instance with queues"
         )
-        release = self._records.release(app.name)
-        planned = plan(
-            question.bounds,
-            scaled,
-            state.memory,
-            self._clock.monotonic(),
-            is_releasing=release is not None and release.state in OPEN,
-        )
-        steps = (
-            retirements(groups) if question.is_advice else (*planned.steps, *retirements(others))
-        )
-        obstacle = "" if scaled else "it has no queue; create one, or an instance with queues"
-        if question.is_advice and any(each.depth and not each.workers for each in scaled):
-            obstacle = "tasks wait and no worker answers, so their run time is not known"
+        steps = planned.steps
         if app.spec.is_enabled is False:
-            steps, obstacle = retirements(groups), ""
+            steps, obstacle = tuple(retirements(groups)), ""
+        elif not question.bounds.max:
+            obstacle = ""
         if may_act:
             state.memory = planned.memory
             if self._can_write() and self._question(app.name, state) == question:
-                obstacle = self._take(app, question.bounds, list(steps), state) or obstacle
+                obstacle = self._take(app, question, steps, state) or obstacle
         state.status_of = question
         state.status = replace(status, groups=planned.reports, obstacle=obstacle)
 
+    def _plan(
+        self, app: App, question: Question, groups: Sequence[Group], state: _AppState
+    ) -> ScalingPlan:
+        """Return the steps for the groups that have a policy, and the figures of all groups."""
+        now, is_releasing = self._clock.monotonic(), state.facts.is_releasing(app)
+        scaled = [each for each in groups if each.queues and not question.advises(each.queues)]
+        others = [each for each in groups if each not in scaled]
+        advised = [each for each in others if each.queues]
+        planned = plan(question.of_app, scaled, state.memory, now, is_releasing=is_releasing)
+        advice = plan(question.bounds, advised, state.memory, now, is_releasing=is_releasing)
+        steps = [*planned.steps, *retirements(others)]
+        if question.policies and not is_releasing:
+            steps += self._retiring(advised, "its group has no policy")
+        elif not question.bounds.max and not is_releasing:  # the plan leaves stopped ones alone
+            taken = {each.instance for each in steps}
+            steps += (
+                it for it in self._retiring(groups, "scaling has ended") if it.instance not in taken
+            )
+        reports = [*planned.reports, *map(_as_advice, advised, advice.reports)]
+        return ScalingPlan(tuple(steps), tuple(reports), {**planned.memory, **advice.memory})
+
+    def _retiring(self, groups: Sequence[Group], reason: str) -> Iterator[Step]:
+        """Yield the steps that remove all added workers from some groups."""
+        for group in groups:
+            for instance in filter(None, (self._records.instance(w.name) for w in group.workers)):
+                mark = mark_of(self._records, instance)
+                if mark.is_added and not mark.is_retiring:
+                    yield Step(ScalingAction.RETIRE, group.queues, instance.name, reason)
+
     # --- steps ----------------------------------------------------------------------------------
 
-    def _take(self, app: App, bounds: Bounds, steps: Sequence[Step], state: _AppState) -> str:
+    def _take(self, app: App, question: Question, steps: Sequence[Step], state: _AppState) -> str:
         """Take some steps; return why one of them failed, if one did."""
         obstacle = ""
         for step in steps:
+            bounds = question.bounds_of(step.queues)
             try:
                 if step.action is not ScalingAction.ADD:
                     self._change(app, bounds, step, state)
@@ -339,11 +408,22 @@ class Scaler(UseCases):
             app,
             next(name for name in _names(app.name) if self._records.instance(name) is None),
             model,
-            queues=_named_queues(app, queues) if model is None else model.queues,
+            queues=self._named_queues(app, queues, model, facts),
             concurrency=facts.raised(app, model, bounds) if step.is_raised else None,
             reason=step.reason,
             timeout_s=WRITE_S,
         )
+
+    def _named_queues(
+        self, app: App, queues: Queues, model: Instance | None, facts: ScalingFacts
+    ) -> Queues:
+        """Return the queues that a new worker names, in its model's order. It may name none."""
+        if model is None:
+            follows = app.spec.celery_app is not None and queues == facts.usual_queues(app)
+            return () if follows else queues
+        consumed = self._find.queues_consumed(model)
+        own = tuple(each for each in consumed if each in queues)
+        return model.queues if own == consumed else own
 
     def _change(self, app: App, bounds: Bounds, step: Step, state: _AppState) -> None:
         instance = self._find.instance(step.instance, app.name)
@@ -386,6 +466,9 @@ def _names(app: str) -> Iterator[str]:
     return (f"{prefix}-auto-{number}" for number in count(1))
 
 
-def _named_queues(app: App, queues: Queues) -> Queues:
-    """Return the queues that a first worker names. It follows its application if there is one."""
-    return queues if app.spec.celery_app is None else ()
+def _as_advice(group: Group, report: GroupReport) -> GroupReport:
+    if group.workers or not group.depth:
+        return report
+    where = ", ".join(group.queues)
+    obstacle = f"tasks wait in {where} and no worker answers, so their run time is not known"
+    return replace(report, obstacle=obstacle)

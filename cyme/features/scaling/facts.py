@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Final
 
@@ -21,15 +21,16 @@ from cyme.features.schedules.runs import queue_of
 from cyme.models.application import Application
 from cyme.models.names import direct_queue
 from cyme.models.pools import pool_named
-from cyme.models.records import App, Instance, WorkerSpec
-from cyme.models.scaling import Bounds, WorkerLoad, concurrency_max
+from cyme.models.records import App, Instance, ReleaseState, WorkerSpec
+from cyme.models.releases import OPEN, is_admitted
+from cyme.models.scaling import Bounds, GroupBounds, Queues, WorkerLoad, concurrency_max, group_of
 from cyme.models.status import InstanceState
 from cyme.models.tasks import TaskState
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.reports.tasks import TaskReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
-from cyme.store.scaling import mark_of, mark_record
+from cyme.store.scaling import group_policy_name, mark_of, mark_record
 
 #: The broker and the workers each have this long to answer, in seconds.
 QUEUES_S: Final = 4.0
@@ -44,7 +45,8 @@ SURVEY_S: Final = 15.0
 #: A worker is started this long before a scheduled run, in seconds.
 AHEAD_S: Final = 30.0
 
-#: An instance counts as failing after this long without an answer, or after this many restarts.
+#: An instance counts as failing after this long without an answer, or after this many starts
+#: without one.
 START_S: Final = 120.0
 RESTARTS_MAX: Final = 2
 
@@ -52,8 +54,7 @@ OUTCOMES_MAX: Final = 200
 
 _FAILED: Final = (TaskState.FAILURE, TaskState.RETRY, TaskState.LOST)
 _STARTING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
-
-Queues = tuple[str, ...]
+_UP: Final = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE, InstanceState.STOPPING})
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,14 +62,33 @@ class Question:
     """What is measured of an app.
 
     Attributes:
-        is_advice: Whether another program scales the app. All workers then count, also those
-            that Cyme does not manage, and any of them may go.
+        bounds: They apply to the groups that have no policy.
+        is_advice: Whether the app has no policy, so that another program scales those groups. All
+            their workers then count, also those that Cyme does not manage, and any of them may go.
         queues: Queues that get a group even if no worker consumes from them.
+        policies: The bounds of the groups that have a policy.
     """
 
     bounds: Bounds
     is_advice: bool = False
     queues: frozenset[str] = frozenset()
+    policies: Mapping[Queues, GroupBounds] = field(default_factory=dict)
+
+    @property
+    def of_app(self) -> Bounds | None:
+        return None if self.is_advice else self.bounds
+
+    def advises(self, queues: Queues) -> bool:
+        """Return whether a group is only measured."""
+        return self.is_advice and queues not in self.policies
+
+    def bounds_of(self, queues: Queues) -> Bounds:
+        policy = self.policies.get(queues)
+        return self.bounds if policy is None else policy.over(self.of_app)
+
+    def about(self, queues: Queues) -> Question:
+        """Return the question as it applies to one group."""
+        return Question(self.bounds_of(queues), self.advises(queues))
 
 
 class ScalingFacts(UseCases):
@@ -82,6 +102,7 @@ class ScalingFacts(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._loads: Mapping[str, WorkerLoad] = {}
+        self._restarts: dict[str, int] = {}  # of each instance, when it was last seen running
         self._scheduled_at = -inf
         self._unmanaged: tuple[float, Sequence[UnmanagedWorker]] = (-inf, ())
 
@@ -91,14 +112,25 @@ class ScalingFacts(UseCases):
         broker, namespace_of = find.broker_of(app), self._records.namespace_of
         for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
             is_there = shares_queues(find.broker_of(each), broker, namespace_of)
-            queues = tuple(sorted(find.queues_consumed(each))) if is_there else ()
+            queues = group_of(find.queues_consumed(each)) if is_there else ()
             groups.setdefault(queues, []).append(each)
         return groups
 
     def model(self, app: App, queues: Queues) -> Instance | None:
-        """Return the instance that a new worker of a group copies; None for the app's defaults."""
-        records, members = self._records, self.members(app).get(queues, ())
-        return min(members, key=lambda each: mark_of(records, each).is_transient, default=None)
+        """Return the instance that a new worker of a group copies; None for the app's defaults.
+
+        A group without instances copies one that consumes from its queues among others.
+        """
+        records, members = self._records, self.members(app)
+        found = members.get(queues, [])
+        if not found and records.policy(app.name, group_policy_name(queues)):
+            wider = sorted((each for each in members if set(queues) < set(each)), key=len)
+            found = [each for group in wider for each in members[group]]
+        return min(found, key=lambda each: mark_of(records, each).is_transient, default=None)
+
+    def is_releasing(self, app: App) -> bool:
+        release = self._records.release(app.name)
+        return release is not None and release.state in OPEN
 
     def usual_queues(self, app: App) -> Queues:
         """Return the queues of an app's workers if no instance names any."""
@@ -117,7 +149,12 @@ class ScalingFacts(UseCases):
         """
         members = self.members(app)
         instances = [each for group in members.values() for each in group]
-        unmanaged = self._unmanaged_of(app) if question.is_advice else ()
+        self._restarts = {each.name: self._restarts.get(each.name, 0) for each in instances}
+        unmanaged = [
+            each
+            for each in (self._unmanaged_of(app) if question.is_advice else ())
+            if question.advises(group_of(each.shared_queues))
+        ]
         names = self._group_names(app, members, unmanaged, question)
         records = self._records
         added = (each for each in instances if mark_of(records, each).is_transient)
@@ -127,7 +164,8 @@ class ScalingFacts(UseCases):
         )
         if missed := watched - depths.keys():
             raise BrokerUnavailable(f"The broker does not report the queue {min(missed)!r}.")
-        loads = self._ask(probe, instances, unmanaged, question.bounds)
+        calm_s = min(question.bounds_of(each).calm_s for each in [(), *names])
+        loads = self._ask(probe, instances, unmanaged, calm_s)
         # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
         due = self._due_queues(app, names)
         try:
@@ -138,9 +176,12 @@ class ScalingFacts(UseCases):
         groups = []
         for queues in names:
             # The narrowest group answers for a queue that several share.
-            own = [each for each in watched if each in queues and _narrowest(names, each) == queues]
+            own = [
+                it for it in watched if it in queues and _narrowest(names, it, question) == queues
+            ]
+            asked = question.about(queues)
             workers = [
-                self._worker(app, each, loads, depths, question) for each in members.get(queues, ())
+                self._worker(app, each, loads, depths, asked) for each in members.get(queues, ())
             ]
             workers += [
                 _unmanaged_worker(each, loads.get(each.node))
@@ -148,14 +189,16 @@ class ScalingFacts(UseCases):
                 if tuple(sorted(each.shared_queues)) == queues
                 if each.node in loads or each.state is Presence.SILENT
             ]
-            new_slots = self._slots(app, self.model(app, queues), question)[1]
+            new_slots = self._slots(app, self.model(app, queues), asked)[1]
+            is_foreign = asked.is_advice and bool(unmanaged)
             groups.append(
                 Group(
                     queues=queues,
+                    policy=question.policies.get(queues),
                     workers=tuple(workers),
                     depth=sum(depths[each] for each in own)
                     + sum(it.ready_in(own) for it in limited),
-                    new_slots=workers[-1].slots_max if workers and unmanaged else new_slots,
+                    new_slots=workers[-1].slots_max if workers and is_foreign else new_slots,
                     stays_awake=not due.isdisjoint(own),
                     outcomes=self._outcomes(app, workers) if queues in with_outcomes else (),
                 )
@@ -177,12 +220,28 @@ class ScalingFacts(UseCases):
             for each in group
             if queues
         )
-        if not has_model and (usual := self.usual_queues(app)):
-            names.append(usual)
+        # A group may only seem to be empty, because its instances are not recognized for a moment.
+        if not any(self._is_in_transit(app, each) for each in members.get((), ())):
+            usual = () if has_model else self._without_policy(app, question)
+            names += filter(None, [usual, *question.policies])
         names += [
             (each,) for each in sorted(question.queues) if not any(each in group for group in names)
         ]
         return list(dict.fromkeys(names))
+
+    def _without_policy(self, app: App, question: Question) -> Queues:
+        """Return the usual queues. Declared ones are left to the groups that have a policy."""
+        usual = self.usual_queues(app)
+        if app.spec.celery_app is not None:
+            return usual
+        taken = {name for queues in question.policies for name in queues}
+        return tuple(each for each in usual if each not in taken)
+
+    def _is_in_transit(self, app: App, instance: Instance) -> bool:
+        """Return whether an instance outside all groups may belong to one soon."""
+        # Its application may be loading, or a release may have moved it to the next broker.
+        has_queues = bool(instance.queues or explicit_spec(instance, app).celery_app)
+        return has_queues and (self.is_releasing(app) or self._phase(instance) is Phase.STARTING)
 
     # --- workers --------------------------------------------------------------------------------
 
@@ -191,12 +250,12 @@ class ScalingFacts(UseCases):
         probe: LoadProbe,
         instances: Sequence[Instance],
         unmanaged: Iterable[UnmanagedWorker],
-        bounds: Bounds,
+        calm_s: float,
     ) -> Mapping[str, WorkerLoad]:
         find, now = self._find, self._clock.monotonic()
         # Waiting for a worker that cannot answer would delay every look.
         asked = [each for each in instances if self._phase(each) in (Phase.RUNNING, None)]
-        with_scheduled = now - self._scheduled_at >= min(SCHEDULED_S, bounds.calm_s / 3)
+        with_scheduled = now - self._scheduled_at >= min(SCHEDULED_S, calm_s / 3)
         if with_scheduled:
             self._scheduled_at = now
         nodes = [each.node for each in asked] + [each.node for each in unmanaged]
@@ -222,11 +281,21 @@ class ScalingFacts(UseCases):
             return Phase.FAILING
         if status.state in _STARTING:
             took_s = self._clock.wall() - max(status.since, instance.updated_at)
-            is_failing = took_s > START_S or status.restarts >= RESTARTS_MAX
+            restarts = status.restarts - self._restarts.get(instance.name, 0)
+            is_failing = took_s > START_S or restarts >= RESTARTS_MAX
             return Phase.FAILING if is_failing else Phase.STARTING
         if status.state in (InstanceState.STOPPING, InstanceState.STOPPED):
             return Phase.STARTING
+        if status.state is InstanceState.RUNNING:
+            self._restarts[instance.name] = status.restarts
         return None if status.state is InstanceState.UNKNOWN else Phase.RUNNING
+
+    def _is_released(self, instance: Instance) -> bool:
+        """Return whether an open release restarts an instance, or has done so."""
+        release = self._records.release(instance.app)
+        if release is None or release.state not in OPEN:
+            return False
+        return release.state is ReleaseState.REVERTING or is_admitted(release, instance.name)
 
     def _worker(
         self,
@@ -250,6 +319,8 @@ class ScalingFacts(UseCases):
             is_raised=mark.concurrency is not None,
             is_added=mark.is_added or question.is_advice,
             has_expired=mark.until is not None and mark.until <= now,
+            is_released=self._is_released(instance),
+            is_up=self._statuses.of(instance).status.state in _UP,
             is_retiring=mark.is_retiring,
             retiring_s=now - record.updated_at if record and mark.is_retiring else 0.0,
             load=load,
@@ -314,8 +385,10 @@ class ScalingFacts(UseCases):
         )
 
 
-def _narrowest(names: Iterable[Queues], queue: str) -> Queues:
-    return min((each for each in names if queue in each), key=lambda each: (len(each), each))
+def _narrowest(names: Iterable[Queues], queue: str, question: Question) -> Queues:
+    """Return the group with the fewest queues among those of a queue; scaled ones come first."""
+    groups = (each for each in names if queue in each)
+    return min(groups, key=lambda each: (question.advises(each), len(each), each))
 
 
 def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:

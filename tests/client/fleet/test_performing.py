@@ -85,6 +85,7 @@ def test_applying_twice_changes_nothing_the_second_time(client, way, wanted):
         "/queues/",
         "/instances/",
         "/cluster/scaling/",
+        "/cluster/scaling/queues/",
         "/cluster/schedules/",
         "/cluster/limits/",
     ]

@@ -45,6 +45,12 @@ class Plant:
         self.outcomes = {name: deque(maxlen=200) for name in self.queues}
         self.fails = lambda: False
         self.is_releasing = False
+        self.policies = {}  # by the name of a queue
+
+    def restart(self, name, seconds):
+        """Restart a worker, whose running tasks finish unseen."""
+        worker = next(each for each in self.workers if each.name == name)
+        worker.ready_at, worker.begun, worker.running = self.now + seconds, 0, []
 
     def send(self, count, runtime_s, queue="tasks"):
         self.queues[queue].extend([(self.now, runtime_s)] * count)
@@ -113,6 +119,7 @@ class Plant:
         groups = [
             Group(
                 queues=(name,),
+                policy=self.policies.get(name),
                 workers=tuple(self._seen(each) for each in self.workers if each.queue == name),
                 depth=len(queue),
                 new_slots=self.most,

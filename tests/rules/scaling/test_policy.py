@@ -4,9 +4,24 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.errors import InvalidRequest
+from cyme.errors import Conflict, InvalidRequest
+from cyme.features.scaling.rules.policies import (
+    changed,
+    changed_group,
+    check_maximums,
+    check_minimums,
+)
 from cyme.models.records import Instance, WorkerSpec
-from cyme.models.scaling import Bounds, Mark, Scaling, changed, concurrency_max
+from cyme.models.scaling import (
+    Bounds,
+    GroupBounds,
+    GroupScaling,
+    Mark,
+    Pause,
+    Scaling,
+    concurrency_max,
+    group_of,
+)
 
 STANDING = Scaling(standing=Bounds(wait_under_s=5, min=2, max=4))
 
@@ -27,6 +42,79 @@ def test_bounds_need_a_maximum_that_is_not_under_the_minimum(given, parameter):
     with pytest.raises(InvalidRequest) as refused:
         changed(Scaling(), given, None, 0.0)
     assert refused.value.faults[0].parameter == parameter
+
+
+def mails(**own):
+    return GroupScaling(queues=("mails",), standing=GroupBounds(**own) if own else None)
+
+
+@pytest.mark.parametrize(
+    ("own", "app", "bounds"),
+    [
+        ({"max": 2}, STANDING.bounds, Bounds(wait_under_s=5, min=1, max=2)),
+        ({"calm_s": 9}, Bounds(min=0, max=7), Bounds(min=0, max=7, calm_s=9)),
+        ({"max": 2}, None, Bounds(min=1, max=2)),
+        ({"min": 3}, None, Bounds(min=3, max=3)),
+    ],
+)
+def test_a_group_takes_the_bounds_that_it_lacks_from_its_app(own, app, bounds):
+    assert GroupBounds(**own).over(app) == bounds
+
+
+def test_a_group_changes_like_an_app():
+    assert changed_group(mails(min=2, max=3), {"max": None}, None, 0.0, STANDING) == mails(min=2)
+    temporary = changed_group(mails(max=3), {"min": 3}, 100.0, 0.0, STANDING)
+    assert (temporary.at(99.0).bounds, temporary.at(100.0)) == (
+        GroupBounds(min=3, max=3),
+        mails(max=3),
+    )
+
+
+FOR_A_TIME = Scaling(temporary=Bounds(max=4), until=100.0)
+
+
+@pytest.mark.parametrize(
+    ("given", "until", "app", "words"),
+    [
+        ({"min": 3, "max": 2}, None, STANDING, "must not be over max"),
+        ({"min": 1}, 50.0, Scaling(), "the app has no policy"),
+        ({"min": 1}, None, FOR_A_TIME, "ends earlier"),
+        ({"min": 1}, 101.0, FOR_A_TIME, "ends earlier"),
+    ],
+)
+def test_a_group_always_has_a_maximum(given, until, app, words):
+    with pytest.raises(InvalidRequest, match=words):
+        changed_group(mails(), given, until, 0.0, app)
+    assert changed_group(mails(), {"min": 1}, 100.0, 0.0, FOR_A_TIME).bounds.min == 1
+
+
+def test_the_minimums_of_groups_fit_into_the_maximum_of_the_app_at_any_time():
+    groups = [
+        mails(min=3),
+        replace(mails(min=2), queues=("a", "b")),
+        replace(mails(max=9), queues=("c",)),
+    ]
+    check_minimums(Scaling(), groups, 0.0, "min")
+    check_minimums(Scaling(standing=Bounds(max=5)), groups, 0.0, "min")
+    with pytest.raises(InvalidRequest, match=r"may have 4, .* 5 \(3 for mails and 2 for a,b\)"):
+        check_minimums(STANDING, groups, 0.0, "min")
+    with pytest.raises(InvalidRequest, match="after the temporary bounds"):
+        check_minimums(changed(STANDING, {"max": 9}, 100.0, 0.0), groups, 0.0, "min")
+
+
+def test_the_policy_of_an_app_stays_while_a_group_needs_its_maximum():
+    check_maximums([mails(max=1)])
+    with pytest.raises(Conflict, match="mails"):
+        check_maximums([mails(min=1)])
+
+
+def test_the_order_of_queues_does_not_matter_and_a_pause_may_end():
+    assert group_of(["b", "a", "b"]) == ("a", "b")
+    assert [each.lasts_at(5.0) for each in (Pause(), Pause(until=6), Pause(until=5))] == [
+        True,
+        True,
+        False,
+    ]
 
 
 def test_only_added_and_temporary_instances_are_transient():

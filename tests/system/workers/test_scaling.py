@@ -56,3 +56,30 @@ def test_an_app_grows_from_zero_and_shrinks_without_ending_a_task(tmp_path, redi
         (tmp_path / "open").touch()
         eventually(lambda: len(list(tmp_path.glob("*.done"))) == 4, 30)
         eventually(lambda: not app.instances.values(), 120)
+
+
+@pytest.mark.rare
+def test_a_group_stops_at_its_maximum_and_a_pause_removes_its_workers(tmp_path, redis_url):
+    prefix = os.urandom(4).hex()
+    (tmp_path / "shop.py").write_text(SHOP.format(url=redis_url, prefix=prefix))
+    with (
+        together(branch1=()) as (branch,),
+        Celery(broker=redis_url, set_as_current=False) as celery,
+    ):
+        celery.conf.broker_transport_options = {"global_keyprefix": prefix}
+        branch.put("/shop/", celery_app="shop", workdir=str(tmp_path), pool="threads")
+        app = Client(branch.url, token=branch.admin_token).apps.of("shop")
+        app.queues.add("mails")
+        app.scaling.set(min=0, max=9)
+        app.scaling.group("mails").set(wait_under="2s", max=2)
+        for number in range(6):
+            celery.send_task("hold", (str(number),), queue="mails")
+        eventually(lambda: len(list(tmp_path.glob("*.begun"))) == 2, 90)
+        eventually(lambda: "the group may have 2" in str(app.scaling.wanted().obstacles), 30)
+        assert [list(each.info.queues) for each in app.instances.values()] == [["mails"]] * 2
+
+        app.scaling.pause()
+        (tmp_path / "open").touch()
+        eventually(lambda: not app.instances.values(), 60)
+        app.scaling.resume()
+        eventually(lambda: len(list(tmp_path.glob("*.done"))) == 6, 60)

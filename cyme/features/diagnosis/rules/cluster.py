@@ -99,7 +99,8 @@ _MEANINGS: Final = {
     ),
     AlertKind.SCALING_LIMITED: _Meaning(
         Cause.SCALING_LIMITED, "The scaler cannot keep the waiting time of {}: {}.",
-        RemedyAction.DESCRIBE_APP, "Remove the obstacle, or change the bounds with 'cyme scale'.",
+        RemedyAction.DESCRIBE_APP,
+        "Remove the obstacle, or change the bounds with 'cyme scale'; --queues chooses a group.",
     ),
     AlertKind.QUEUE_DEEP: _Meaning(
         Cause.QUEUE_DEEP, "{} has a backlog: {}.", RemedyAction.DESCRIBE_QUEUE,

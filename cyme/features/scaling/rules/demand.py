@@ -8,6 +8,8 @@ events, which may be switched off and are shed under load.
 * The run time is the busy time of all slots divided by the tasks that began (Little's law).
 * The arrivals keep ``arrival rate * run time`` slots busy.
 * A new task waits for ``backlog * run time / slots``.
+* The backlog that grows during a restart is no sign of more load, as far as the missing slots could
+  have served it.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from cyme.features.scaling.rules.inputs import Group, Phase
+from cyme.features.scaling.rules.inputs import Group, Phase, Worker
 
 #: Rates are averaged over this long, in seconds.
 WINDOW_S: Final = 60.0
@@ -36,6 +38,12 @@ QUICK_RATE: Final = 20.0
 
 #: Slots that are busy for less than this part of the time do not cause a backlog.
 IDLE_PART: Final = 0.5
+
+#: After a restart, the workers have this long to work off the backlog that it caused, in seconds.
+CATCH_UP_S: Final = 120.0
+
+#: The slot time that a restart has cost counts this often, because the run time is an estimate.
+LOST_FACTOR: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +73,14 @@ class Demand:
     stalled_at: float | None = None
     #: The tasks a second that one worker managed when quick tasks last made a backlog.
     worker_rate: float | None = None
+    #: The workers that have run, and those of them that restart now.
+    started: frozenset[str] = frozenset()
+    restarting: frozenset[str] = frozenset()
+    #: The rest of the backlog that grew during restarts, the slot time that these have cost, and
+    #: when the last one was seen.
+    piled: int = 0
+    lost_s: float = 0.0
+    lost_at: float = -math.inf
 
     @property
     def waiting(self) -> int:
@@ -112,7 +128,9 @@ class Demand:
 
     def is_behind(self, wait_under_s: float) -> bool:
         """Return whether the backlog calls for more slots."""
-        return not self.has_idle_slots and (self.wait_s or 0.0) > AIM_PART * wait_under_s
+        excused_s = min(self.piled * (self.runtime_s or 0.0), LOST_FACTOR * self.lost_s)
+        wait_s = (self.wait_s or 0.0) - excused_s / max(1, self.slots)
+        return not self.has_idle_slots and wait_s > AIM_PART * wait_under_s
 
     def slots_needed(self, wait_under_s: float, backlog: int) -> float:
         """Return the slots that keep up with the arrivals, and serve a backlog in time."""
@@ -136,6 +154,43 @@ class Demand:
 
 def observed(before: Demand, group: Group, now: float) -> Demand:
     """Return the demand after another observation of a group."""
+    return _with_restarts(before, _with_load(before, group, now), group, now)
+
+
+def _with_restarts(before: Demand, after: Demand, group: Group, now: float) -> Demand:
+    workers = group.counted
+    started = {
+        each.name for each in workers if each.phase is Phase.RUNNING or each.name in before.started
+    }
+    restarting = frozenset(each.name for each in workers if _restarts(each, before))
+    # A quick restart can fall between two observations. It resets the worker's counter.
+    reset = {
+        name for name, count in before.counters.items() if after.counters.get(name, count) < count
+    }
+    away = restarting | before.restarting | reset
+    slots = sum(each.slots for each in workers if each.name in away)
+    is_recent = before.piled and now - before.lost_at < CATCH_UP_S
+    piled, lost_s = (before.piled, before.lost_s) if is_recent else (0, 0.0)
+    if slots and before.at is not None:
+        piled += max(0, after.waiting - before.waiting)
+        lost_s += slots * (now - before.at)
+    return replace(
+        after,
+        started=frozenset(started),
+        restarting=restarting,
+        piled=min(piled, after.waiting),
+        lost_s=lost_s,
+        lost_at=now if slots else before.lost_at,
+    )
+
+
+def _restarts(worker: Worker, before: Demand) -> bool:
+    if worker.is_released:
+        return worker.phase is not Phase.RUNNING
+    return worker.phase is Phase.STARTING and worker.name in before.started
+
+
+def _with_load(before: Demand, group: Group, now: float) -> Demand:
     running = [each for each in group.counted if each.phase is Phase.RUNNING]
     counters = {each.name: each.load.begun for each in group.workers if each.load is not None}
     names = {each.name for each in group.workers}

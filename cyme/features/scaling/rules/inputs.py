@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from cyme.models.scaling import WorkerLoad
+from cyme.models.scaling import GroupBounds, WorkerLoad
 
 
 class Phase(Enum):
@@ -28,6 +28,8 @@ class Worker:
     is_raised: bool = False
     is_added: bool = False  # whether the scaler created it
     has_expired: bool = False
+    is_released: bool = False  # whether an open release decides when it restarts
+    is_up: bool = False  # whether its branch reports a worker, which may finish its last tasks
     is_retiring: bool = False
     retiring_s: float = 0.0  # for how long it has been retiring
     load: WorkerLoad | None = None  # None if it did not answer
@@ -52,10 +54,13 @@ class Worker:
 
     @property
     def is_counted(self) -> bool:
-        """Whether it counts as a worker. A failing one does only if the scaler can remove it."""
+        """Whether it counts as a worker.
+
+        A failing one does only if the scaler can remove it, or if a release will restore it.
+        """
         if self.is_retiring or self.has_expired or self.phase is Phase.STOPPED:
             return False
-        return self.is_added or self.phase is not Phase.FAILING
+        return self.is_added or self.is_released or self.phase is not Phase.FAILING
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,7 @@ class Group:
     """The instances of an app that consume from the same queues."""
 
     queues: tuple[str, ...]
+    policy: GroupBounds | None = None  # None leaves it to the app's bounds
     workers: tuple[Worker, ...] = ()  # the oldest first
     depth: int = 0  # the messages at the broker that this group is responsible for
     new_slots: int = 1  # the ``slots_max`` of a worker that the scaler would add

@@ -9,8 +9,9 @@ Laws:
   lower ``max``, for rising failures, or to make room for another group.
 * Only an instance that the scaler added, or that has expired, retires. It first leaves its queues,
   and is deleted when it has no tasks.
-* The scaler adds no worker while the app has ``max``, including those that retire.
-* No worker retires during a release, which may be watching it.
+* The scaler adds no worker while the app or the group has ``max``, including those that retire.
+* The minimums of groups come before the needs of other groups. The app's ``max`` comes before both.
+* No worker retires during a release, which may be watching it. A restart adds none.
 * A branch that has no memory of an app waits for the calm time before it shrinks it.
 """
 
@@ -31,7 +32,7 @@ from cyme.features.scaling.rules.inputs import (
     Step,
     Worker,
 )
-from cyme.models.scaling import Bounds
+from cyme.models.scaling import WORKERS_MAX, Bounds
 
 #: A retiring worker has this long to leave its queues, in seconds. A branch of an earlier Cyme does
 #: not make it leave them.
@@ -81,25 +82,30 @@ class ScalingPlan:
 
 
 def plan(
-    bounds: Bounds,
+    bounds: Bounds | None,
     groups: Sequence[Group],
     memory: Memory,
     now: float,
     *,
     is_releasing: bool = False,
 ) -> ScalingPlan:
-    """Return the plan for an app. ``now`` is in seconds, on a clock that never goes back."""
+    """Return the plan for an app. ``now`` is in seconds, on a clock that never goes back.
+
+    ``bounds`` are those of the app. Without them, every group must have a policy.
+    """
     sized = [
         _Sizing(bounds, each, memory.get(each.queues), now, is_releasing=is_releasing)
         for each in groups
     ]
+    least, most = (bounds.min, bounds.max) if bounds else (0, WORKERS_MAX)
     counts = [each.floor for each in sized]
     # Groups that compete for the maximum get equal parts of it.
-    _fill(counts, [each.needed for each in sized], bounds.max)
-    _fill(counts, [each.kept for each in sized], bounds.max)
-    _fill(counts, [each.most(len(each.group.counted)) for each in sized], bounds.min)
-    _fill(counts, [each.most(bounds.min) for each in sized], bounds.min)
-    room = bounds.max - sum(each.phase is not Phase.STOPPED for g in groups for each in g.workers)
+    _fill(counts, [each.most(each.least) for each in sized], most)
+    _fill(counts, [each.needed for each in sized], most)
+    _fill(counts, [each.kept for each in sized], most)
+    _fill(counts, [each.share(len(each.group.counted)) for each in sized], least)
+    _fill(counts, [each.share(least) for each in sized], least)
+    room = most - sum(each.present for each in sized)
     steps: list[Step] = []
     for sizing, count in zip(sized, counts, strict=True):
         planned = sizing.steps(count, room)
@@ -127,7 +133,7 @@ def retirements(groups: Iterable[Group], *, but: Iterable[str] = ()) -> Iterator
 
 def _has_finished(worker: Worker, group: Group) -> bool:
     if worker.load is None:
-        return worker.phase in (Phase.FAILING, Phase.STOPPED)
+        return worker.phase is Phase.FAILING or (worker.phase is Phase.STOPPED and not worker.is_up)
     has_tasks = worker.load.active or worker.load.reserved or worker.direct_depth
     has_left = set(group.queues).isdisjoint(worker.load.queues) or worker.retiring_s > LEAVE_S
     return has_left and not has_tasks
@@ -146,20 +152,27 @@ class _Sizing:
     """One look at one group.
 
     Attributes:
+        bounds: Those of the group's policy, or else those of the app.
         floor: The workers that the scaler may not remove.
+        least: The minimum of the group's policy.
+        present: The workers that count towards a maximum.
         needed: The workers that it needs now.
         kept: The most workers that it needed in the calm time.
     """
 
     def __init__(
         self,
-        bounds: Bounds,
+        of_app: Bounds | None,
         group: Group,
         memory: GroupMemory | None,
         now: float,
         *,
         is_releasing: bool,
     ) -> None:
+        bounds = group.policy.over(of_app) if group.policy else of_app
+        assert bounds is not None
+        self.of_app, self.least = of_app, bounds.min if group.policy else 0
+        self.present = sum(each.phase is not Phase.STOPPED for each in group.workers)
         self.bounds, self.group, self.now, self.is_releasing = bounds, group, now, is_releasing
         self.workers = group.counted
         self.has_raised_pools = any(each.is_raised for each in self.workers)
@@ -213,9 +226,15 @@ class _Sizing:
 
     def most(self, count: int) -> int:
         """Return a number of workers, reduced to what the group may have now."""
+        count = min(count, self.bounds.max)
         if self.growth.ceiling is not None:
             count = min(count, max(1, self.growth.ceiling.workers))
         return min(count, len(self.workers)) if self._blocker() else count
+
+    def share(self, count: int) -> int:
+        """Return the most workers that the group takes to fill the minimum of the app."""
+        has_own_minimum = self.group.policy is not None and self.group.policy.min is not None
+        return 0 if has_own_minimum else self.most(count)
 
     def _blocker(self) -> str:
         """Return why a further worker would be wrong; empty if it would not."""
@@ -234,7 +253,7 @@ class _Sizing:
         if count < len(self.workers):
             steps += self._shrinking(count)
         elif not steps:
-            steps += self._growing(count, room)
+            steps += self._growing(count, min(room, self.bounds.max - self.present))
         is_growth = any(each.action in _GROWING for each in steps)
         if is_growth and self.is_behind and self.growth.ceiling is None:
             self.growth = grown(
@@ -268,11 +287,15 @@ class _Sizing:
             count = min(count, max(self.bounds.min, have + max(2 * have, STEP_MIN)))
         reason = self._backlog()
         if self.needed <= have:
-            reason = f"the minimum is {self.bounds.min}"
+            reason = f"the minimum of its group is {self.least}"
+            if self.of_app and have >= self.least:
+                reason = f"the minimum is {self.of_app.min}"
         elif not self.demand.waiting:
             reason = "its queues need a worker for broadcasts or scheduled tasks"
         retiring = [
-            each for each in self.group.workers if each.is_retiring and not each.has_expired
+            each
+            for each in self.group.workers
+            if each.is_retiring and not each.has_expired and each.phase is not Phase.STOPPED
         ]
         steps = [self._step(ScalingAction.RECALL, each.name, reason) for each in retiring]
         add = Step(
@@ -286,13 +309,21 @@ class _Sizing:
         reason = "the calm time has passed"
         if self.growth.ceiling is not None and count >= self.growth.ceiling.workers:
             reason = self.growth.reason
-        elif count < self.kept:
-            reason = f"the maximum is {self.bounds.max}" if self.bounds.max else "scaling has ended"
+        elif self._is_full(count):
+            reason = f"the maximum of its group is {self.bounds.max}"
+        elif self.of_app and (count < self.kept or len(self.workers) > self.of_app.max):
+            reason = f"the maximum is {self.of_app.max}" if self.of_app.max else "scaling has ended"
         youngest_first = [each for each in reversed(self.workers) if each.is_added]
         surplus = sorted(youngest_first, key=_worth)[: len(self.workers) - count]
         return [self._step(ScalingAction.RETIRE, each.name, reason) for each in surplus]
 
     # --- words -----------------------------------------------------------------------------------
+
+    def _is_full(self, count: int) -> bool:
+        """Return whether the group's own maximum allows no more than a number of workers."""
+        policy = self.group.policy
+        is_own = policy is not None and (policy.max is not None or self.of_app is None)
+        return is_own and count >= self.bounds.max
 
     def _backlog(self) -> str:
         demand = self.demand
@@ -306,10 +337,15 @@ class _Sizing:
         demand, bounds = self.demand, self.bounds
         if demand.wait_s is not None and demand.wait_s <= bounds.wait_under_s:
             return ""
+        if not bounds.max:  # with all workers stopped, the wait is no surprise
+            return f"{self._backlog()}; the scaling is paused or has ended" if demand.slots else ""
         if why := self.growth.reason or self._blocker():
             return f"{self._backlog()}; {why}"
         if count < self.unbounded:
-            why = f"that takes {self.unbounded} workers, and the app may have {bounds.max}"
+            limit = f"the group may have {bounds.max}"
+            if self.of_app and not self._is_full(count):
+                limit = f"the app may have {self.of_app.max}"
+            why = f"that takes {self.unbounded} workers, and {limit}"
         elif demand.has_idle_slots:
             why = "slots are free, so more workers would not help"
         elif self.is_behind and not demand.depth and not any(map(_can_rise, self.workers)):
