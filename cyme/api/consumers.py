@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from msgspec import UNSET
+
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.queues import QueueReply, queue_reply
+from cyme.api.queues import ConsumersCancelled, QueueReply, queue_reply
 from cyme.api.replies import Ok, created, path_of
 from cyme.errors import NotFound
 
@@ -39,11 +41,12 @@ class ConsumersResource(Resource):
         return Ok()
 
     @operation("Make an instance stop consuming from a queue", f"DELETE {_ALL}[/!]/{{queue}}")
-    def cancel_consumer(self, req: ApiRequest, app: str, name: str, queue: str) -> Ok:
+    def cancel_consumer(
+        self, req: ApiRequest, app: str, name: str, queue: str
+    ) -> ConsumersCancelled:
         path = (app, "instances", name, "queues", queue)
         cancel = partial(self._service.consumers.cancel, app, name, queue)
-        self._write(req, cancel, *path)
-        return Ok()
+        return ConsumersCancelled(warning=self._write(req, cancel, *path) or UNSET)
 
     def _check_consumed(self, app: str, name: str, queue: str) -> None:
         if queue not in self._service.consumers.of(app, name):

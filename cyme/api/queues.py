@@ -14,7 +14,7 @@ from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParam
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, Reply, cooperatively, reply
 from cyme.api.vitals import QueueVitalsReply
-from cyme.errors import InvalidRequest
+from cyme.errors import CymeError, InvalidRequest
 from cyme.models.application import Declaration
 from cyme.models.records import Queue
 
@@ -86,9 +86,24 @@ class ListedQueueReply(QueueReply, frozen=True, kw_only=True):
 
 
 class Purged(msgspec.Struct, frozen=True):
-    """How many messages were removed."""
+    """How many messages were removed.
+
+    ``limited`` counts the tasks of the queue that wait for a limit, if there are any. They stay.
+    It is null if their number is not known.
+    """
 
     purged: int
+    limited: int | msgspec.UnsetType | None = msgspec.UNSET
+
+
+class ConsumersCancelled(Ok, frozen=True):
+    """Success. ``warning`` names instances that now consume from their application's queues.
+
+    ``ended_policies`` has the groups whose scaling policies were deleted with a queue.
+    """
+
+    warning: str | msgspec.UnsetType = msgspec.UNSET
+    ended_policies: Sequence[str] | msgspec.UnsetType = msgspec.UNSET
 
 
 def queue_reply(kind: type[Reply], queue: Queue | Declaration) -> Reply:
@@ -140,7 +155,7 @@ class QueuesResource(Resource):
         takes=DeletionParameters,
         headers=CONDITIONS,
     )
-    def delete_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
+    def delete_queue(self, req: ApiRequest, app: str, name: str) -> ConsumersCancelled:
         return self._delete(req, app, name)
 
     @operation(
@@ -148,7 +163,7 @@ class QueuesResource(Resource):
         "DELETE /{app}/queues[/!]",
         takes=NamedDeletionParameters,
     )
-    def delete_named(self, req: ApiRequest, app: str) -> Ok:
+    def delete_named(self, req: ApiRequest, app: str) -> ConsumersCancelled:
         """Delete one queue of an app; never all of them."""
         name = req.given.get("name")
         if name is None:
@@ -188,7 +203,12 @@ class QueuesResource(Resource):
     def purge_queue(self, req: ApiRequest, app: str, name: str) -> Purged:
         """Purge a queue, unless it has many more messages than the caller expects."""
         purge = self._service.vitals.purge_queue
-        return Purged(purge(app, name, expect=req.given["expect"], **req.call))
+        purged = purge(app, name, expect=req.given["expect"], **req.call)
+        try:
+            usages = self._service.limits.usage(app, timeout_s=STATS_TIMEOUT_S)
+        except CymeError:  # the purge has succeeded anyway
+            return Purged(purged, None)
+        return Purged(purged, sum(each.waiting.get(name, 0) for each in usages) or msgspec.UNSET)
 
     @operation("Pause a queue", "POST /{app}/queues/{name}/pause")
     def pause_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
@@ -221,11 +241,13 @@ class QueuesResource(Resource):
         send_tag(req, req.resp, tag_of(written.record))
         return queue_reply(QueueReply, written.record)
 
-    def _delete(self, req: ApiRequest, app: str, name: str) -> Ok:
+    def _delete(self, req: ApiRequest, app: str, name: str) -> ConsumersCancelled:
         delete = partial(self._service.queues.delete, app, name, force=req.given["force"])
         find = partial(self._service.queues.get, app, name)
-        self._write(req, delete, app, "queues", name, find=find)
-        return Ok()
+        done = self._write(req, delete, app, "queues", name, find=find)
+        return ConsumersCancelled(
+            warning=done.warning or msgspec.UNSET, ended_policies=done.groups or msgspec.UNSET
+        )
 
 
 def declaration(given: Mapping[str, Any]) -> dict[str, Any]:

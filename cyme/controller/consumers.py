@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cyme.controller.applications import Applications
+from cyme.controller.last_queue import event_note, fallback_text
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotFound, TooLarge
@@ -84,7 +85,8 @@ class Consumers(UseCases):
 
     def cancel(
         self, app: str | None, instance: str, queue: str, *, caller: Caller, timeout_s: float
-    ) -> None:
+    ) -> str:
+        """Stop consuming from a queue; return a warning if the instance takes others instead."""
         require(caller, Role.OPERATOR, "cancel consumers")
         record = self._find.instance(instance, app)
         self._owners.ask(
@@ -96,6 +98,7 @@ class Consumers(UseCases):
             caller=caller,
             timeout_s=timeout_s,
         )
+        return fallback_text(self._find, [record], queue)
 
     @remote(writes=True)
     def cancel_consumer_here(
@@ -119,5 +122,6 @@ class Consumers(UseCases):
             after = self._writes.without_queue(record, queue)
             self._writes.commit([after], deadline)
             kind, action = "instance.consumer-cancelled", f"consumer of {queue!r} cancelled"
+            action += event_note(self._find, record, queue)
             self._writes.record(kind, caller, action, app=app, instance=instance, queue=queue)
         return after

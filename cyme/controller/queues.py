@@ -2,23 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 
 from cyme.controller.applications import Applications
+from cyme.controller.last_queue import event_note, fallback_text
 from cyme.controller.proposals import Judge
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
-from cyme.models.records import App, AppName, Instance, Queue, QueueName, Record
+from cyme.models.records import App, AppName, Instance, Policy, Queue, QueueName, Record
 from cyme.peers.remote import remote
+from cyme.store.scaling import group_scalings_of, mark_of, mark_record
 from cyme.text.words import listed
 
 QUEUES_PER_APP_MAX = 10_000
 
 #: Maximum number of paused queues in one app.
 QUEUES_PAUSED_MAX = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """The side effects of a queue's deletion."""
+
+    warning: str  # names the instances that now consume from other queues
+    groups: tuple[str, ...]  # those whose scaling policies were deleted
 
 
 class Queues(UseCases):
@@ -130,8 +141,8 @@ class Queues(UseCases):
         caller: Caller,
         if_match: int | None = None,
         timeout_s: float,
-    ) -> None:
-        """Delete a declaration; with ``force``, cancel its consumers too.
+    ) -> Deletion:
+        """Delete a declaration; with ``force``, its consumers and scaling policies too.
 
         The queue on the broker stays, with its messages.
         """
@@ -143,9 +154,11 @@ class Queues(UseCases):
                 f"The application of {app!r} declares the queue {name!r}, not Cyme. Remove it "
                 "from the application's task_queues."
             )
+        consumers = self._cancellable(app, name, force=force)
+        warning = fallback_text(self._find, consumers, name)
         # No lock is held during calls to other branches, which might be waiting for this one.
         elsewhere = self._owners.ask_all(
-            self._cancellable(app, name, force=force),
+            consumers,
             self.cancel_consumers_here,
             deadline=deadline,
             app=app,
@@ -165,9 +178,31 @@ class Queues(UseCases):
             paused = _with_pause(record, name, False)
             if paused != record.paused_queues:  # a queue that is declared again starts unpaused
                 changed.append(self._writes.next_version(record, paused_queues=paused))
+            policies = self._policies(app, name)
+            changed += map(self._writes.tombstone, policies.values())
+            changed += self._retiring(record, consumers)
             self._writes.commit([*changed, self._writes.tombstone(queue)], deadline)
+            self._record_cancels(mine, name, caller)
+            for group in policies:
+                action = f"the policy of {group} deleted with the queue {name!r}"
+                self._writes.record("scaling.ended", caller, action, app=app)
             action = f"queue {name!r} deleted"
             self._writes.record("queue.deleted", caller, action, app=app, queue=name)
+        return Deletion(warning, tuple(policies))
+
+    def _policies(self, app: str, queue: str) -> dict[str, Policy]:
+        """Return the scaling policies that would add workers for a queue, by their groups."""
+        if self._find.own_queue(self._find.app(app), queue) is not None:
+            return {}  # its application still declares it
+        found = group_scalings_of(self._records, app)
+        return {",".join(each.queues): record for record, each in found if queue in each.queues}
+
+    def _retiring(self, app: App, consumers: Iterable[Instance]) -> Iterator[Policy]:
+        """Yield the marks that retire the workers which the scaler added for one queue alone."""
+        for each in consumers:
+            mark, record = mark_of(self._records, each), mark_record(self._records, each)
+            if record is not None and mark.is_added and len(each.queues) == 1:
+                yield self._writes.policy_with(app, record.name, replace(mark, is_retiring=True))
 
     @remote(writes=True)
     def cancel_consumers_here(
@@ -197,26 +232,35 @@ class Queues(UseCases):
     def _cancel(
         self, instances: Iterable[Instance], queue: str, caller: Caller, deadline: float
     ) -> tuple[Instance, ...]:
-        changed = [self._writes.without_queue(i, queue) for i in instances if queue in i.queues]
+        consuming = [each for each in instances if queue in each.queues]
+        changed = [self._writes.without_queue(each, queue) for each in consuming]
         self._writes.commit(changed, deadline)
-        kind, action = (
-            "instance.consumer-cancelled",
-            f"consumer of {queue!r} cancelled with its queue",
-        )
-        for each in changed:
-            self._writes.record(kind, caller, action, app=each.app, instance=each.name, queue=queue)
+        self._record_cancels(consuming, queue, caller)
         return tuple(changed)
+
+    def _record_cancels(self, before: Iterable[Instance], queue: str, caller: Caller) -> None:
+        kind = "instance.consumer-cancelled"
+        for each in before:
+            note = event_note(self._find, each, queue)
+            action = f"consumer of {queue!r} cancelled with its queue{note}"
+            self._writes.record(kind, caller, action, app=each.app, instance=each.name, queue=queue)
 
     def _cancellable(self, app: str, name: str, *, force: bool) -> list[Instance]:
         """Return the instances that consume from a queue; raise ``Conflict`` without force."""
         queue = self._find.queue(app, name)
         consuming = [i for i in self._records.instances_of(queue.app) if name in i.queues]
+        remedy = Remedy("force")
         if consuming and not force:
-            remedy = Remedy("force")
+            warning = fallback_text(self._find, consuming, name)
             raise Conflict(
                 f"These instances consume from the queue {name!r}: "
                 f"{listed([i.name for i in consuming])}. Cancel their consumers first, or "
-                f"{remedy} to cancel them all."
+                f"{remedy} to cancel them all. {warning}".strip()
+            ).suggesting(remedy)
+        if not force and (groups := list(self._policies(app, name))):
+            raise Conflict(
+                f"The scaler adds workers for the queue {name!r}, by the policy of "
+                f"{listed(groups)}. Delete that policy first, or {remedy} to delete it too."
             ).suggesting(remedy)
         return consuming
 
