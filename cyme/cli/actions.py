@@ -14,6 +14,7 @@ from cyme.client.calls import value_of
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
 from cyme.client.messages import ASYNC, path_of, written_path
+from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -117,6 +118,23 @@ def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = Fal
     _done(session, f"The {_called(kind, app, name)} is deleted.", _finishing(answer, "delete"))
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
+    if kind is kinds.QUEUES and isinstance(answer, dict):
+        for group in answer.get("ended_policies", ()):
+            session.info(f"The scaling policy of the group {group} is deleted with it.")
+    if kind is kinds.QUEUES and (waiting := for_limits(session, app, name)):
+        session.warn(f"{waiting} Such tasks run when a worker consumes from the queue again.")
+
+
+def for_limits(session: Session, app: str, queue: str) -> str:
+    """Describe the tasks of a queue that wait for a limit; empty if none do."""
+    try:
+        count = limited(limits_of(session, app), queue=queue)
+    except ClientError:
+        count = None
+    if count is None:
+        return f"Tasks of the queue {queue} may wait for a limit."
+    verb = "waits" if count == 1 else "wait"
+    return f"{counted(count, 'task')} of the queue {queue} {verb} for a limit." if count else ""
 
 
 def left_at_broker(session: Session, app: str) -> str:

@@ -1,21 +1,37 @@
-"""Formats an app's scaling policy and the scaler's figures."""
+"""Reads and formats an app's scaling policies and the scaler's figures."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli.text.clean import one_line
 from cyme.client.durations import duration_text
-from cyme.client.errors import NotFound, Unavailable
+from cyme.client.errors import NotFound, NotSupported, Unavailable
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
 
 
-def policy_text(policy: Mapping[str, Any]) -> str:
+def policies_of(session: Session, app: str | None) -> list[Row]:
+    """Return the policies of an app, or of all apps. Those of groups come last and have queues."""
+    found: list[Row] = []
+    with suppress(NotFound, NotSupported):  # an older branch has fewer kinds
+        found += session.get("cluster", "scaling", app=app)
+        found += session.get("cluster", "scaling", "queues", app=app)
+    return found
+
+
+def policy_of(policies: Sequence[Row], queues: Sequence[str] | None = None) -> Row | None:
+    """Return the policy of a group, or the app's, among those of one app."""
+    return next((each for each in policies if each.get("queues") == queues), None)
+
+
+def policy_text(policy: Mapping[str, Any], otherwise: str = "no scaling") -> str:
     """Return a policy as in ``1 to 12 workers, for a wait under 30s``."""
     least, most = policy["min"], policy["max"]
     text = counted(most, "worker") if least == most else f"{least} to {most} workers"
@@ -24,9 +40,24 @@ def policy_text(policy: Mapping[str, Any]) -> str:
     text += f", for a wait under {duration_text(policy['wait_under'])}"
     if policy.get("until"):
         standing = policy["standing"]
-        then = policy_text(standing) if standing else "no scaling"
+        then = policy_text(standing) if standing else otherwise
         text += f", until {clock_time(policy['until'])}; then {then}"
     return text
+
+
+def group_text(group: Row, policies: Sequence[Row]) -> str:
+    """Return a sentence about the policy of a group; ``policies`` are those of its app."""
+    text = policy_text(group, "the app's policy" if policy_of(policies) else "no scaling")
+    return one_line(f"The group {','.join(group['queues'])} has {text}.")
+
+
+def pause_text(policies: Sequence[Row]) -> str:
+    """Return a sentence about the pause of an app's scaling; empty if it is not paused."""
+    if not policies or not policies[0].get("is_paused"):
+        return ""
+    app, until = policies[0]["app"], policies[0]["paused_until"]
+    end = f" until {clock_time(until)}" if until else ""
+    return f"The scaling of {app} is paused{end}; 'cyme scale {app} --resume' continues it."
 
 
 def clock_time(moment: str) -> str:
@@ -54,12 +85,14 @@ def wanted_lines(wanted: Mapping[str, Any]) -> Iterator[str]:
 
 def lines_of(session: Session, app: str) -> Iterator[str]:
     """Yield the section of ``cyme describe app``; nothing for an app without a policy."""
-    try:
-        policy = session.get(app, "scaling")
-    except NotFound:
+    policies = policies_of(session, app)
+    if not policies:
         return
     yield "scaling"
-    yield f"  {policy_text(policy)}"
+    for each in policies:
+        yield f"  {group_text(each, policies) if 'queues' in each else policy_text(each)}"
+    if paused := pause_text(policies):
+        yield f"  {paused}"
     try:
         yield from (f"  {line}" for line in wanted_lines(session.get(app, "wanted")))
     except Unavailable as exc:

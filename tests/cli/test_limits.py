@@ -105,6 +105,23 @@ def test_status_and_queues_count_the_tasks_that_wait_for_a_limit(cli):
 
 
 @pytest.mark.usefixtures("seven_wait")
+@pytest.mark.parametrize("depth", [0, 1])
+def test_a_purge_counts_the_tasks_that_wait_for_a_limit(cli, branch, depth):
+    branch.watching.depths.update(orders=depth, mails=0)
+    ran = cli("purge orders -a shop -o json")
+    assert "7 tasks of the queue orders wait for a limit" in ran.err
+    assert "is empty" not in ran.err
+    assert json.loads(ran.out) == {"purged": depth, "limited": 7}
+    assert "limit" not in cli("purge mails -a shop").err
+
+
+@pytest.mark.usefixtures("seven_wait")
+@pytest.mark.parametrize("command", ["peek", "delete queue"])
+def test_other_commands_for_a_queue_count_them_too(cli, command):
+    assert "7 tasks of the queue orders wait for a limit" in cli(f"{command} orders -a shop").err
+
+
+@pytest.mark.usefixtures("seven_wait")
 def test_deleting_an_app_names_the_tasks_that_stay_at_the_broker(cli, tmp_path, monkeypatch):
     left = "7 tasks of the app shop wait for a limit, and stay at the broker."
     (tmp_path / "fleet.toml").write_text("[apps]\n")

@@ -3,6 +3,7 @@
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.models.branches import BranchState
 from tests.cli.conftest import shown
 
 pytestmark = pytest.mark.usefixtures("url")
@@ -45,8 +46,12 @@ def test_adds_and_stops_instances_for_an_hour(cli, branch):
 
 @pytest.mark.parametrize(
     "words",
-    ["--min 2", "3 --max 4", "--max 4 --like w1", "--off --max 4", "--for 1h", "0 --for 1h"],
-)
+    [
+        "--min 2", "3 --max 4", "--max 4 --like w1", "--off --max 4", "--for 1h", "0 --for 1h",
+        "-q orders --min 2", "-q '' --max 2", "--pause --resume", "--pause -q orders", "2 --pause",
+        "--resume --for 1h",
+    ],
+)  # fmt: skip
 def test_refuses_options_that_do_not_go_together(cli, branch, words):
     assert cli(f"scale shop {words}", code=Exit.USAGE).err
     assert (shown(branch, "/instances/"), shown(branch, "/cluster/scaling/")) == (["w1"], [])
@@ -69,3 +74,71 @@ def test_only_the_first_instance_of_an_app_inherits_its_beat(cli, branch):
     cli("scale blog 1 --prefix more")
     options = [row["arguments"] for row in shown(branch, "/blog/instances/?details=1")]
     assert options == ["-B", "--no-color", "--no-color"]
+
+
+def test_sets_shows_and_ends_the_policy_of_a_group(cli, branch):
+    cli("create queue mails -a shop")
+    printed = cli("scale shop --queues mails --wait-under 10s --min 1 --max 4").err
+    assert "The group mails has 1 to 4 workers, for a wait under 10s." in printed
+    assert "No instance consumes from exactly mails" in printed
+    assert "only groups with a policy scale" in cli("scale shop").out
+    cli("scale shop --max 3")
+    assert "only 3 workers in all" in cli("scale shop -q mails --calm 1m").err
+    assert "; then the app's policy" in cli("scale shop -q orders --min 2 --for 1h").err
+    assert "orders" not in cli("scale shop -q mails").out
+    assert "The group mails has" in cli("describe app shop").out
+    assert "Its groups: " in cli("scale shop -q sms", code=Exit.NOT_FOUND).err
+    assert "follows the policy of the app" in cli("scale shop -q mails --off").err
+    assert "no policy of its own" in cli("scale shop -q mails --off").err
+    assert "deleted too: orders" in cli("scale shop --off").err
+    assert shown(branch, "/cluster/scaling/queues/") == []
+
+
+def is_paused(branch):
+    return shown(branch, "/shop/scaling/")["is_paused"]
+
+
+@pytest.mark.parametrize(
+    ("stop", "start"),
+    [("stop --all", "start --all"), ("stop -a shop --all", "start -a shop --all")],
+)
+def test_stopping_all_pauses_the_scaler_and_starting_all_resumes_it(cli, branch, stop, start):
+    cli("scale shop --min 3 --max 3")
+    branch.service.scaler.scale("shop")
+    assert "The scaling of shop is paused" in cli(f"{stop} --yes").err
+    for _ in range(3):
+        branch.service.scaler.scale("shop")
+    assert shown(branch, "/instances/") == ["w1"]
+    assert "is paused" in cli("start w1").err
+    assert "is paused" in cli("scale shop --max 4").err
+    assert "continues" in cli(start).err
+    branch.service.scaler.scale("shop")
+    assert len(shown(branch, "/instances/")) == 3
+
+
+def test_stopping_all_pauses_an_app_without_instances_for_as_long_as_it_lasts(cli, branch):
+    cli("delete instance w1")
+    cli("scale shop --min 0 --max 3")
+    cli("stop --all --for 1h")
+    assert is_paused(branch)
+    branch.clock.advance(3600)
+    assert not is_paused(branch)
+
+
+@pytest.mark.parametrize("words", ["stop w1", "delete instances --all", "scale shop 0"])
+def test_other_stops_name_the_scaler_and_leave_it_on(cli, branch, words):
+    cli("scale shop --max 3")
+    assert "'cyme scale shop --pause'" in cli(words).err
+    assert not is_paused(branch)
+
+
+def test_shutting_down_a_branch_pauses_the_scaler_if_there_is_no_other(cli, branch):
+    cli("scale shop --max 3")
+    branch.members.change("b2", instances_max=0)
+    cli("shutdown-all")
+    assert not is_paused(branch)
+    branch.members.change("b2", state=BranchState.LEFT)
+    cli("shutdown-all")
+    assert is_paused(branch)
+    cli("start-all")
+    assert not is_paused(branch)

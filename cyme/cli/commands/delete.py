@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from cyme.cli import actions, earlier_workers, environment, kinds, waiting
+from cyme.cli import actions, earlier_workers, environment, kinds, last_queue, scaler, waiting
 from cyme.cli.commands.place import show_moves
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import NOWAIT, STOP_TIMEOUT, YES, command, kept, option, selector
 from cyme.cli.reading import Wanted, rows_of
 from cyme.cli.session import Session
+from cyme.cli.text.tables import Row
 
 _DELETED = (
     kinds.APPS,
@@ -74,12 +75,14 @@ def delete(
         raise BadUsage("--stop-timeout is for instances.")
     if kind in {kinds.QUEUES, kinds.SCHEDULES, kinds.LIMITS}:
         session.need_app()
+    chosen: Sequence[Row] = ()
     if not names or everything or labels:
-        names = _chosen(session, kind, names, labels, everything=everything)
+        chosen = _chosen(session, kind, names, labels, everything=everything)
+        names = [str(row[kind.key]) for row in chosen]
         if not names:
             session.info(f"There are no {kind.plural} to delete.")
             return 0
-    _confirm(session, kind, names)
+    _confirm(session, kind, names, force=force)
 
     def action(name: str) -> None:
         if kind is kinds.BRANCHES:
@@ -88,12 +91,17 @@ def delete(
             actions.delete(session, kind, name, force=force)
 
     code = actions.each_of(session, names, action, missing_ok=missing_ok)
+    scaler.note_replacements(session, chosen if kind is kinds.INSTANCES else ())
     if session.given.wait and kind is kinds.INSTANCES and not code:
         waiting.wait_for(session, names, waiting.is_gone, "gone")
     return code
 
 
-def _confirm(session: Session, kind: kinds.ResourceKind, names: Sequence[str]) -> None:
+def _confirm(
+    session: Session, kind: kinds.ResourceKind, names: Sequence[str], *, force: bool
+) -> None:
+    if kind is kinds.QUEUES and force:
+        last_queue.warn_of_deletion(session, session.need_app(), names)
     if kind is kinds.APPS and not session.given.yes and environment.may_ask():
         for left in filter(None, (actions.left_at_broker(session, name) for name in names)):
             session.warn(left)
@@ -108,8 +116,8 @@ def _chosen(
     labels: Mapping[str, str],
     *,
     everything: bool,
-) -> list[str]:
-    """Return the names that ``--all`` or ``--selector`` selects."""
+) -> list[Row]:
+    """Return the objects that ``--all`` or ``--selector`` selects."""
     if kind is kinds.BRANCHES and not names:
         raise BadUsage("Which branches? Name them.")
     if names:
@@ -122,7 +130,7 @@ def _chosen(
     if kind is kinds.APPS and session.given.app:
         raise BadUsage(f"Use 'cyme delete app {session.given.app}', or leave out -a to delete all.")
     rows = rows_of(session, kind, Wanted(labels=labels))
-    return [str(row[kind.key]) for row in rows if not row.get("is_deleted")]
+    return [row for row in rows if not row.get("is_deleted")]
 
 
 def _delete_branch(session: Session, name: str, *, force: bool) -> None:
@@ -137,6 +145,7 @@ def _delete_consumers(session: Session, names: Sequence[str], *, missing_ok: boo
     if len(names) < 2:  # noqa: PLR2004 - an instance and a queue
         raise BadUsage("Use: cyme delete consumer INSTANCE QUEUE.")
     instance, *queues = names
+    last_queue.warn_of_cancel(session, instance, queues)
     session.confirm(f"Stop {instance} from consuming from {', '.join(queues)}", len(queues))
     return actions.each_of(
         session,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from cyme.cli import actions, environment, waiting
+from cyme.cli import actions, environment, last_queue, scaler, waiting
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.files import read_text, read_variables
 from cyme.cli.options import AT_A_TIME, OUTPUT, YES, command, kept, option, together, wait_timeout
@@ -40,8 +40,8 @@ _WANTED = together(
     ),
     option(
         "--prune [within|all]",
-        "Delete the queues, instances, schedules and limits that the file's apps do not list. "
-        "With 'all', delete whole apps too.",
+        "Delete the queues, instances, schedules, limits and policies that the file's apps do not "
+        "list. With 'all', delete whole apps too.",
         is_flag=False,
         flag_value=str(Prune.WITHIN),
         type=click.Choice([str(Prune.WITHIN), str(Prune.ALL)]),
@@ -123,6 +123,7 @@ def apply(
         for change in done
         if change.kind is Kind.INSTANCE and change.action is not Action.DELETE
     }
+    scaler.note_pauses(session, [{"app": each.app} for each in done if each.name in names])
     if session.given.wait and names:
         rows = session.get("instances", details=True)
         wanted = [
@@ -245,6 +246,8 @@ def _show(session: Session, plan: Plan) -> None:
         is_app_deleted = change.kind is Kind.APP and change.action is Action.DELETE
         if is_app_deleted and (left := actions.left_at_broker(session, change.app)):
             session.warn(left)
+        if change.kind is Kind.INSTANCE and not change.parameters.get("queues", True):
+            last_queue.warn_of_cancel(session, change.name, None)
 
 
 def _lines(session: Session, plan: Plan) -> Iterator[str]:

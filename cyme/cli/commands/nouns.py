@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from cyme.cli import actions, kinds
+from cyme.cli import actions, kinds, last_queue
 from cyme.cli.commands.describe import print_details
 from cyme.cli.commands.scale import autoscale
 from cyme.cli.exits import did_you_mean
@@ -111,6 +111,8 @@ def _things(kind: ResourceKind, description: str, *members: str) -> Noun:
     @OUTPUT
     @NOWAIT
     def delete(session: Session, name: str, force: bool) -> None:
+        if kind is kinds.QUEUES and force:
+            last_queue.warn_of_deletion(session, session.need_app(), [name])
         actions.delete(session, kind, name, force=force)
         _print_ok(session, kind, name)
 
@@ -170,6 +172,8 @@ def _consumer_action(name: str, description: str, *, consumes: bool) -> None:
     @OUTPUT
     @NOWAIT
     def act(session: Session, instance: str, queue: str) -> None:
+        if not consumes:
+            last_queue.warn_of_cancel(session, instance, [queue])
         actions.set_consumer(session, instance, queue, consumes=consumes)
         _print_ok(session, kinds.CONSUMERS, queue)
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from cyme.cli import kinds, waiting
+from cyme.cli import actions, kinds, reading, waiting
 from cyme.cli.completing import names
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_bytes
@@ -275,12 +275,22 @@ def resume(session: Session, words: Sequence[str]) -> None:
 def peek(session: Session, words: Sequence[str], limit: int | None) -> None:
     _, app, name = _named(session, words)
     found = session.get(app, "queues", name, "tasks", limit=limit or 20)
-    print_rows(session, _WAITING, found, nothing=f"The queue {name} of the app {app} is empty.")
+    limited = actions.for_limits(session, app, name)
+    print_rows(session, _WAITING, found, nothing=_nothing_in(app, name, limited))
+    if limited:
+        session.info(f"{limited} This list does not show such tasks.")
+
+
+def _nothing_in(app: str, queue: str, limited: str) -> str:
+    return (
+        f"The queue {queue} of the app {app} {'has no message itself' if limited else 'is empty'}."
+    )
 
 
 @command(
     "purge",
-    "Delete the messages of a queue, after showing how many there are. This cannot be undone.",
+    "Delete the messages of a queue, after showing how many there are. This cannot be undone. "
+    "Tasks that wait for a limit are counted and stay; 'cyme cancel --queue' reaches those too.",
     "cyme purge orders -a shop",
 )
 @_words("[APP] QUEUE")
@@ -292,9 +302,18 @@ def purge(session: Session, words: Sequence[str]) -> int:
     depth = stats.get("depth")
     if stats.get("error"):
         session.warn(f"The queue cannot be read: {stats['error']}")
+    limited = actions.for_limits(session, app, name)
     if depth == 0:
-        session.info(f"The queue {name} of the app {app} is empty.")
+        session.info(_nothing_in(app, name, limited))
+    if limited:
+        session.warn(
+            f"{limited} A purge leaves such tasks, and they will run. 'cyme cancel -a {app} "
+            f"--queue {shlex.quote(name)}' cancels them, and the messages of the queue too."
+        )
+    if depth == 0:
         _warn_of_taken(session, app, name)
+        if session.given.output is not None:
+            print_data(session, {"purged": 0, **_limited(session, app, name)})
         return Exit.OK
     many = "an unknown number of messages" if depth is None else counted(depth, "message")
     session.confirm(
@@ -306,6 +325,12 @@ def purge(session: Session, words: Sequence[str]) -> int:
     if session.given.output is not None:
         print_data(session, done)
     return Exit.OK
+
+
+def _limited(session: Session, app: str, queue: str) -> dict[str, int | None]:
+    """Return the member ``limited`` as the reply of a purge has it."""
+    count = reading.limited(reading.limits_of(session, app), queue=queue)
+    return {} if count == 0 else {"limited": count}
 
 
 def _warn_of_taken(session: Session, app: str, queue: str) -> None:

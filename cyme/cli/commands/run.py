@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
-from cyme.cli import actions, kinds, restarts, waiting
+from cyme.cli import actions, kinds, restarts, scaler, waiting
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import (
     AT_A_TIME,
@@ -26,7 +27,10 @@ from cyme.cli.options import (
     together,
 )
 from cyme.cli.reading import Wanted, here, rows_of
+from cyme.cli.scaling import pause_text
 from cyme.cli.session import Session
+from cyme.client.errors import NotFound, PreconditionFailed
+from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -42,8 +46,33 @@ _ON_INSTANCES = together(
 )
 
 
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    """The instances that the user has chosen."""
+
+    rows: Sequence[Row]
+    wanted: Wanted
+
+    @property
+    def are_named(self) -> bool:
+        return bool(self.wanted.names)
+
+    def scaled_apps(self, session: Session) -> dict[str, list[Row]]:
+        """Return the policies of the apps that the user has chosen as a whole."""
+        wanted = self.wanted
+        if wanted.names or wanted.labels:
+            return {}
+        found = scaler.scaled_apps(session, session.app)
+        if found and wanted.branch is not None:
+            # On other branches, the scaler makes up for the stopped workers.
+            branches = session.get("branches", details=True)
+            if [each["id"] for each in branches if each["state"] != "left"] != [wanted.branch]:
+                return {}
+        return found
+
+
 def _on_instances(name: str, description: str, examples: str) -> Decorator:
-    """Make a command from a function that takes instances and whether the user named them."""
+    """Make a command from a function that takes a ``_Choice``."""
 
     def decorate(function: Callable[..., int]) -> click.Command:
         @functools.wraps(function)
@@ -64,7 +93,9 @@ def _on_instances(name: str, description: str, examples: str) -> Decorator:
             names = list(dict.fromkeys(names))
             wanted = Wanted(names=names, labels=labels, branch=branch)
             rows = rows_of(session, kinds.INSTANCES, wanted)
-            return function(session, rows, are_named=bool(names))
+            if not rows:
+                session.info("There are no such instances.")
+            return function(session, _Choice(rows, wanted))
 
         return command(name, description, examples)(_ON_INSTANCES(called))
 
@@ -73,21 +104,36 @@ def _on_instances(name: str, description: str, examples: str) -> Decorator:
 
 @_on_instances(
     "start",
-    "Start instances. An instance that was disabled after repeated failures is tried again.",
+    "Start instances. An instance that was disabled after repeated failures is tried again. "
+    "--all also resumes the scaling of their apps.",
     """
     cyme start w1 w2 --wait
     cyme start -a shop --all
     """,
 )
-def start(session: Session, rows: Sequence[Row], are_named: bool) -> int:
-    del are_named  # starting needs no confirmation
-    return _run(session, rows, actions.start, waiting.is_running, "running")
+def start(session: Session, choice: _Choice) -> int:
+    return _start(session, choice)
+
+
+def _start(session: Session, choice: _Choice) -> int:
+    rows, whole = _to_start(choice), choice.scaled_apps(session)
+    code = actions.each_of(session, rows, partial(actions.start, session))
+    # The scaler continues last, or it would add workers in place of the stopped ones.
+    paused = [app for app, policies in whole.items() if pause_text(policies)]
+    code = actions.each_of(session, paused, partial(scaler.resume, session)) or code
+    scaler.note_pauses(session, [row for row in rows if row["app"] not in whole])
+    return _wait(session, rows, code, waiting.is_running, "running")
+
+
+def _to_start(choice: _Choice) -> list[Row]:
+    """Leave out the stopped instances that the scaler is about to delete."""
+    return [row for row in choice.rows if choice.are_named or not scaler.is_retiring(row)]
 
 
 @_on_instances(
     "stop",
     "Stop instances. Their workers finish their running tasks first. The instances stay stopped "
-    "until you start them.",
+    "until you start them. --all also pauses the scaling of their apps.",
     """
     cyme stop w1 --wait
     cyme stop w1 --stop-timeout 0               drop its running tasks
@@ -98,9 +144,32 @@ def start(session: Session, rows: Sequence[Row], are_named: bool) -> int:
 @STOP_TIMEOUT
 @kept("--for SECONDS", "Start them again after this long.")
 @YES
-def stop(session: Session, rows: Sequence[Row], are_named: bool) -> int:
-    session.confirm(f"Stop {_count(rows)}", 0 if are_named else len(rows))
-    return _run(session, rows, actions.stop, waiting.is_stopped, "stopped")
+def stop(session: Session, choice: _Choice) -> int:
+    return _stop(session, choice, f"Stop {_count(choice.rows)}")
+
+
+def _stop(session: Session, choice: _Choice, question: str) -> int:
+    rows, whole = choice.rows, choice.scaled_apps(session)
+    if session.given.for_s == 0:
+        raise BadUsage("--for needs a duration over 0, such as 1h.")
+    question += f" and pause the scaling of {listed(list(whole))}" if whole else ""
+    session.confirm(question, 0 if choice.are_named else len(rows) or bool(whole))
+    for app in whole:
+        scaler.pause(session, app, session.given.for_s)
+    if whole:  # the scaler may have added instances meanwhile, and now deletes its own
+        rows = rows_of(session, kinds.INSTANCES, choice.wanted)
+        rows = sorted(rows, key=scaler.is_added, reverse=True)
+    code = actions.each_of(session, rows, partial(_stop_one, session))
+    scaler.note_replacements(session, [row for row in rows if row["app"] not in whole])
+    return _wait(session, rows, code, waiting.is_stopped, "stopped")
+
+
+def _stop_one(session: Session, row: Row) -> None:
+    try:
+        actions.stop(session, row)
+    except (NotFound, PreconditionFailed):
+        if not scaler.is_added(row):  # the scaler may have deleted it
+            raise
 
 
 @_on_instances(
@@ -119,7 +188,8 @@ def stop(session: Session, rows: Sequence[Row], are_named: bool) -> int:
 @STOP_TIMEOUT
 @AT_A_TIME
 @YES
-def restart(session: Session, rows: Sequence[Row], are_named: bool) -> int:
+def restart(session: Session, choice: _Choice) -> int:
+    rows, are_named = choice.rows, choice.are_named
     if not are_named:
         rows = _without_stopped(session, rows)
     batch_size = min(session.given.at_a_time or 1, len(rows))
@@ -129,7 +199,8 @@ def restart(session: Session, rows: Sequence[Row], are_named: bool) -> int:
     before = {str(row["name"]): row.get("pids", ()) for row in rows}
     goal = waiting.runs_anew(before, alone=True)
     if not is_rolling:
-        return _run(session, rows, actions.restart, goal, _ANEW)
+        code = actions.each_of(session, rows, partial(actions.restart, session))
+        return _wait(session, rows, code, goal, _ANEW)
     if are_named or session.given.yes:
         session.info(f"{_count(rows)} restart{how}.")
     code = restarts.in_batches(session, list(before), partial(actions.restart, session))
@@ -150,18 +221,8 @@ def _without_stopped(session: Session, rows: Sequence[Row]) -> list[Row]:
     return [row for row in rows if row["name"] not in stopped]
 
 
-def _run(
-    session: Session,
-    rows: Sequence[Row],
-    action: Callable[[Session, Row], None],
-    goal: waiting.Goal,
-    what: str,
-) -> int:
-    if not rows:
-        session.info("There are no such instances.")
-        return 0
-    code = actions.each_of(session, rows, partial(action, session))
-    if session.given.wait and not code:
+def _wait(session: Session, rows: Sequence[Row], code: int, goal: waiting.Goal, what: str) -> int:
+    if rows and session.given.wait and not code:
         waiting.wait_for(session, [str(row["name"]) for row in rows], goal, what, before=rows)
     return code
 
@@ -171,38 +232,46 @@ def _count(rows: Sequence[Row]) -> str:
 
 
 def _of_branch(
-    name: str, description: str, action: Callable[[Session, Row], None], verb: str
+    name: str, description: str, run: Callable[[Session, _Choice], int]
 ) -> click.Command:
     @command(name, description)
     @on_branch("The branch.  [default: the one that the command talks to]")
     @YES
     def act(session: Session, branch: str | None) -> int:
-        branch = branch or here(session)
-        rows = rows_of(session, kinds.INSTANCES, Wanted(branch=branch))
+        wanted = Wanted(branch=branch or here(session))
+        rows = rows_of(session, kinds.INSTANCES, wanted)
         if not rows:
-            session.info(f"The branch {branch} has no instances.")
-        if action is actions.restart:
-            rows = _without_stopped(session, rows)
-        if verb:
-            at_once = " at once" if len(rows) > 1 else ""
-            session.confirm(f"{verb} {_count(rows)} of the branch {branch}{at_once}", len(rows))
-        return actions.each_of(session, rows, partial(action, session))
+            session.info(f"The branch {wanted.branch} has no instances.")
+        return run(session, _Choice(rows, wanted))
 
     return act
 
 
-start_all = _of_branch("start-all", "Start all instances of a branch.", actions.start, "")
+def _at_once(verb: str, rows: Sequence[Row], choice: _Choice) -> str:
+    at_once = " at once" if len(rows) > 1 else ""
+    return f"{verb} {_count(rows)} of the branch {choice.wanted.branch}{at_once}"
+
+
+def _restart_all(session: Session, choice: _Choice) -> int:
+    rows = _without_stopped(session, choice.rows)
+    session.confirm(_at_once("Restart", rows, choice), len(rows))
+    return actions.each_of(session, rows, partial(actions.restart, session))
+
+
+def _stop_all(session: Session, choice: _Choice) -> int:
+    return _stop(session, choice, _at_once("Stop", choice.rows, choice))
+
+
+start_all = _of_branch("start-all", "Start all instances of a branch.", _start)
 restart_all = _of_branch(
     "restart-all",
     "Restart the workers of all instances of a branch at once, without waiting for them. Stopped "
     "instances stay stopped. 'cyme restart --branch BRANCH' restarts them one after the other.",
-    actions.restart,
-    "Restart",
+    _restart_all,
 )
 shutdown_all = _of_branch(
     "shutdown-all",
     "Stop all instances of a branch, for example before its machine is switched off. 'start-all' "
-    "starts them again.",
-    actions.stop,
-    "Stop",
+    "starts them again. On the only branch, it also pauses all scaling.",
+    _stop_all,
 )

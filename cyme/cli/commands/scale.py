@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cyme.cli import actions, kinds, waiting
+from cyme.cli import actions, kinds, policies, scaler, waiting
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import (
     APP_NAME,
@@ -27,10 +27,8 @@ from cyme.cli.options import (
 )
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import Wanted, instance
-from cyme.cli.scaling import clock_time, policy_text, wanted_lines
+from cyme.cli.scaling import clock_time
 from cyme.cli.session import Session, present
-from cyme.client.errors import NotFound
-from cyme.client.messages import path_of
 from cyme.models.worker_options import own_without_beat, runs_beat
 from cyme.text.words import counted
 
@@ -49,7 +47,8 @@ _IDLE_FIRST = ("disabled", "stopped", "backoff", "unknown", "unresponsive", "pen
 
 With --max, Cyme adds and removes workers so that tasks wait for less than --wait-under. It never
 deletes an instance that you created. Without N and without options, the command shows the policy
-and the load.
+and the load. With --queues, the policy is that of the workers that consume from exactly these
+queues. The app's policy stays their default and the overall maximum.
 
 With N, the command changes a group of instances once. By default the group is all instances of the
 app. --prefix chooses those named PREFIX-N, and --selector those with the given labels. New
@@ -64,6 +63,8 @@ that do not run, then temporary ones, then the youngest.""",
     cyme scale shop 6 --for 1h                  the new ones are deleted after an hour
     cyme scale shop --wait-under 30s --min 1 --max 12
     cyme scale shop --min 8 --for 2h            then the earlier bounds apply again
+    cyme scale shop --queues mails --wait-under 10s --min 1 --max 4
+    cyme scale shop --pause                     the added workers retire until --resume
     cyme scale shop --off                       the workers stay as they are
     """,
 )
@@ -75,11 +76,13 @@ that do not run, then temporary ones, then the youngest.""",
 @option("--max-concurrency N", "Raise each pool up to this size first.", type=click.IntRange(1))
 @option("--calm SECONDS", "Remove workers after this long without need.  [default: 10m]")
 @option("--for SECONDS", "Undo the change after this long.", name="for_s")
-@option("--off", "End the scaling by waiting time.")
+@option("--off", "End the scaling by waiting time, of all groups or of --queues.")
+@option("--pause", "Keep the policies, but retire the added workers and add none.")
+@option("--resume", "End a pause, also that of 'cyme stop --all'.")
 @option("--prefix PREFIX", "Change the group with this prefix.  [default: APP, for names]")
 @selector("Change the group with this label.")
 @option("--like INSTANCE", "Copy new instances from this one.", type=INSTANCE)
-@option("-q, --queues NAMES", "The queues of new instances, separated by commas.")
+@option("-q, --queues NAMES", "The queues of new instances, or of a policy's group, with commas.")
 @YES
 @kept("--wait", "Wait until the instances run, or are gone.")
 @WAIT_TIMEOUT
@@ -94,81 +97,45 @@ def scale(
     queues: str | None,
     for_s: float | None,
     off: bool,
+    pause: bool,
+    resume: bool,
     **bounds: float | None,
 ) -> int:
     changes = present(bounds)
     if for_s == 0:
         raise BadUsage("--for needs a duration over 0, such as 1h.")
     if count is not None:
-        if changes or off:
+        if changes or off or pause or resume:
             raise BadUsage("Give either a number of instances or the options of a policy.")
         return _scale_to(session, app_name, count, prefix, labels, like, queues, for_s)
-    if prefix or labels or like or queues or session.given.wait:
-        raise BadUsage("--prefix, --selector, --like, --queues and --wait need a number N.")
-    if off and (changes or for_s):
-        raise BadUsage("--off takes no other option of a policy.")
-    if for_s and not changes:
-        raise BadUsage("--for needs a number of instances, or --min, --max or --wait-under.")
+    if prefix or labels or like or session.given.wait:
+        raise BadUsage("--prefix, --selector, --like and --wait need a number N.")
+    switches = [
+        word for word, it in (("--off", off), ("--pause", pause), ("--resume", resume)) if it
+    ]
+    _check_policy_options(switches, changes, queues, for_s)
+    group = policies.group_in(queues)
     session.get(app_name)  # raises if there is no such app
     if off:
-        _disable(session, app_name)
+        policies.end(session, app_name, group)
+    elif pause or resume:
+        policies.switch(session, app_name, pauses=pause, for_s=for_s)
     elif changes:
-        _set_policy(session, app_name, changes | present({"until": for_s}))
+        policies.set_policy(session, app_name, group, changes | present({"until": for_s}))
     else:
-        _show(session, app_name)
+        policies.show(session, app_name, group)
     return 0
 
 
-def _policy_of(session: Session, app: str) -> Row | None:
-    try:
-        policy: Row = session.get(app, "scaling")
-    except NotFound:
-        return None
-    return policy
-
-
-def _set_policy(session: Session, app: str, changes: Mapping[str, float]) -> None:
-    if "max" not in changes and _policy_of(session, app) is None:
-        raise BadUsage(f"The app {app} has no policy yet. Add --max N, the most workers.")
-    policy = session.calls.value("PUT", path_of(app, "scaling"), members=changes)
-    session.info(f"The app {app} has {policy_text(policy)}.")
-    rows = session.get(app, "instances", details=True)
-    own = [row["name"] for row in rows if row["is_enabled"] and not _is_transient(row)]
-    if len(own) > policy["min"]:
-        session.warn(
-            f"Cyme removes only the workers that it adds, so these stay: {', '.join(own)}. Stop "
-            "them with 'cyme stop' to let the app shrink further; Cyme still copies their settings."
-        )
-    if session.given.output is not None:
-        print_data(session, policy)
-
-
-def _disable(session: Session, app: str) -> None:
-    if _policy_of(session, app) is None:
-        session.info(f"The app {app} has no scaling policy.")
-        return
-    session.delete(app, "scaling")
-    session.info(
-        f"The app {app} keeps its present workers. 'cyme scale {app} N' sets their number."
-    )
-
-
-def _show(session: Session, app: str) -> None:
-    policy, wanted = _policy_of(session, app), session.get(app, "wanted")
-    if session.given.output is not None:
-        print_data(session, {**wanted, "policy": policy})
-        return
-    hint = f"no scaling policy; 'cyme scale {app} --wait-under 30s --max 12' sets one"
-    session.out(f"The app {app} has {policy_text(policy) if policy else hint}.")
-    session.out_lines(wanted_lines(wanted))
-
-
-def _is_added(row: Row) -> bool:
-    return bool((row.get("scaling") or {}).get("is_added"))
-
-
-def _is_transient(row: Row) -> bool:
-    return _is_added(row) or bool((row.get("scaling") or {}).get("until"))
+def _check_policy_options(
+    switches: Sequence[str], changes: Mapping[str, float], queues: str | None, for_s: float | None
+) -> None:
+    if switches and (changes or switches[1:] or (for_s and switches != ["--pause"])):
+        raise BadUsage(f"{switches[0]} takes no other option of a policy.")
+    if queues is not None and switches and switches != ["--off"]:
+        raise BadUsage("A pause applies to the whole app. 'cyme pause QUEUE' pauses one queue.")
+    if for_s and not (changes or switches):
+        raise BadUsage("--for needs a number of instances, or --min, --max or --wait-under.")
 
 
 def _scale_to(
@@ -183,14 +150,14 @@ def _scale_to(
 ) -> int:
     app = session.get(app_name)
     everything = session.get("instances", details=True)
-    if added := [row for row in everything if row["app"] == app_name and _is_added(row)]:
+    if added := [row for row in everything if row["app"] == app_name and scaler.is_added(row)]:
         workers = counted(len(added), "worker")
         session.info(f"This number does not include {workers} that the scaling policy added.")
     group = [
         row
         for row in everything
         if row["app"] == app_name
-        and not _is_added(row)
+        and not scaler.is_added(row)
         and (prefix is None or re.fullmatch(rf"{re.escape(prefix)}-\d+", row["name"]))
         and Wanted(labels=labels).fits(row)
     ]
@@ -227,6 +194,8 @@ def _scale_to(
         session.info(
             f"At {clock_time(until)} the new instances finish their tasks and are deleted."
         )
+    if names and not count:
+        scaler.note_replacements(session, group)
     if session.given.wait and names and not code:
         waiting.wait_for(session, names, goal, what)
     if session.given.output is not None:
@@ -253,7 +222,7 @@ def _surplus(group: Sequence[Row], count: int) -> Sequence[Row]:
     youngest_first = sorted(group, key=_birth, reverse=True)
     return sorted(
         youngest_first,
-        key=lambda row: (ranks.get(row["state"], len(ranks)), not _is_transient(row)),
+        key=lambda row: (ranks.get(row["state"], len(ranks)), not policies.is_transient(row)),
     )[:count]
 
 

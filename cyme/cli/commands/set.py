@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cyme.cli import actions, inheritance, kinds, releases
+from cyme.cli import actions, inheritance, kinds, last_queue, releases
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import AT_A_TIME, NOWAIT, OUTPUT, command, option, wait_timeout
@@ -61,6 +61,8 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
         if kind is kinds.APPS:
             _report_release(session, name)
             inheritance.warn_of_overrides(session, row, members)
+        if kind is kinds.INSTANCES and not members.get("queues", True):
+            last_queue.warn(session, [row])
         inheritance.warn_of_replaced(session, kind, [row], members)
 
     return actions.each_of(session, names, change)

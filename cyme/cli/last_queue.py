@@ -1,0 +1,47 @@
+"""Warns if an instance loses its last queue, because it then takes those of its application."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from cyme.client.errors import ClientError
+from cyme.text.words import does, listed
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+
+
+def warn_of_deletion(session: Session, app: str, queues: Collection[str]) -> None:
+    """Warn before some queues of an app are deleted by force."""
+    with suppress(ClientError):  # the deletion reports an error of the branch
+        warn(session, session.get(app, "instances", details=True), queues)
+
+
+def warn_of_cancel(session: Session, instance: str, queues: Collection[str] | None) -> None:
+    """Warn before an instance stops consuming from some of its queues, or from all (None)."""
+    with suppress(ClientError):  # as above
+        warn(session, [session.get("instances", instance)], queues)
+
+
+def warn(session: Session, rows: Iterable[Row], lost: Collection[str] | None = None) -> None:
+    """Warn of the instances of one app that lose some queues, or all (None), and keep none."""
+    left = [
+        row
+        for row in rows
+        if row.get("celery_app") and row["queues"] and (lost is None or {*row["queues"]} <= {*lost})
+    ]
+    if not left:
+        return
+    names, usual = [str(row["name"]) for row in left], ""
+    with suppress(ClientError):
+        app = session.get(left[0]["app"])
+        if all(row["celery_app"] == app["celery_app"] for row in left):
+            usual = listed(session.get(app["name"], "application")["consumed"])
+    session.warn(
+        f"Without a queue of {'its' if len(names) == 1 else 'their'} own, {does(names, 'consume')} "
+        f"from the queues of the application{f': {usual}' if usual else ''}. 'cyme stop "
+        f"{' '.join(names)}' prevents that."
+    )

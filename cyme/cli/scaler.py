@@ -1,0 +1,81 @@
+"""Keeps the scaler from undoing a command that stops or deletes instances."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from cyme.cli.scaling import pause_text, policies_of
+from cyme.client.errors import ClientError, NotFound
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+
+
+def is_added(row: Row) -> bool:
+    return bool((row.get("scaling") or {}).get("is_added"))
+
+
+def is_retiring(row: Row) -> bool:
+    return bool((row.get("scaling") or {}).get("is_retiring"))
+
+
+def scaled_apps(session: Session, app: str | None) -> dict[str, list[Row]]:
+    """Return the policies of each app that has some. ``app`` is None for all apps."""
+    found: dict[str, list[Row]] = {}
+    for each in policies_of(session, app):
+        found.setdefault(str(each["app"]), []).append(each)
+    return found
+
+
+def pause(session: Session, app: str, for_s: float | None) -> None:
+    try:
+        session.post(app, "scaling", "pause", until=for_s)
+    except NotFound:
+        session.warn(
+            f"This branch cannot pause the scaling of {app}, so the scaler may add workers again. "
+            f"'cyme scale {app} --off' ends it."
+        )
+        return
+    session.info(pause_text(policies_of(session, app)))
+    warn_if_ignored(session, app)
+
+
+def resume(session: Session, app: str) -> None:
+    session.post(app, "scaling", "resume")
+    session.info(f"The scaling of {app} continues.")
+
+
+def warn_if_ignored(session: Session, app: str) -> None:
+    """Warn if an older branch scales an app."""
+    with suppress(ClientError):  # the change has succeeded even if this request fails
+        wanted = session.get(app, "wanted") if len(session.get("branches")) > 1 else {}
+        if wanted.get("is_outdated"):
+            session.warn(f"This has no effect yet: {wanted['obstacles'][0]}.")
+
+
+def note_replacements(session: Session, rows: Sequence[Row]) -> None:
+    """Name the apps in which the scaler may replace some stopped or deleted instances."""
+    for app, policies in _of(session, (str(each["app"]) for each in rows)).items():
+        if not pause_text(policies):
+            session.info(
+                f"The scaler may add other workers to {app}; 'cyme scale {app} --pause' prevents "
+                "that."
+            )
+
+
+def note_pauses(session: Session, rows: Sequence[Row]) -> None:
+    """Name the apps of some started instances whose scaling stays paused."""
+    for policies in _of(session, (str(each["app"]) for each in rows)).values():
+        if paused := pause_text(policies):
+            session.info(paused)
+
+
+def _of(session: Session, apps: Iterable[str]) -> dict[str, list[Row]]:
+    names = set(apps)
+    with suppress(ClientError):  # a note is not worth a failure of the command
+        found = scaled_apps(session, None) if names else {}
+        return {app: policies for app, policies in found.items() if app in names}
+    return {}
