@@ -106,3 +106,28 @@ def test_a_copy_gets_the_secrets_of_its_model_and_never_their_masks(workshop, op
         {"KEY": "its-own"},
         options,
     )
+
+
+@pytest.mark.rare
+@pytest.mark.timeout(180)
+def test_a_group_gets_its_own_policy_and_the_scaling_pauses(workshop, open_page, axe):
+    workshop.put("/delta/", pool="threads")
+    workshop.put("/delta/queues/rivers/")
+    workshop.put("/delta/scaling/", min=0, max=5)
+    page = open_page(workshop, "/admin/apps/delta")
+    scaling = page.get_by_role("region", name="Scaling")
+    press(page, "Set a policy of rivers")
+    form = dialog(page, "Scale rivers by waiting time")
+    form.get_by_label("Most workers").fill("2")
+    press(form, "Save")
+    expect(scaling).to_contain_text("0 to 2 workers, for a wait under 30")
+    assert workshop.get("/delta/scaling/queues/rivers/")["own"] == ["max"]
+    press(scaling, "Pause")
+    press(dialog(page, "Pause the scaling of delta"), "Pause")
+    expect(scaling).to_contain_text("The scaling is paused")
+    assert barriers(page, axe) == []
+    press(scaling, "Resume")
+    expect(scaling).not_to_contain_text("is paused")
+    press(page, "Change the policy of rivers")
+    press(dialog(page, "Scale rivers by waiting time"), "Delete the policy")
+    expect(scaling).to_contain_text("The app's policy")

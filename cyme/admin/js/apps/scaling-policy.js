@@ -1,58 +1,63 @@
-/* The scaling policy of an app, the load that the scaler sees, and the form that changes the policy.
+/* The scaling policies of an app and its groups, the load that the scaler sees, and their forms.
 
    const scaling = scalingPanel(context, name);   scaling.node   scaling.close() */
 
-import { check, confirm, field, openDialog } from "../widgets/dialog.js";
-import { h, refill } from "../dom.js";
+import { editGroup, editPolicy, switchScaling, turnOff } from "./scaling-forms.js";
+import { h, keepFocus, refill } from "../dom.js";
 import { count, duration, figure, plural, shortly } from "../format.js";
 import { roleRefusal } from "../instances/instance-actions.js";
 import { button, facts, failed, notice, panel } from "../parts.js";
-import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
 
 const LOOK_MS = 5_000;
-
-const PERIODS = [
-  ["", "From now on"],
-  ["1h", "For an hour"],
-  ["8h", "For 8 hours"],
-  ["1d", "For a day"],
-];
 
 export function scalingPanel(context, app) {
   const { api, live, signal } = context;
   const refusal = roleRefusal(context.session);
   const guarded = { small: true, disabled: Boolean(refusal), title: refusal };
-  const [body, actions] = [h("div", {}, waiting()), h("span", { class: "scaling-actions" })];
+  const [figures, adder] = [h("div", {}, waiting()), h("div")];
+  const [body, actions] = [
+    h("div", { class: "scaling-body" }, figures, adder),
+    h("span", { class: "scaling-actions" }),
+  ];
   let timer = 0;
   let isClosed = false;
 
+  const act = (change) => async () => {
+    if (await change()) await load();
+  };
+  const control = (label, change) => button(label, { run: act(change), ...guarded });
   const load = async () => {
-    let policy = null;
+    let all = [];
     try {
-      [policy] = await api.get("/cluster/scaling/", { query: { app }, signal });
-      refill(actions, [policy], () => [
-        button(policy ? "Change scaling" : "Set up scaling", { run: () => edit(policy), ...guarded }),
-        policy && button("Turn off", { run: turnOff, ...guarded }),
+      const lists = ["/cluster/scaling/", "/cluster/scaling/queues/"];
+      const [[policy], groups] = await Promise.all(lists.map((path) => api.get(path, { query: { app }, signal })));
+      all = policy ? [policy, ...groups] : groups;
+      const isPaused = all[0]?.is_paused;
+      refill(actions, [policy, all.length, isPaused], () => [
+        control(policy ? "Change scaling" : "Set up scaling", () => editPolicy(context, app, policy)),
+        all.length > 0 && control(isPaused ? "Resume" : "Pause", () => switchScaling(context, app, !isPaused)),
+        all.length > 0 && control("Turn off", () => turnOff(context, app, groups)),
       ]);
       // Asking for the load of an app without a policy would make the branch measure it.
-      const wanted = policy && (await api.get(api.path(app, "wanted"), { signal }));
-      refill(body, [policy, wanted?.groups, wanted?.obstacles], () => (policy ? shown(policy, wanted) : none()));
+      const wanted = all.length ? await api.get(api.path(app, "wanted"), { signal }) : null;
+      const edit = (queues, own) => () => editGroup(context, app, { queues, own, policy });
+      const editor = (queues, own) => {
+        const node = control(own ? "Change" : "Set a policy", edit(queues, own));
+        node.setAttribute("aria-label", `${own ? "Change the" : "Set a"} policy of ${queues.join(", ")}`);
+        return node;
+      };
+      keepFocus(figures, () =>
+        refill(figures, [all, wanted?.groups, wanted?.obstacles], () =>
+          wanted ? shown(policy, groups, wanted, editor) : none(),
+        ),
+      );
+      refill(adder, [policy], () => control("Scale one group", edit(null, null)));
     } catch (error) {
-      if (!signal.aborted) refill(body, [error.detail], () => [policy && boundsOf(policy), failed(error, load)]);
+      if (!signal.aborted) refill(figures, [error.detail], () => failed(error, load));
     }
     clearTimeout(timer);
-    if (policy && !isClosed) timer = setTimeout(load, LOOK_MS);
-  };
-  const edit = async (policy) => {
-    if (await editPolicy(context, app, policy)) await load();
-  };
-  const turnOff = async () => {
-    const text = "The app keeps its present workers. Cyme adds and removes none from now on.";
-    if (!(await confirm({ title: `Turn off the scaling of ${app}?`, body: text, action: "Turn off" }))) return;
-    await api.delete(api.path(app, "scaling"));
-    toast(`The scaling of ${app} is off`);
-    await load();
+    if (all.length && !isClosed) timer = setTimeout(load, LOOK_MS);
   };
 
   const unsubscribe = live.events.subscribe((fresh) => {
@@ -80,27 +85,44 @@ function boundsText({ min, max, wait_under, max_concurrency }) {
   return `${from}${plural(max, "worker")}${slots}, for a wait under ${duration(wait_under)}`;
 }
 
-function boundsOf(policy, more = []) {
-  const then = policy.standing ? boundsText(policy.standing) : "No scaling";
-  return facts([
-    ["Policy", boundsText(policy)],
-    ...(policy.until ? [[`After ${shortly(policy.until)}`, then]] : []),
-    ...more,
-  ]);
-}
-
-function shown(policy, wanted) {
+function shown(policy, groups, wanted, editor) {
+  const [{ is_paused, paused_until }] = policy ? [policy] : groups;
+  const loads = new Map(wanted.groups.map((each) => [String(each.queues), each]));
+  const policies = new Map(groups.map((each) => [String(each.queues), each]));
+  const rows = [...new Map([...loads, ...policies])].map(([key, { queues }]) => {
+    const [load, own] = [loads.get(key), policies.get(key)];
+    const then = own?.standing ? boundsText(own.standing) : policy ? "the app's policy" : "no scaling";
+    const bounds = own && boundsText(own) + (own.until ? `, until ${shortly(own.until)}; then ${then}` : "");
+    return [
+      `${queues.length === 1 ? "Queue" : "Queues"} ${queues.join(", ")}`,
+      h(
+        "div",
+        { class: "scaling-group" },
+        h(
+          "div",
+          {},
+          load && h("div", {}, loadText(load)),
+          h("div", { class: "quiet-note" }, bounds || (policy ? "The app's policy" : "Not scaled")),
+        ),
+        editor(queues, own),
+      ),
+    ];
+  });
   return [
+    is_paused &&
+      notice({
+        kind: "warn",
+        title: `The scaling is paused${paused_until ? ` until ${shortly(paused_until)}` : ""}`,
+        body: "Cyme adds no workers, however many tasks wait.",
+      }),
     wanted.obstacles.map((text) =>
       notice({ kind: "warn", title: "The scaler cannot keep the waiting time", body: text }),
     ),
-    boundsOf(
-      policy,
-      wanted.groups.map((group) => [
-        `${group.queues.length === 1 ? "Queue" : "Queues"} ${group.queues.join(", ")}`,
-        loadText(group),
-      ]),
-    ),
+    facts([
+      ["Policy", policy ? boundsText(policy) : "Only groups with a policy scale"],
+      policy?.until && [`After ${shortly(policy.until)}`, policy.standing ? boundsText(policy.standing) : "No scaling"],
+      ...rows,
+    ]),
   ];
 }
 
@@ -113,41 +135,4 @@ function loadText({ workers, wanted, waiting: tasks, wait_s, arrival_rate, runti
   ]
     .filter(Boolean)
     .join(", ");
-}
-
-function editPolicy({ api }, app, policy) {
-  const number = (name, label, value, hint) => field({ name, label, type: "number", value: value ?? "", hint });
-  const fields = {
-    wait_under: field({
-      name: "wait_under",
-      label: "Wait under",
-      value: `${policy?.wait_under ?? 30}s`,
-      hint: "The longest time that a task should wait, such as 30s or 5m.",
-    }),
-    min: number("min", "Fewest workers", policy?.min ?? 1, "With 0, the first task starts a worker."),
-    max: number("max", "Most workers", policy?.max, "Your own instances count too. Cyme never deletes them."),
-    max_concurrency: number(
-      "max_concurrency",
-      "Most slots of a worker",
-      policy?.max_concurrency,
-      "Pools grow to this size before Cyme adds workers. Leave it empty to keep the app's concurrency.",
-    ),
-    until: field({ name: "until", label: "Applies", type: "select", options: PERIODS }),
-  };
-  const save = async () => {
-    const body = Object.fromEntries(Object.entries(fields).map(([name, each]) => [name, each.value()]));
-    check({ max: String(body.max ?? "") ? "" : "Enter the most workers." });
-    await api.put(api.path(app, "scaling"), { body });
-    toast(`The scaling of ${app} is set`);
-    return true;
-  };
-  return openDialog({
-    title: `Scale ${app} by waiting time`,
-    body: h(
-      "div",
-      { class: "form" },
-      Object.values(fields).map((each) => each.node),
-    ),
-    actions: [{ label: "Cancel" }, { label: "Save", kind: "primary", run: save, fields }],
-  }).done;
 }

@@ -52,7 +52,11 @@ export async function doTo(context, name, rows, { isSure = rows.length === 1 } =
   const fit = rows.filter((row) => !action.refusal(row));
   const options = await asked(context, name, fit, isSure);
   if (options === null || !fit.length) return false;
-  return fit.length === 1 ? one(context, action, fit[0], options) : many(context, action, fit, options);
+  const isDone = await (fit.length === 1 ? one(context, action, fit[0], options) : many(context, action, fit, options));
+  if (isDone && ["start", "stop", "remove"].includes(name)) {
+    void import("../apps/scaling-forms.js").then((forms) => forms.offerSwitch(context, fit, name === "start"));
+  }
+  return isDone;
 }
 
 /** Asks for options or a confirmation. Returns null if the user cancels. */

@@ -7,6 +7,7 @@
 import { appNames } from "../apps/app-names.js";
 import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { formatNames } from "../widgets/diff-view.js";
+import { fallbackText } from "../instances/last-queue.js";
 import { h } from "../dom.js";
 import { count, duration, plural } from "../format.js";
 import { isMap, readJson } from "./task-fields.js";
@@ -126,6 +127,14 @@ function readDeclaration(fields, before) {
   return { body, faults: { options: fault } };
 }
 
+/** Returns a sentence about the tasks of a queue that wait for a limit, or "". */
+async function limitedText(api, { app, name }) {
+  const limits = await api.get(api.path(app, "limits"), { query: { details: true } });
+  if (limits.some((each) => each.waiting_by_queue === null)) return "Tasks of the queue may wait for a limit.";
+  const tasks = limits.reduce((sum, each) => sum + (Number(each.waiting_by_queue[name]) || 0), 0);
+  return tasks ? `${plural(tasks, "task of the queue waits", "tasks of the queue wait")} for a limit.` : "";
+}
+
 /** The user confirms the current count. The branch refuses the purge if the queue has grown. */
 export async function purgeQueue({ api }, { app, name }) {
   const path = api.path(app, "queues", name);
@@ -134,10 +143,12 @@ export async function purgeQueue({ api }, { app, name }) {
     toast(`The queue ${name} cannot be counted`, { kind: "error", detail: now.error });
     return undefined;
   }
+  const limited = await limitedText(api, { app, name });
+  const staying = limited && `${limited} A purge leaves such tasks; "cyme cancel --queue ${name}" reaches them.`;
   if (!now.depth) {
     toast(`No message waits in ${name}`, {
-      kind: "info",
-      detail: "There is nothing to purge. Workers keep the tasks that they have already taken.",
+      kind: staying ? "warn" : "info",
+      detail: staying || "There is nothing to purge. Workers keep the tasks that they have already taken.",
     });
     return undefined;
   }
@@ -154,6 +165,7 @@ export async function purgeQueue({ api }, { app, name }) {
         now.oldest_s === null ? ". " : `, the oldest for ${duration(now.oldest_s)}. `,
         "A purge cannot be undone. Tasks that workers have already taken still run.",
       ),
+      staying ? h("p", {}, staying) : null,
     ),
     action: `Purge ${count(now.depth)}`,
     danger: true,
@@ -175,6 +187,17 @@ export async function purgeQueue({ api }, { app, name }) {
 
 export async function removeQueue({ api, live }, { app, name }) {
   const consumers = live.instances.ofApp(app).filter((row) => row.queues.includes(name));
+  const [fallback, limited, policies] = await Promise.all([
+    fallbackText(api, consumers, name),
+    limitedText(api, { app, name }),
+    api.get("/cluster/scaling/queues/", { query: { app } }),
+  ]);
+  const groups = policies.filter((each) => each.queues.includes(name)).map((each) => each.queues.join(","));
+  const notes = [
+    fallback,
+    groups.length > 0 && `The scaling policy of ${formatNames(groups)} is deleted too.`,
+    limited,
+  ];
   const isSure = await confirm({
     title: `Delete the queue ${name}?`,
     body: h(
@@ -189,13 +212,14 @@ export async function removeQueue({ api, live }, { app, name }) {
               `${formatNames(consumers.map((row) => row.name))}.`,
           )
         : null,
+      notes.map((text) => (text ? h("p", {}, text) : null)),
     ),
     action: "Delete",
     danger: true,
     typed: consumers.length ? name : "",
   });
   if (!isSure) return false;
-  await api.delete(api.path(app, "queues", name), { query: consumers.length ? { force: true } : {} });
+  await api.delete(api.path(app, "queues", name), { query: consumers.length || groups.length ? { force: true } : {} });
   live.queues.drop(`${app}/${name}`);
   toast(`The queue ${name} was deleted`);
   return true;

@@ -2,6 +2,7 @@
 
 import { actionButton } from "../../instances/action-dialogs.js";
 import { field } from "../../widgets/dialog.js";
+import { mayCancel } from "../../instances/last-queue.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
 import { bytes, count, duration, millis, NOTHING, percent, plural, shortly } from "../../format.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
@@ -276,8 +277,7 @@ class InstanceScreen {
     const { row, context } = this;
     if (!this.panels) return;
     const refusal = roleRefusal(context.session);
-    const known = context.live.queues.ofApp(row.app).map((queue) => queue.name);
-    const free = known.filter((name) => !row.queues.includes(name));
+    const free = context.live.queues.ofApp(row.app).flatMap(({ name }) => (row.queues.includes(name) ? [] : [name]));
     keepFocus(this.panels.queues, () => {
       refill(this.chips, [row.queues, row.celery_app], () =>
         row.queues.length
@@ -345,13 +345,13 @@ class InstanceScreen {
   }
 
   async #cancel(queue) {
-    await this.#changeConsumer("delete", queue, `${this.name} no longer consumes from ${queue}`);
+    const words = `${this.name} no longer consumes from ${queue}`;
+    if (await mayCancel(this.context.api, this.row, queue)) await this.#changeConsumer("delete", queue, words);
   }
 
   async #changeConsumer(verb, queue, words) {
     const { api, live } = this.context;
-    const { row } = this;
-    await api[verb](api.path(row.app, "instances", row.name, "queues", queue));
+    await api[verb](api.path(this.row.app, "instances", this.name, "queues", queue));
     live.instances.put(await api.get(this.path));
     toast(words);
   }
