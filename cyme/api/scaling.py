@@ -56,7 +56,7 @@ class ScalingParameters(Struct, kw_only=True):
     until: Until | None = None
 
 
-class EndParameters(Struct, kw_only=True):
+class ScalingEndParameters(Struct, kw_only=True):
     """With ``keep_groups``, the groups that have their own policy continue to scale."""
 
     keep_groups: Flag = False
@@ -188,7 +188,7 @@ class ScalingResource(Resource):
     @operation(
         "End the scaling of an app",
         "DELETE /{app}/scaling",
-        takes=EndParameters,
+        takes=ScalingEndParameters,
         headers=CONDITIONS,
     )
     def delete_scaling(self, req: ApiRequest, app: str) -> Ok:

@@ -40,6 +40,7 @@ NAMES = {
     "name": "i1",
     "number": "1",
     "queue": "q",
+    "queues": "q",
     "branch": "branch1",
     "task": "0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa",
     "url:path": "http://host/",
