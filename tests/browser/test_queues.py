@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from tests.browser.actions import dialog, press, queue_urls, told
+from tests.browser.actions import WORKER_MS, dialog, press, queue_urls, told
 
 
 @pytest.mark.rare
@@ -92,3 +92,19 @@ def test_an_exchange_of_a_plugin_stays_what_it_is(workshop, open_page):
     told(page, "The queue later was changed")
     queue = workshop.get("/plugged/queues/later/")
     assert (queue["routing_key"], queue["exchange_type"]) == ("soon", "x-delayed-message")
+
+
+@pytest.mark.rare
+def test_the_page_warns_before_an_instance_loses_its_last_queue(workshop, open_page, tmp_path):
+    code = "import celery\napp = celery.Celery()\napp.conf.task_default_queue = 'usual'\n"
+    (tmp_path / "lone.py").write_text(code)
+    workshop.put("/lone/", celery_app="lone", workdir=str(tmp_path), is_enabled=False)
+    workshop.put("/lone/queues/only/")
+    workshop.put("/lone/instances/loner/", queues=["only"])
+    warning = "loner consumes from the queues of the application: usual."
+    page = open_page(workshop, "/admin/instances/loner")
+    press(page, "Stop consuming from only")
+    expect(dialog(page, "Stop consuming from only")).to_contain_text(warning, timeout=WORKER_MS)
+    page = open_page(workshop, "/admin/queues/lone/only")
+    press(page, "Delete")
+    expect(dialog(page, "Delete the queue only")).to_contain_text(warning)
