@@ -18,6 +18,6 @@ export async function fallbackText(api, rows, queue) {
 }
 
 export async function mayCancel(api, row, queue) {
-  const body = await fallbackText(api, [row], queue);
+  const body = await fallbackText(api, row ? [row] : [], queue);
   return !body || confirm({ title: `Stop consuming from ${queue}?`, body, action: "Stop consuming" });
 }

@@ -24,6 +24,8 @@ import {
 import { createTable } from "../table/table.js";
 import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
+import { figureColumn } from "../table/columns.js";
+import { staticTable } from "../table/table-static.js";
 
 export function mount(root, context) {
   return context.params.length ? mountOne(root, context, context.params[0]) : mountAll(root, context);
@@ -52,33 +54,12 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
         ],
       },
       { id: "state", label: "State", value: (row) => row.state, watch: stateWatch, render: stateCell },
-      {
-        id: "instances",
-        label: "Instances",
-        align: "end",
-        first: "down",
-        value: instances,
+      figureColumn("instances", "Instances", instances, figure, {
         render: (row) => link(figure(instances(row)), href("instances", { branch: row.id })),
-      },
-      { id: "load", label: "Load", align: "end", first: "down", value: load, render: (row) => figure(load(row)) },
-      {
-        id: "lag",
-        label: "Lag",
-        align: "end",
-        first: "down",
-        hide: "medium",
-        value: lag,
-        render: (row) => lagCell(lag(row)),
-      },
-      {
-        id: "memory",
-        label: "Own memory",
-        align: "end",
-        first: "down",
-        hide: "medium",
-        value: memory,
-        render: (row) => bytes(memory(row)),
-      },
+      }),
+      figureColumn("load", "Load", load, figure),
+      figureColumn("lag", "Lag", lag, String, { hide: "medium", render: (row) => lagCell(lag(row)) }),
+      figureColumn("memory", "Own memory", memory, bytes, { hide: "medium" }),
       { id: "version", label: "Version", hide: "narrow", value: (row) => row.version },
       {
         id: "heard",
@@ -438,37 +419,14 @@ async function rebalance(api) {
 
 function moveTable(moves) {
   const hasReasons = moves.some((move) => move.reason);
-  return h(
-    "div",
-    { class: "scroll-box", tabindex: "0", role: "region", aria: { label: "Moves" } },
-    h(
-      "table",
-      { class: "plain-table" },
-      h(
-        "thead",
-        {},
-        h(
-          "tr",
-          {},
-          ["Instance", "From", "To", ...(hasReasons ? ["Reason"] : [])].map((each) => h("th", { scope: "col" }, each)),
-        ),
-      ),
-      h(
-        "tbody",
-        {},
-        moves.map((move) =>
-          h(
-            "tr",
-            {},
-            h("th", { scope: "row" }, move.instance),
-            h("td", {}, move.source),
-            h("td", {}, move.target ?? "stays"),
-            hasReasons && h("td", {}, move.reason),
-          ),
-        ),
-      ),
-    ),
-  );
+  const rows = moves.map((move) => [
+    move.instance,
+    h("td", {}, move.source),
+    h("td", {}, move.target ?? "stays"),
+    hasReasons && h("td", {}, move.reason),
+  ]);
+  const table = staticTable("plain-table", ["Instance", "From", "To", ...(hasReasons ? ["Reason"] : [])], rows);
+  return h("div", { class: "scroll-box", tabindex: "0", role: "region", aria: { label: "Moves" } }, table);
 }
 
 function reportMoves(moves, what) {

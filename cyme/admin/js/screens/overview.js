@@ -5,11 +5,12 @@ import { fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../widgets/event-row.js";
 import { allWaiting, bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
-import { failed, link, meter, notice, panel, screenHead } from "../parts.js";
+import { failed, link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
 import { periodOf, periodSelect, periodText } from "../widgets/periods.js";
 import { shortTable } from "../table/table-short.js";
 import { verdictPanel } from "../diagnosis/verdict.js";
+import { figureColumn } from "../table/columns.js";
 
 const QUEUES_SHOWN = 8;
 const EVENTS_SHOWN = 8;
@@ -26,17 +27,6 @@ const STATES = [
   "disabled",
   "stopped",
 ];
-const STATE_TONES = {
-  running: "ok",
-  starting: "info",
-  pending: "info",
-  stopping: "info",
-  unresponsive: "warn",
-  backoff: "warn",
-  unknown: "warn",
-  disabled: "bad",
-  stopped: "idle",
-};
 
 export async function mount(root, context) {
   const { live, signal } = context;
@@ -191,7 +181,6 @@ function tiles(context, limited) {
       href("instances"),
       () => `${count(running())} of ${count(live.instances.size)}`,
       () => `on ${plural(new Set(live.instances.all().map((row) => row.branch)).size, "branch", "branches")}`,
-      () => "",
     ),
     tile(
       "Tasks waiting",
@@ -290,7 +279,7 @@ function states({ live, href }) {
         STATES.filter((state) => counts[state]).map((state) => ({
           name: state,
           value: counts[state],
-          tone: STATE_TONES[state],
+          tone: toneOf(state),
           href: href("instances", { state }),
         })),
       );
@@ -318,14 +307,7 @@ function queues({ live, href, go }, limited) {
           h("span", { class: "quiet of-app" }, row.app),
         ],
       },
-      {
-        id: "depth",
-        label: "Waiting",
-        align: "end",
-        value: (row) => row.waiting,
-        watch: waitingText,
-        render: waitingText,
-      },
+      figureColumn("depth", "Waiting", (row) => row, waitingText),
       {
         id: "bar",
         label: "",
@@ -336,29 +318,9 @@ function queues({ live, href, go }, limited) {
         value: (row) => `${allWaiting(row)}/${deepest}`,
         render: (row) => meterOf(row, deepest),
       },
-      {
-        id: "oldest",
-        label: "Oldest",
-        align: "end",
-        hide: "medium",
-        value: (row) => row.oldest_s,
-        watch: oldestWait,
-        render: oldestWait,
-      },
-      {
-        id: "in",
-        label: "In",
-        align: "end",
-        value: (row) => row.in_rate,
-        render: (row) => rate(row.in_rate),
-      },
-      {
-        id: "out",
-        label: "Out",
-        align: "end",
-        value: (row) => row.out_rate,
-        render: (row) => rate(row.out_rate),
-      },
+      figureColumn("oldest", "Oldest", (row) => row, oldestWait, { hide: "medium" }),
+      figureColumn("in", "In", (row) => row.in_rate, rate),
+      figureColumn("out", "Out", (row) => row.out_rate, rate),
       {
         id: "consumers",
         label: "Consumers",

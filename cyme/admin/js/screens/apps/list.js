@@ -4,11 +4,12 @@ import { createApp } from "../../apps/app-create.js";
 import { fill, h } from "../../dom.js";
 import { wordTest } from "../../widgets/filters.js";
 import { count } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
-import { badge, button, code, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
+import { badge, button, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
 import { deployButton } from "../../apps/release-form.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
+import { actionsColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 export function mount(root, context) {
   const { live, href, go, query, session } = context;
@@ -18,16 +19,11 @@ export function mount(root, context) {
     const name = await createApp(context);
     if (name) go(href("apps", name));
   };
+  const queues = (row) => counts.get(row.name)?.queues ?? 0;
   const table = createTable({
     label: "Apps",
     columns: [
-      {
-        id: "name",
-        label: "Name",
-        value: (row) => row.name,
-        head: true,
-        render: (row) => link(row.name, href("apps", row.name)),
-      },
+      nameColumn((row) => href("apps", row.name)),
       {
         id: "running",
         label: "Instances",
@@ -38,14 +34,9 @@ export function mount(root, context) {
         watch: (row) => JSON.stringify(counts.get(row.name) ?? 0),
         render: (row) => renderInstances(counts.get(row.name), () => href("instances", { app: row.name })),
       },
-      {
-        id: "queues",
-        label: "Queues",
-        value: (row) => counts.get(row.name)?.queues ?? 0,
-        align: "end",
-        first: "down",
-        render: (row) => link(count(counts.get(row.name)?.queues ?? 0), href("queues", { app: row.name })),
-      },
+      figureColumn("queues", "Queues", queues, count, {
+        render: (row) => link(count(queues(row)), href("queues", { app: row.name })),
+      }),
       {
         id: "code",
         label: "Celery application",
@@ -66,24 +57,14 @@ export function mount(root, context) {
         id: "updated",
         label: "Changed",
         value: (row) => row.updated_at,
-        watch: (row) => row.updated_at,
         first: "down",
         hide: "narrow",
         render: (row) => time(row.updated_at),
       },
-      {
-        id: "actions",
-        label: "",
-        name: "Actions",
+      actionsColumn((row) => row.celery_app && deployButton(context, row.name, { small: true }), {
         value: (row) => row.celery_app,
-        sortable: false,
-        align: "end",
-        card: "wide",
-        class: "actions-cell",
-        render: (row) => row.celery_app && deployButton(context, row.name, { small: true }),
-      },
+      }),
     ],
-    sort: { by: "name", down: false },
     open: (row) => go(href("apps", row.name)),
     empty: () => nothingYet(refusal, create),
   });
@@ -115,15 +96,7 @@ export function mount(root, context) {
     screenHead({
       title: "Apps",
       lead: "An app is a Celery application with the default settings of its instances.",
-      actions: [
-        button("Create app", {
-          kind: "primary",
-          icon: "plus",
-          disabled: Boolean(refusal),
-          title: refusal,
-          run: create,
-        }),
-      ],
+      actions: [button("Create app", { kind: "primary", icon: "plus", run: create, ...guarded(session) })],
     }),
     h("div", { class: "toolbar" }, search, counter.node),
     trouble,
@@ -171,14 +144,8 @@ function nothingYet(refusal, create) {
   return empty({
     icon: "apps",
     title: "No app yet",
-    body: [
-      h(
-        "p",
-        {},
-        "An app defines the code, broker and pool of a group of workers. " + "Create one here, or with this command:",
-      ),
-      code("cyme create app shop", { copy: true }),
-    ],
+    body: "An app defines the code, broker and pool of a group of workers. Create one here, or with this command:",
+    command: "cyme create app shop",
     actions: refusal ? [] : [button("Create app", { kind: "primary", icon: "plus", run: create })],
   });
 }

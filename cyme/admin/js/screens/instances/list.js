@@ -6,15 +6,16 @@ import { actionButton } from "../../instances/action-dialogs.js";
 import { anApp } from "../../apps/app-names.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { instanceTest, isFiltering, readFilters, tally as tallyOf } from "../../widgets/filters.js";
-import { bytes, count, duration, figure, NOTHING, formatQueues } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { bytes, count, duration, formatQueues, NOTHING, percent } from "../../format.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { createInstance } from "../../instances/instance-create.js";
-import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
+import { button, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
 import { scalingBadge } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { selectionBar, tally } from "../../table/table-bars.js";
 import { earlierWorkers } from "./earlier.js";
 import { unmanagedWorkers } from "./unmanaged.js";
+import { appColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 const FILTERS = ["state", "app", "branch", "label"];
 const STATES = [
@@ -67,7 +68,6 @@ class InstanceList {
 
   #build() {
     const { context } = this;
-    const refusal = roleRefusal(context.session);
     this.search = searchBox({
       label: "Search instances",
       value: this.filters.q,
@@ -92,9 +92,8 @@ class InstanceList {
           button("Create instance", {
             kind: "primary",
             icon: "plus",
-            disabled: Boolean(refusal),
-            title: refusal,
             run: () => this.#create(),
+            ...guarded(context.session),
           }),
         ],
       }),
@@ -112,23 +111,10 @@ class InstanceList {
     const { live, href, go, query } = this.context;
     const usage = (row) => (row.pids.length ? live.usage(row.name) : undefined);
     const figureOf = (member) => (row) => usage(row)?.[member] ?? null;
-    const shown = (member, words) => ({
-      value: figureOf(member),
-      render: (row) => words(figureOf(member)(row)),
-      align: "end",
-      first: "down",
-    });
     return createTable({
       label: "Instances",
-      key: (row) => row.name,
       columns: [
-        {
-          id: "name",
-          label: "Name",
-          value: (row) => row.name,
-          head: true,
-          render: (row) => link(row.name, href("instances", row.name)),
-        },
+        nameColumn((row) => href("instances", row.name)),
         {
           id: "state",
           label: "State",
@@ -142,7 +128,7 @@ class InstanceList {
             h("span", { class: "reason", title: row.reason }, row.reason),
           ],
         },
-        { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
+        appColumn(href),
         {
           id: "branch",
           label: "Branch",
@@ -150,35 +136,14 @@ class InstanceList {
           hide: "narrow",
           render: (row) => link(row.branch, href("branches", row.branch)),
         },
-        {
-          id: "up",
-          label: "Uptime",
-          ...shown("uptime_s", (value) => duration(value)),
-          watch: (row) => duration(figureOf("uptime_s")(row)),
-          hide: "medium",
-        },
-        {
-          id: "restarts",
-          label: "Restarts",
-          value: (row) => row.restarts,
-          align: "end",
-          first: "down",
-          hide: "narrow",
-          render: (row) => count(row.restarts),
-        },
-        {
-          id: "cpu",
-          label: "CPU",
-          ...shown("cpu", (value) => (value === null ? NOTHING : `${figure(value * 100)} %`)),
-        },
-        { id: "memory", label: "Memory", ...shown("memory_bytes", bytes) },
-        {
-          id: "slots",
-          label: "Busy",
-          ...shown("busy", String),
+        figureColumn("up", "Uptime", figureOf("uptime_s"), duration, { hide: "medium" }),
+        figureColumn("restarts", "Restarts", (row) => row.restarts, count, { hide: "narrow" }),
+        figureColumn("cpu", "CPU", figureOf("cpu"), percent),
+        figureColumn("memory", "Memory", figureOf("memory_bytes"), bytes),
+        figureColumn("slots", "Busy", figureOf("busy"), count, {
           watch: (row) => `${figureOf("busy")(row)}/${figureOf("slots")(row)}`,
           render: (row) => renderSlots(usage(row)),
-        },
+        }),
         {
           id: "queues",
           label: "Queues",
@@ -204,10 +169,8 @@ class InstanceList {
     return empty({
       icon: "instances",
       title: "No instance yet",
-      body: [
-        h("p", {}, "An instance is one Celery worker that Cyme keeps running. Create one here, or with this command:"),
-        code(`cyme create instance w1 -a ${anApp(this.context.live)}`, { copy: true }),
-      ],
+      body: "An instance is one Celery worker that Cyme keeps running. Create one here, or with this command:",
+      command: `cyme create instance w1 -a ${anApp(this.context.live)}`,
       actions: roleRefusal(this.context.session)
         ? []
         : [button("Create instance", { kind: "primary", icon: "plus", run: () => this.#create() })],
@@ -232,7 +195,7 @@ class InstanceList {
     if (!live.instances.loaded) return;
     this.table.setRows(live.instances.all());
     this.#options();
-    this.#updateTally();
+    this.tally.update(this.table);
   }
 
   #take({ changed, gone }) {
@@ -244,17 +207,13 @@ class InstanceList {
     this.table.change([...changed].map((key) => instances.get(key)).filter(Boolean), gone);
     fill(this.trouble);
     this.#options();
-    this.#updateTally();
+    this.tally.update(this.table);
     this.#selected(this.table.selection);
   }
 
   #selected(keys) {
     this.bar?.update(keys);
     for (const action of this.actions ?? []) action.refresh();
-  }
-
-  #updateTally() {
-    this.tally.update(this.table);
   }
 
   // --- filters -----------------------------------------------------------------------------------
@@ -279,7 +238,7 @@ class InstanceList {
   #filter() {
     this.clear.hidden = !isFiltering(this.filters);
     this.table.filter(isFiltering(this.filters) ? instanceTest(this.filters) : null);
-    this.#updateTally();
+    this.tally.update(this.table);
   }
 
   /** Redraws the filters only if their options changed, so that an open list stays open. */

@@ -3,15 +3,16 @@
 import { anApp } from "../../apps/app-names.js";
 import { openDiagnosis } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
-import { wordTest } from "../../widgets/filters.js";
+import { appOptions, wordTest } from "../../widgets/filters.js";
 import { allWaiting, count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
-import { roleRefusal } from "../../instances/instance-actions.js";
+import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
-import { badge, button, code, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
+import { badge, button, empty, failed, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../tasks/queue-actions.js";
 import { workerStepper } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
+import { actionsColumn, appColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 /** A queue is highlighted if a message has waited longer than this many seconds. */
 const LONG_S = 300;
@@ -54,6 +55,7 @@ class QueueList {
 
   #build() {
     this.trouble = h("div", { class: "trouble" });
+    const guard = guarded(this.context.session);
     this.apps = h("div", { class: "filter-selects" });
     const waiting = button("Only with waiting tasks", {
       pressed: this.filters.waiting,
@@ -67,15 +69,7 @@ class QueueList {
       screenHead({
         title: "Queues",
         lead: "Tasks wait in a queue until a worker takes them.",
-        actions: [
-          button("Declare queue", {
-            kind: "primary",
-            icon: "plus",
-            disabled: Boolean(this.refusal),
-            title: this.refusal,
-            run: () => this.#declare(),
-          }),
-        ],
+        actions: [button("Declare queue", { kind: "primary", icon: "plus", run: () => this.#declare(), ...guard })],
       }),
       h(
         "div",
@@ -105,49 +99,20 @@ class QueueList {
     const { href, go } = this.context;
     const usage = (row) => this.#usage(row);
     const of = (member) => (row) => usage(row)?.[member] ?? null;
-    const figureColumn = (member, words) => ({
-      value: of(member),
-      render: (row) => words(of(member)(row)),
-      watch: (row) => words(of(member)(row)),
-      align: "end",
-      first: "down",
-    });
     return createTable({
       label: "Queues",
       key: (row) => `${row.app}/${row.name}`,
       columns: [
-        {
-          id: "name",
-          label: "Name",
-          value: (row) => row.name,
-          head: true,
-          render: (row) => link(row.name, href("queues", row.app, row.name)),
-        },
-        { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
-        {
-          id: "depth",
-          label: "Waiting",
-          ...figureColumn("waiting"),
-          value: (row) => allWaiting(usage(row)),
-          watch: (row) => waitingText(usage(row)),
-          render: (row) => waitingText(usage(row)),
-        },
-        {
-          id: "oldest",
-          label: "Oldest",
-          ...figureColumn("oldest_s"),
-          watch: (row) => oldestWait(usage(row)),
-          render: (row) => oldestWait(usage(row)),
-        },
-        { id: "in", label: "In", ...figureColumn("in_rate", rate), hide: "narrow" },
-        { id: "out", label: "Out", ...figureColumn("out_rate", rate), hide: "narrow" },
-        {
-          id: "consumers",
-          label: "Consumers",
-          ...figureColumn("consumers", count),
+        nameColumn((row) => href("queues", row.app, row.name)),
+        appColumn(href),
+        figureColumn("depth", "Waiting", usage, waitingText, { value: (row) => allWaiting(usage(row)) }),
+        figureColumn("oldest", "Oldest", usage, oldestWait, { value: of("oldest_s") }),
+        figureColumn("in", "In", of("in_rate"), rate, { hide: "narrow" }),
+        figureColumn("out", "Out", of("out_rate"), rate, { hide: "narrow" }),
+        figureColumn("consumers", "Consumers", of("consumers"), count, {
           watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row)]),
           render: (row) => renderConsumers(usage(row)),
-        },
+        }),
         {
           id: "note",
           label: "Note",
@@ -157,32 +122,21 @@ class QueueList {
           render: (row) => (usage(row) ? usage(row).error || "" : h("span", { class: "quiet-note" }, "no figures yet")),
           watch: (row) => usage(row)?.error ?? NOTHING,
         },
-        {
-          id: "actions",
-          label: "",
-          name: "Actions",
-          value: () => "",
-          sortable: false,
-          align: "end",
-          class: "actions-cell",
-          card: "wide",
-          render: (row) => [
-            workerStepper(this.context, row),
-            button("Why?", {
-              small: true,
-              kind: "quiet",
-              title: `Find out why tasks wait in ${row.name}`,
-              run: () => void openDiagnosis(this.context, row.name),
-            }),
-            button("Purge", {
-              small: true,
-              kind: "quiet",
-              disabled: Boolean(this.refusal),
-              title: this.refusal || `Delete the waiting messages of ${row.name}`,
-              run: () => purgeQueue(this.context, row),
-            }),
-          ],
-        },
+        actionsColumn((row) => [
+          workerStepper(this.context, row),
+          button("Why?", {
+            small: true,
+            kind: "quiet",
+            title: `Find out why tasks wait in ${row.name}`,
+            run: () => void openDiagnosis(this.context, row.name),
+          }),
+          button("Purge", {
+            small: true,
+            kind: "quiet",
+            ...guarded(this.context.session, `Delete the waiting messages of ${row.name}`),
+            run: () => purgeQueue(this.context, row),
+          }),
+        ]),
       ],
       sort: { by: this.context.query.get("sort") ?? "name", down: this.context.query.get("down") === "1" },
       onSort: ({ by, down }) => this.context.setQuery({ sort: by === "name" && !down ? "" : by, down }),
@@ -197,12 +151,8 @@ class QueueList {
     return empty({
       icon: "queues",
       title: "No queue yet",
-      body: [
-        h("p", {}, "Tasks wait in a queue until a worker takes them. Declare one here, or with this command:"),
-        code(`${live.apps.size ? "" : "cyme create app shop\n"}cyme create queue orders -a ${anApp(live)}`, {
-          copy: true,
-        }),
-      ],
+      body: "Tasks wait in a queue until a worker takes them. Declare one here, or with this command:",
+      command: `${live.apps.size ? "" : "cyme create app shop\n"}cyme create queue orders -a ${anApp(live)}`,
       actions: this.refusal
         ? []
         : [button("Declare queue", { kind: "primary", icon: "plus", run: () => this.#declare() })],
@@ -220,16 +170,9 @@ class QueueList {
   }
 
   #apps() {
-    const apps = [...new Set([this.filters.app, ...this.context.live.apps.all().map((row) => row.name)])]
-      .filter(Boolean)
-      .sort();
-    refill(this.apps, apps, () =>
-      select({
-        label: "App",
-        value: this.filters.app,
-        run: (app) => this.#set({ app }),
-        options: [["", "All apps"], ...apps],
-      }),
+    const options = appOptions(this.context.live, this.filters.app);
+    refill(this.apps, options, () =>
+      select({ label: "App", value: this.filters.app, run: (app) => this.#set({ app }), options }),
     );
   }
 

@@ -2,7 +2,7 @@
 
 import { fill, h, refill } from "../../dom.js";
 import { dayIn, duration } from "../../format.js";
-import { button, code, empty, facts, failed, link, notice, panel, screenHead, time } from "../../parts.js";
+import { button, code, detailGrid, empty, facts, failed, link, notice, panel, screenHead, time } from "../../parts.js";
 import { isPausedHere, removeSchedule, sendRun, setPaused } from "../../schedules/schedule-actions.js";
 import { editSchedule, followed } from "../../schedules/schedule-form.js";
 import { delayOf, isSent, isStale, runBadge, UnsentRuns } from "../../schedules/schedule-runs.js";
@@ -10,6 +10,7 @@ import { isOver, describeTiming } from "../../schedules/schedule-words.js";
 import { createTable } from "../../table/table.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
+import { figureColumn } from "../../table/columns.js";
 
 const LOOK_MS = 2_000;
 const NOT_FOUND = 404;
@@ -172,16 +173,12 @@ class ScheduleScreen {
       }),
       this.panels.notices,
       this.panels.now,
-      h(
-        "div",
-        { class: "detail-grid" },
-        h(
-          "div",
-          { class: "detail-main" },
+      detailGrid(
+        [
           panel({ title: "Next runs", flush: true }, this.panels.next),
           panel({ title: "Last runs", note: "Newest first.", flush: true }, this.lastRuns.node),
-        ),
-        h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings)),
+        ],
+        [panel({ title: "Settings" }, this.panels.settings)],
       ),
     );
   }
@@ -237,23 +234,8 @@ class ScheduleScreen {
           watch: (run) => `${run.state} ${run.exception}`,
         },
         { id: "state", label: "Result", value: (run) => run.state, sortable: false, render: runBadge },
-        {
-          id: "delay",
-          label: "Delay",
-          value: delayOf,
-          sortable: false,
-          align: "end",
-          render: (run) => duration(delayOf(run)),
-          watch: (run) => duration(delayOf(run)),
-        },
-        {
-          id: "took",
-          label: "Took",
-          value: (run) => run.runtime_s,
-          sortable: false,
-          align: "end",
-          render: (run) => duration(run.runtime_s),
-        },
+        figureColumn("delay", "Delay", delayOf, duration, { sortable: false }),
+        figureColumn("took", "Took", (run) => run.runtime_s, duration, { sortable: false }),
       ],
       sort: { by: "due", down: true },
       open: (run) => isSent(run) && go(address(run)),
