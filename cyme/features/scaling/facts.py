@@ -19,7 +19,7 @@ from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
 from cyme.models.application import Application
-from cyme.models.names import direct_queue
+from cyme.models.names import direct_queue, is_stand_in
 from cyme.models.pools import pool_named
 from cyme.models.records import App, Instance, ReleaseState, WorkerSpec
 from cyme.models.releases import OPEN, is_admitted
@@ -111,6 +111,8 @@ class ScalingFacts(UseCases):
         find, groups = self._find, dict[Queues, list[Instance]]()
         broker, namespace_of = find.broker_of(app), self._records.namespace_of
         for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
+            if is_stand_in(each.name, each.queues):
+                continue  # it belongs to a release, and takes no task of a queue
             is_there = shares_queues(find.broker_of(each), broker, namespace_of)
             queues = group_of(find.queues_consumed(each)) if is_there else ()
             groups.setdefault(queues, []).append(each)

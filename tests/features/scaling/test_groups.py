@@ -7,6 +7,7 @@ import pytest
 from cyme.errors import Conflict, InvalidRequest, NotFound, NotSupported
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchInfo
+from cyme.models.names import direct_queue, stand_in_name
 from cyme.models.records import ReleaseState
 from cyme.models.status import InstanceState, InstanceStatus
 from tests.controller.house import House
@@ -254,3 +255,14 @@ def test_an_older_branch_in_charge_is_named(town, monkeypatch):
         f"branch {older} scales the app with an earlier"
         in house.viewer.scaler.status("shop").obstacle
     )
+
+
+def test_the_stand_in_of_a_release_is_no_worker_of_the_scaler(shop):
+    name = stand_in_name("m1")
+    shop.records.apply(
+        [replace(shop.put(name), queues=(direct_queue(name),), stamp=shop.records.next_stamp())]
+    )
+    shop.operator.scaling.put("shop", {"min": 3, "max": 3})
+    look(shop)
+    assert added(shop) == [MAILS]
+    assert len(shop.viewer.scaler.status("shop").groups) == 2
