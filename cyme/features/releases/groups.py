@@ -42,7 +42,7 @@ def loading(
     return found
 
 
-def group_of(instance: Instance, queues: Iterable[str]) -> str:
+def group_name(instance: Instance, queues: Iterable[str]) -> str:
     """Return the kind of a worker, in words: its queues, and its own pool or code if it has any."""
     own = instance.spec
     traits = filter(None, (own.pool, own.celery_app, own.workdir, own.python))

@@ -13,7 +13,7 @@ from cyme.controller.branches import Branches
 from cyme.controller.instances import Instances
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotSupported
-from cyme.features.releases.groups import enabled, group_of
+from cyme.features.releases.groups import enabled, group_name
 from cyme.models.access import Caller, Role
 from cyme.models.names import direct_queue, is_stand_in, stand_in_name
 from cyme.models.records import (
@@ -24,9 +24,9 @@ from cyme.models.records import (
     ReleaseState,
     WorkerSpec,
 )
-from cyme.models.scaling import SCALING
 from cyme.models.worker_options import own_without_beat
 from cyme.peers.remote import remote
+from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
 
 RELEASE = Caller(Role.ADMIN, "a release")
 
@@ -49,29 +49,30 @@ class StandIns(UseCases):
         records, groups = self._records, self.groups(app)
         instances = [each for each in records.instances_of(app.name) if not _stands_in(each)]
         working = {groups[each.name] for each in enabled(app, instances)}
-        stopped = {
-            groups[each.name]: str(each.name)
-            for each in instances
-            if groups[each.name] not in working
-        }
-        models = sorted(stopped.values()) or ([] if working else [app.name])
-        is_scaled = bool(records.policies_of(app.name, SCALING))
-        is_at_zero = not working and (has_gate or (not instances and records.had_instances(app)))
+        stopped = {groups[each.name]: str(each.name) for each in instances}
+        models = sorted(name for group, name in stopped.items() if group not in working)
+        scaled = [each.queues for _, each in group_scalings_of(records, app.name)]
+        consumed = {queue for each in instances for queue in self._find.queues_consumed(each)}
+        if not instances or any(consumed.isdisjoint(queues) for queues in scaled):
+            models.append(app.name)  # the scaler starts such workers from the app's defaults
+        has_policy = bool(scaled or scaling_of(records, app.name))
+        is_scaled = has_policy and not pause_of(records, app.name, self._clock.wall())
+        was_emptied = not (instances or has_policy) and records.had_instances(app)
+        is_at_zero = not working and (has_gate or was_emptied)
         if app.spec.is_enabled is False or not (is_scaled or is_at_zero):
             return ()
         names = map(stand_in_name, models[: STAND_INS_MAX if is_scaled else 1])
-        return tuple(
-            name
-            for name in names
-            if (taken := records.instance(name)) is None
-            or (taken.app == app.name and _stands_in(taken))
-        )
+        return tuple(name for name in dict.fromkeys(names) if self._is_free(app, name))
+
+    def _is_free(self, app: App, name: str) -> bool:
+        taken = self._records.instance(name)
+        return taken is None or (taken.app == app.name and _stands_in(taken))
 
     def groups(self, app: App) -> dict[str, str]:
         """Return the group of each instance of an app. A stand-in is in the group of its model."""
         instances = self._records.instances_of(app.name)
         groups = {
-            str(each.name): group_of(each, self._find.queues_consumed(each)) for each in instances
+            str(each.name): group_name(each, self._find.queues_consumed(each)) for each in instances
         }
         of_models = {stand_in_name(name): group for name, group in groups.items()}
         return {name: of_models.get(name, group) for name, group in groups.items()}

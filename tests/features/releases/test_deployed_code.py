@@ -264,6 +264,21 @@ def test_an_app_at_zero_gets_a_stand_in_for_the_trial(shop, has_instances):
     assert shop.driver.records.instance(name) is None
 
 
+def test_each_scaled_group_without_a_worker_gets_a_stand_in_unless_the_scaling_is_paused(shop):
+    def trial():
+        shop.town.gossip()
+        return shop.admin.releases.deploy("shop", {}, RolloutOptions(), dry_run=True).trial
+
+    for queue in ("reports", "hooks"):
+        shop.admin.queues.put("shop", queue)
+    shop.admin.instances.put("shop", "r1", {"queues": ["reports"], "is_enabled": False})
+    assert trial() is None
+    shop.admin.scaling.put_group("shop", ("hooks",), {"min": 0, "max": 2}, until=None)
+    assert trial() == ("r1-trial", "shop-trial")
+    shop.admin.scaling.pause("shop", until=None)
+    assert trial() is None
+
+
 def test_a_gate_is_repeated_if_its_broker_was_down(shop, monkeypatch):
     monkeypatch.setattr(gate, "POLL_S", 0.001)
     shop.deploy("v2", gate="selftest")
