@@ -81,6 +81,9 @@ OPEN = frozenset(
 #: The first worker of a deploy is watched for at most this long by default, in seconds.
 WATCH_S = 120.0
 
+#: A release that failed is reported for this long, in seconds, unless another release follows.
+FAILURE_SHOWN_S = 900.0
+
 #: The checks that a deploy can leave out: that tasks go no worse than with the earlier code, and
 #: that all branches have the same code.
 COMPARISON = "comparison"
@@ -238,6 +241,13 @@ def has_gone_wrong(release: Release) -> bool:
     """Return whether a release was abandoned without a caller's request."""
     states = (ReleaseState.REVERTING, ReleaseState.REVERTED, ReleaseState.FAILED)
     return release.state in states and not release.taken_back_by and not is_blocked(release)
+
+
+def needs_attention(release: Release, now: float) -> bool:
+    """Return whether an app's latest release has failed lately, or has left workers behind."""
+    # Code that was overwritten in place stays on the workers of the trial until the next release.
+    is_left = release.state in OPEN or (release.is_in_place and bool(release.tried))
+    return has_gone_wrong(release) and (is_left or now - release.updated_at < FAILURE_SHOWN_S)
 
 
 def is_overtaken(app: App, release: Release) -> bool:

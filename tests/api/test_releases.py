@@ -190,6 +190,8 @@ def test_a_bare_rollback_after_a_failed_release_undoes_nothing(shop, fail):
     begin(shop)
     fail("w1")
     shop.steps()
+    (finding, *_) = shop.get("/cluster/why/")["findings"]
+    assert finding["reason"].startswith("App shop: the earlier code runs again: release 2 failed")
     reply = shop.ask("POST", "/shop/rollback/")
     assert (reply.status_code, reply.json["number"], reply.json["state"]) == (200, 2, "reverted")
     assert shop.get("/shop/")["pool"] == "threads"

@@ -394,3 +394,18 @@ def test_a_load_that_is_broken_off_ends_for_all_and_the_next_is_a_new_one(projec
     assert here.load(source(project)).concurrency == 4
     gevent.joinall(asking, timeout=10)
     assert ["being reloaded on request" in str(each.exception) for each in asking] == [True] * 2
+
+
+def test_reports_its_own_packages_and_the_arguments_of_its_tasks(project, tmp_path_factory):
+    outside = tmp_path_factory.mktemp("etc")
+    (outside / "machine_settings.py").touch()
+    (outside / "plugin.py").write_text(
+        "from celery import shared_task\n@shared_task(name='bill', bind=True)\n"
+        "def bill(self, tenant, year=1): pass\n@shared_task(name='any')\ndef _(**all): pass"
+    )
+    (project / "prices.py").touch()
+    (project / "shop.py").write_text(f"{SHOP}import machine_settings, plugin, prices")
+    application = applications(project).load(source(project, env=(("PYTHONPATH", str(outside)),)))
+    assert [name for name, _ in application.packages] == ["plugin", "prices", "shop"]
+    arguments = dict(application.arguments)
+    assert (arguments["bill"], arguments["pay"], "any" in arguments) == ("tenant year", "", False)

@@ -287,6 +287,16 @@ def test_a_file_is_taken_up_by_a_release_and_then_instance_by_instance(cli, file
     assert cli("diff -f fleet.toml").out == ""
 
 
+def test_a_rollback_after_a_failed_deploy_names_the_way_to_undo_more(cli, branch, workers):
+    cli("deploy shop pool=threads --watch 0")
+    workers.failing.add("w1")
+    cli("deploy shop pool=gevent --skip-comparison", code=Exit.FAILED)
+    printed = cli("rollback shop").err.splitlines()
+    assert printed[0].startswith("Nothing is left to take back. Release 2 has ended: the earlier")
+    assert printed[1:] == ["'cyme rollback shop --release 1' undoes the one before it."]
+    assert shown(branch, "/shop/")["pool"] == "threads"
+
+
 @pytest.mark.parametrize(("failing", "code"), [("w1", Exit.FAILED), ("w2", Exit.PARTLY)])
 def test_a_file_is_taken_up_no_further_than_it_works(cli, branch, workers, failing, code):
     workers.failing.add(failing)

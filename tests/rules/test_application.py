@@ -314,3 +314,8 @@ def test_a_load_failure_names_its_consequence(has_fallback, consequence):
         has_fallback=has_fallback,
     )
     assert failure.summary.endswith(f"{consequence}: SyntaxError")
+
+
+def test_other_branches_get_an_application_without_its_files():
+    loaded = Application(tasks=("a",), files=(("a.py", 1),), packages=(("a", "a.py"),))
+    assert (loaded.without_details().files, loaded.without_details().packages) == ((), ())

@@ -20,7 +20,7 @@ from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, Broker, Instance, Release, Schedule
-from cyme.models.releases import OPEN, has_gone_wrong
+from cyme.models.releases import OPEN, needs_attention
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_options import runs_beat
 from cyme.monitoring.vitals import QueueVitals
@@ -31,9 +31,7 @@ from cyme.store.records import RecordStore
 #: A queue stops being deep when its depth falls to this fraction of its threshold.
 SHALLOW_PART: Final = 0.8
 
-#: A release that failed is an alert for this long, in seconds, unless another release follows.
-RELEASE_FAILED_S: Final = 900.0
-#: Its alert waits for the end of the rollback, unless that makes no progress for this long.
+#: The alert of a release waits for its rollback, unless that makes no progress for this long.
 ROLLBACK_S: Final = 30.0
 
 
@@ -169,13 +167,10 @@ class Observed:
 
     def _of_releases(self) -> Iterator[Condition]:
         now = self._sources.clock.wall()
-        for release in filter(has_gone_wrong, self._records.latest_releases()):
-            # Code that was overwritten in place stays on the first worker until the next release.
-            is_left = release.state in OPEN or (release.is_in_place and bool(release.tried))
-            is_recent = now - release.updated_at < RELEASE_FAILED_S
+        for release in self._records.latest_releases():
             # The first message can then report that the earlier code runs again.
             is_going_back = release.state in OPEN and now - release.updated_at < ROLLBACK_S
-            if (is_left or is_recent) and not is_going_back and self._reports(release):
+            if needs_attention(release, now) and not is_going_back and self._reports(release):
                 key = AlertKey(AlertKind.RELEASE_FAILED, release.app, release.app)
                 yield Condition(key, release.reason, release.updated_at)
 

@@ -11,13 +11,13 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.releases.rules.fleet import CodeCheck
-from cyme.features.releases.rules.report import named
 from cyme.models.application import Application
 from cyme.models.records import (
     App,
 )
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.reports.tasks import TaskReports
+from cyme.text.words import listed
 
 #: Tasks of this period show that something still sends them, in seconds.
 LATELY_S = 3600.0
@@ -52,7 +52,7 @@ class References(UseCases):
         for limit in self._limits.all(app.name):
             users.get(limit.task, []).append("a limit")
         of_tasks = [
-            f"The new code has no task {name}, which is still named by {named(some)}."
+            f"The new code has no task {name}, which is still named by {listed(some)}."
             for name, some in users.items()
             if some
         ]

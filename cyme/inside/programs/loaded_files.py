@@ -72,9 +72,11 @@ class LoadedFiles:
 def own_packages(task_modules: set[str]) -> list[list[str]]:
     """Return the name and the path of each loaded package or top-level module of the application.
 
-    An installed package counts if it has tasks, because the application itself may be installed.
+    These have tasks, or lie in the working directory. Others are libraries, or the settings of one
+    machine.
     """
     roots = tuple(path + os.sep for path in _installed())
+    workdir = f"{Path.cwd()}{os.sep}"
     with_tasks = {name.partition(".")[0] for name in task_modules}
     found = []
     for name, module in sorted(sys.modules.items()):
@@ -87,7 +89,8 @@ def own_packages(task_modules: set[str]) -> list[list[str]]:
             continue
         if not isinstance(path, str):
             continue
-        if name in with_tasks or not os.path.realpath(path).startswith(roots):
+        real = os.path.realpath(path)
+        if name in with_tasks or (real.startswith(workdir) and not real.startswith(roots)):
             found.append([name, os.path.abspath(path)])  # noqa: PTH100 - links must stay unresolved
     return found[:PACKAGES_MAX]
 

@@ -375,6 +375,12 @@ def test_a_release_that_went_back_is_an_alert_for_a_while(lookout):
     assert lookout.wait(1000) == []
 
 
+def test_the_alert_waits_for_the_end_of_a_rollback_but_not_for_ever(lookout):
+    reverted(lookout, state=ReleaseState.REVERTING)
+    assert lookout.wait(20) == []
+    assert lookout.wait(20) == [AlertKind.RELEASE_FAILED]
+
+
 def test_broken_code_that_was_overwritten_is_an_alert_until_the_next_release(lookout):
     reverted(lookout, state=ReleaseState.FAILED, is_in_place=True, tried=("w1",))
     assert lookout.wait(1000) == [AlertKind.RELEASE_FAILED]

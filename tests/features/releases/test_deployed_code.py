@@ -160,6 +160,18 @@ def test_a_machine_without_the_deployed_directory_runs_only_the_same_code(shop):
     house.known.load_for(spec)
 
 
+@pytest.mark.parametrize("has_instances", [True, False])
+def test_a_machine_whose_link_has_not_moved_fails_the_deploy(shop, has_instances):
+    shop.town["b2"].machine.targets_of = lambda spec, _=(): ((spec.workdir, str(shop.srv / "v1")),)
+    for name in () if has_instances else ("w1", "w2"):
+        shop.admin.instances.delete(name)
+    shop.town.gossip()
+    shop.deploy("v2")
+    release = shop.end()
+    assert (release.state, release.tried) == ("failed", ())
+    assert f" on b2 ({shop.srv}/v1)" in release.reason
+
+
 def test_a_rollback_to_a_deleted_directory_fails_before_any_restart(shop):
     shop.deploy("v2")
     shop.end()

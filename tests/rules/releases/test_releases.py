@@ -282,3 +282,10 @@ def test_a_new_variable_of_an_app_affects_the_instances_that_get_it():
     assert releases.affects(release, own)
     assert not releases.affects(release, replace(own, unset_env=("MODE",)))
     assert not releases.affects(release, replace(own, unset_env=None))
+
+
+def test_a_failed_release_needs_attention_for_a_while_or_until_its_workers_are_back():
+    late = WRITER.now + releases.FAILURE_SHOWN_S
+    assert releases.needs_attention(deploy(state=REVERTED), late - 1)
+    assert not releases.needs_attention(deploy(state=REVERTED), late)
+    assert releases.needs_attention(deploy(state=REVERTING), late)

@@ -13,9 +13,10 @@ from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
 from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, InstanceFacts
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
-from cyme.models.alerts import Alert
+from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance
+from cyme.models.releases import needs_attention
 from cyme.models.status import InstanceState
 from cyme.reports.vitals import Vitals
 
@@ -23,6 +24,8 @@ from cyme.reports.vitals import Vitals
 _FAILED: Final = ("instance.failed", "instance.disabled")
 _ANSWERED: Final = ("instance.started", "instance.adopted", "instance.answers")
 _STOPPED: Final = "instance.stopped"
+
+_RELEASE: Final = AlertKind.RELEASE_FAILED
 
 #: Maximum number of those events to read, and the timeout for branches to send them, in seconds.
 EVENTS_MAX: Final = 1_000
@@ -49,10 +52,28 @@ class ClusterFactFinder(UseCases):
             now=self._clock.wall(),
             branches=view.branches,
             instances=self._not_running(),
-            alerts=alerts,
+            alerts=(
+                *(each for each in alerts if each.kind is not _RELEASE),
+                *self._failed_releases(),
+            ),
             fenced=here if view.fenced and not has_left else "",
             silent=silent,
         )
+
+    def _failed_releases(self) -> list[Alert]:
+        """Read these from the records. A user asks right after a deploy, before the alert fires."""
+        return [
+            Alert(
+                id="",
+                kind=_RELEASE,
+                subject=each.app,
+                app=each.app,
+                reason=each.reason,
+                since=each.updated_at,
+            )
+            for each in self._records.latest_releases()
+            if needs_attention(each, self._clock.wall())
+        ]
 
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
         """Return the facts of a worker that come from its record and its supervisor."""
