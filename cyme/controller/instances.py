@@ -295,7 +295,7 @@ class Instances(UseCases):
                 self._applications.break_off(spec)
             try:
                 self._applications.load_here(spec, LOAD_PART * timeout_s)
-                self._link_follower.follow(instance, spec, caller)
+                self._link_follower.follow(instance, spec, caller.name)
             except DeadlineExceeded:
                 action += ", which waits until its application is loaded,"
                 later = partial(self._restart_once_loaded, instance, spec, caller)
@@ -311,7 +311,7 @@ class Instances(UseCases):
     def _restart_once_loaded(self, instance: Instance, spec: WorkerSpec, caller: Caller) -> None:
         try:
             self._applications.load_here(spec, LOADED_S)
-            self._link_follower.follow(instance, spec, caller)
+            self._link_follower.follow(instance, spec, caller.name)
         except CymeError as exc:
             why = f"its worker is not restarted and keeps running unchanged: {exc.detail}"
             self._journal.record("instance.withheld", why, app=instance.app, instance=instance.name)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
-from cyme.models.access import Caller
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
@@ -69,5 +68,5 @@ class LinkFollower(Protocol):
     def moved(self, instance: Instance) -> WorkerSpec | None:
         """Return the spec with which a restart follows a moved link; None if it follows none."""
 
-    def follow(self, instance: Instance, spec: WorkerSpec, caller: Caller) -> None:
+    def follow(self, instance: Instance, spec: WorkerSpec, by: str) -> None:
         """Note that an instance runs with a spec of ``moved`` from now on. Its code has loaded."""

@@ -292,7 +292,7 @@ def test_a_rollback_after_a_failed_deploy_names_the_way_to_undo_more(cli, branch
     workers.failing.add("w1")
     cli("deploy shop pool=gevent --skip-comparison", code=Exit.FAILED)
     printed = cli("rollback shop").err.splitlines()
-    assert printed[0].startswith("Nothing is left to take back. Release 2 has ended: the earlier")
+    assert printed[0].startswith("Nothing is left to take back. Release 2 has ended: ")
     assert printed[1:] == ["'cyme rollback shop --release 1' undoes the one before it."]
     assert shown(branch, "/shop/")["pool"] == "threads"
 

@@ -28,7 +28,6 @@ from cyme.features.releases.rules import code
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.models import releases
-from cyme.models.access import Caller
 from cyme.models.application import Application
 from cyme.models.records import (
     App,
@@ -141,14 +140,14 @@ class Links(UseCases):
         has_moved = any(deployed.get(link, target) != target for link, target in targets)
         return targets if revision.deployed and has_moved else ()
 
-    def follow(self, instance: Instance, spec: WorkerSpec, caller: Caller) -> None:
+    def follow(self, instance: Instance, spec: WorkerSpec, by: str) -> None:
         """See ``LinkFollower``."""
         if spec != self.moved(instance):
             return
         application = None if has_own_code(instance.spec) else self._known.of_spec(spec)
         targets = self._followed(instance)
         digest = code_digest(package_digests(application or Application()))
-        arguments = {"instance": instance, "targets": targets, "digest": digest, "by": caller.name}
+        arguments = {"instance": instance, "targets": targets, "digest": digest, "by": by}
 
         def note(branch: BranchId) -> None:
             self._owners.merge(
