@@ -196,7 +196,7 @@ class InstancesResource(Resource):
     def restart(self, req: ApiRequest, app: str, name: str) -> Ok:
         """Restart an instance's worker gracefully, and reset its count of failures."""
         tasks = self._service.workers.running_tasks(name, app)
-        note = self._service.links.note_of_restart(self._service.find.instance(name, app))
+        note = self._service.restarts.note_of_restart(self._service.find.instance(name, app))
         self._service.instances.restart(name, app, **req.call)
         self._limit_stop(req, name, app)
         return ok_with(tasks, note)

@@ -43,6 +43,7 @@ from cyme.features.releases.facts import ReleaseChecks
 from cyme.features.releases.gate import Gate
 from cyme.features.releases.links import Links
 from cyme.features.releases.references import References
+from cyme.features.releases.restarts import Restarts
 from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.use_cases import Releases
@@ -127,8 +128,9 @@ class Service:
         )
         self.statuses = InstanceStatuses(context, supervisor)
         self._release_writer = ReleaseWriter(context, self.statuses)
-        self.links = Links(
-            context, self._release_writer, supervisor, parts.machine, parts.known_applications
+        self.links = Links(context, supervisor, parts.machine, parts.known_applications)
+        self.restarts = Restarts(
+            context, self._release_writer, parts.machine, parts.known_applications
         )
         self.apps = Apps(context, applications, self._release_writer, judge)
         self.branches = branches = Branches(
@@ -141,7 +143,7 @@ class Service:
             parts.takes,
         )
         self.instances = Instances(
-            context, applications, self.apps, branches, judge, self.links, background, supervisor
+            context, applications, self.apps, branches, judge, self.restarts, background, supervisor
         )
         self.queues = Queues(context, applications, judge)
         self.consumers = Consumers(context, applications)

@@ -1,57 +1,37 @@
-"""Compares where the symbolic links of an app lead with what is deployed.
-
-A deploy follows the links for all instances. A requested restart follows them for one instance, and
-the app's revision notes that. When all instances have followed, their code counts as deployed.
-"""
+"""Compares where the symbolic links and files of an app are with what is deployed."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
-from dataclasses import replace
 
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.known import KnownApplications
 from cyme.application.locations import (
     deployed_targets,
-    has_own_code,
     named_directories,
     targets_of_worker,
-    with_targets,
 )
-from cyme.application.released import named_spec, revision_of, wanted_spec
+from cyme.application.released import revision_of, wanted_spec
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CymeError
-from cyme.features.releases.groups import enabled
-from cyme.features.releases.rules import code
 from cyme.features.releases.rules.report import named
-from cyme.features.releases.writer import ReleaseWriter
 from cyme.models import releases
-from cyme.models.application import Application
 from cyme.models.records import (
     App,
-    BranchId,
     DeployedCode,
     Instance,
-    Release,
-    ReleaseKind,
-    ReleaseState,
     Revision,
-    Targets,
     WorkerSpec,
 )
-from cyme.models.releases import OPEN, CodeLocations, RolloutOptions
+from cyme.models.releases import OPEN, CodeLocations
 from cyme.peers.remote import remote
 from cyme.supervisor.interfaces import Machine
 
-#: Timeouts for a branch to report its links, and to note a restart, in seconds.
+#: Timeout for a branch to report its links, in seconds.
 ASK_S = 3.0
-WRITE_S = 5.0
 
 
 class Links(UseCases):
-    _release_writer: ReleaseWriter
     _supervisor: Supervision
     _machine: Machine
     _known: KnownApplications
@@ -113,113 +93,13 @@ class Links(UseCases):
         """Return where the links of a spec led when its code was deployed, or else last started."""
         source = self._known.source(spec)
         loaded = source and self._known.known(source)
-        targets = dict(self._machine.targets_of(spec, revision.links)) | dict(
-            loaded.targets if loaded else ()
-        )
+        targets = dict(self._machine.targets_of(spec, revision.links))
+        targets.update(loaded.targets if loaded else ())
         pids = self._supervisor.status(instance.name).pids if instance else ()
         if pids and (location := self._machine.place_of_worker(pids[0])):
             targets.update(targets_of_worker(spec, location))
         deployed = deployed_targets(spec, revision, self._peers.here)
         return targets | {link: target for link, target in deployed.items() if target}
-
-    # --- a requested restart --------------------------------------------------------------------
-
-    def moved(self, instance: Instance) -> WorkerSpec | None:
-        """See ``LinkFollower``."""
-        targets = self._followed(instance)
-        app = self._records.app(instance.app)
-        return with_targets(named_spec(self._records, instance, app), targets) if targets else None
-
-    def _followed(self, instance: Instance) -> Targets:
-        app, release = self._records.app(instance.app), self._records.release(instance.app)
-        if app is None or release is None or releases.needs_driver(app, release):
-            return ()
-        revision, spec = releases.common_revision(release), named_spec(self._records, instance, app)
-        deployed = deployed_targets(spec, revision, self._peers.here, instance.name)
-        targets = self._machine.targets_of(spec, revision.links)
-        has_moved = any(deployed.get(link, target) != target for link, target in targets)
-        return targets if revision.deployed and has_moved else ()
-
-    def follow(self, instance: Instance, spec: WorkerSpec, by: str) -> None:
-        """See ``LinkFollower``."""
-        if spec != self.moved(instance):
-            return
-        application = None if has_own_code(instance.spec) else self._known.of_spec(spec)
-        targets = self._followed(instance)
-        digest = code_digest(package_digests(application or Application()))
-        arguments = {"instance": instance, "targets": targets, "digest": digest, "by": by}
-
-        def note(branch: BranchId) -> None:
-            self._owners.merge(
-                [self._peers.ask(branch, self.note_restart_here, timeout_s=WRITE_S, **arguments)]
-            )
-
-        # One branch writes for all, so that restarts on several branches do not undo each other.
-        if self._peers.in_charge(f"releases of {instance.app}", note) == self._peers.here:
-            note(self._peers.here)
-
-    @remote(writes=True, is_idempotent=True)
-    def note_restart_here(
-        self, instance: Instance, targets: Targets, digest: str, by: str, *, timeout_s: float
-    ) -> Release | None:
-        deadline = self._deadlines.after(timeout_s)
-        with self._writes.holding_app(instance.app, deadline, alone=True):
-            app, release = self._find.app(instance.app), self._records.release(instance.app)
-            if release is None or releases.needs_driver(app, release):
-                return release
-            running = releases.current(app, release)
-            followed = code.with_restart(
-                running, DeployedCode((instance.name,), targets, digest), instance.owner
-            )
-            owners = [
-                (each.name, each.owner)
-                for each in enabled(app, self._records.instances_of(app.name))
-            ]
-            if (after := code.after_restarts(followed, owners)) is None:
-                return self._release_writer.note_restarts(release, followed.restarted, deadline)
-            before = replace(running, restarted=None)
-            new = self._release_writer.new(
-                app, (before, after), ReleaseKind.DEPLOY, by, RolloutOptions()
-            )
-            reason = "restarts have brought it to every worker, without a trial"
-            done = replace(new, state=ReleaseState.DONE, is_declared=True, reason=reason)
-            return self._release_writer.start(app, done, deadline)
-
-    def note_of_restart(self, instance: Instance) -> str:
-        """Return which code a restart takes if a link leads elsewhere than to the deployed code."""
-        if self._has_links(instance.app):
-            with suppress(CymeError):
-                return self._peers.ask(
-                    instance.owner, self.note_of_restart_here, name=instance.name, timeout_s=ASK_S
-                )
-        return ""
-
-    @remote(writes=False)
-    def note_of_restart_here(self, name: str) -> str:
-        instance = self._find.owned(name)
-        app = self._find.app(instance.app)
-        spec, revision = (
-            named_spec(self._records, instance, app),
-            revision_of(self._records, instance, app),
-        )
-        deployed = deployed_targets(spec, revision, self._peers.here) if revision else {}
-        followed = dict(self._followed(instance))
-        own = deployed_targets(spec, revision, self._peers.here, name) if revision else {}
-        for link, target in self._machine.targets_of(spec):
-            if deployed.get(link, target) == target:
-                continue
-            if target in (followed.get(link), own.get(link)):
-                return (
-                    f"It takes the code in {target}, which {link} leads to. That code is not "
-                    f"deployed; 'cyme deploy {app.name}' checks it and brings it to all workers."
-                )
-            kept = followed.get(link) or own.get(link)
-            return f"It keeps the code in {kept}, because a release has not accepted {target}."
-        return ""
-
-    def _has_links(self, app: str) -> bool:
-        deployed = revision.deployed if (revision := self.revision(app)) else None
-        return any(link != target for each in deployed or () for link, target in each.targets)
 
     # --- what differs from the deployed code ----------------------------------------------------
 
@@ -230,22 +110,19 @@ class Links(UseCases):
     def doubts(self, app: str) -> list[str]:
         """Return a sentence for each way in which the machines differ from the deployed code."""
         release = self._records.release(app)
-        if (
-            release is None
-            or release.state in OPEN
-            or not releases.common_revision(release).deployed
-        ):
+        if release is None or release.state in OPEN:
+            return []
+        if not (revision := releases.common_revision(release)).deployed:
             return []
         instances = self._records.instances_of(app)
         owners = sorted({each.owner for each in instances} or {self._peers.here})
         branches: dict[str, list[str]] = {}
-        for branch, found in self._peers.ask_all(
-            owners, self.code_doubts_here, app=app, timeout_s=ASK_S
-        ).items():
+        answers = self._peers.ask_all(owners, self.code_doubts_here, app=app, timeout_s=ASK_S)
+        for branch, found in answers.items():
             for doubt in found:
                 branches.setdefault(doubt, []).append(branch)
         doubts = [f"On {named(sorted(some))}, {doubt}." for doubt, some in branches.items()]
-        for each in releases.common_revision(release).restarted or ():
+        for each in revision.restarted or ():
             if names := [one.name for one in instances if one.name in each.names]:
                 target = next((to for link, to in each.targets if link != to), "its own directory")
                 doubts.append(

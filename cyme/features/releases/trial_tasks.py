@@ -136,10 +136,8 @@ class TrialTasks(UseCases):
         ending = {each.name for each in runs if each.has_ended} | memory.known_to_end
         if any(each.runtime_s >= SLOW_S and each.name not in ending for each in runs):
             of_old = self._without_ended(fleet, of_old)
-        rejected, now = (
-            _Rejected(release, self._records.releases_of(release.app)),
-            self._clock.wall(),
-        )
+        now = self._clock.wall()
+        rejected = _Rejected(release, self._records.releases_of(release.app))
         beside = self._runs(release, rejected.without(_distinct([*of_old, *replaced])))
         finishing = (each for report in fleet.reports.values() for each in report.finishing)
         beside += [
@@ -158,14 +156,10 @@ class TrialTasks(UseCases):
         self, release: Release, new: Collection[str], memory: _Memory
     ) -> list[TaskSighting]:
         on_trial = [name for name in releases.on_trial(release) if name in new]
-        lists = memory.on_trial = {
-            name: () for name in on_trial if name not in memory.on_trial
-        } | memory.on_trial
-        for name in (
-            list(lists)[:WORKERS_MAX]
-            if release.state is ReleaseState.FIRST and len(new) > 1
-            else ()
-        ):
+        joined = dict.fromkeys((name for name in on_trial if name not in memory.on_trial), ())
+        lists = memory.on_trial = {**joined, **memory.on_trial}
+        has_several = release.state is ReleaseState.FIRST and len(new) > 1
+        for name in list(lists)[:WORKERS_MAX] if has_several else ():
             del lists[name]
             lists[name] = self._since(release, [name])
         failed = TaskFilter(instances=tuple(sorted(new)), since=release.created_at, states=_FAILED)
@@ -188,15 +182,12 @@ class TrialTasks(UseCases):
             worker, report = workers.get(task.instance or "", (None, BranchReport()))
             if worker is None or worker.started_at is None:
                 continue
-            back_at = (
-                0.0 if report.broker_back_s is None else now - report.broker_back_s + RECONNECT_S
-            )
             if _began_at(task) < worker.started_at:
                 replaced += [] if task.state == TaskState.STARTED else [task]  # its end may be lost
             # The last task of the replaced worker may be reported while its successor loads.
             elif _began_at(task) >= worker.started_at + worker.start_took_s / 2:
-                is_unclear = _began_at(task) < back_at and task.state != TaskState.SUCCESS
-                of_new += [] if is_unclear else [task]
+                back_s = report.broker_back_s
+                of_new += [task] if back_s is None else _after_outage(task, now - back_s)
         return of_new, replaced
 
     def _earlier(
@@ -307,6 +298,14 @@ class _Rejected:
 
     def without(self, tasks: Iterable[TaskSighting]) -> list[TaskSighting]:
         return [task for task in tasks if not self.ran(task.instance or "", _began_at(task))]
+
+
+def _after_outage(task: TaskSighting, back_at: float) -> list[TaskSighting]:
+    """Return a task as far as it counts, if its broker was down until some time."""
+    since = back_at + RECONNECT_S
+    if _began_at(task) >= since or task.state == TaskState.SUCCESS:
+        return [task]
+    return [replace(task, started_at=since)] if task.state == TaskState.STARTED else []
 
 
 def _distinct(tasks: Iterable[TaskSighting]) -> list[TaskSighting]:

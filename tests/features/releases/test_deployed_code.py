@@ -187,7 +187,11 @@ def test_a_restart_follows_the_link_and_the_last_one_deploys_it(shop):
     shop.end()
     shop.link("v3")
     links, w1 = shop.town["b3"].service.links, shop.town["b3"].records.instance("w1")
-    assert links.note_of_restart(w1).startswith(f"It takes the code in {shop.srv}/v3")
+    assert (
+        shop.town["b3"]
+        .service.restarts.note_of_restart(w1)
+        .startswith(f"It takes the code in {shop.srv}/v3")
+    )
     shop.admin.instances.restart("w1")
     shop.load()
     assert [shop.directory(each) for each in ("w1", "w2", None)] == ["v3", "v2", "v2"]
@@ -204,12 +208,12 @@ def test_a_restart_follows_the_link_and_the_last_one_deploys_it(shop):
 def test_a_restart_does_not_take_rejected_code(shop):
     shop.deploy("v2", gate="none")
     assert shop.end().state == "failed"
-    note = shop.town["b1"].service.links.note_of_restart(shop.town["b1"].records.instance("w1"))
+    note = shop.town["b1"].service.restarts.note_of_restart(shop.town["b1"].records.instance("w1"))
     shop.admin.instances.restart("w1")
     assert shop.directory("w1") == "v1"
     assert (
         note
-        == f"It keeps the code in {shop.srv}/v1, because a release has not accepted {shop.srv}/v2."
+        == f"It keeps the code in {shop.srv}/v1, because no release has accepted {shop.srv}/v2."
     )
 
 

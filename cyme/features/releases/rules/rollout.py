@@ -132,9 +132,8 @@ class _Rollout:
         self.stand_ins = {
             each.name for each in fleet.instances if is_stand_in(each.name, each.queues)
         }
-        self.compares = release.kind is not ReleaseKind.ROLLBACK and COMPARISON not in (
-            release.waived or ()
-        )
+        is_waived = COMPARISON in (release.waived or ())
+        self.compares = release.kind is not ReleaseKind.ROLLBACK and not is_waived
 
     def next_step(self) -> Release:
         match self.release.state:
@@ -230,13 +229,9 @@ class _Rollout:
             return f"failed on {worker.instance}: {worker.trouble}"
         if worker.silent_s and worker.silent_s > self._silence_max_s(worker):
             return f"hangs on {worker.instance}: it has not answered for {worker.silent_s:.0f} s"
-        if (
-            self.is_deploy
-            and self.compares
-            and worker.overflow
-            and self._is_too_soon(worker.overflow[0])
-        ):
-            return f"exceeds max_memory on {worker.instance} after {worker.overflow[0]:.0f} s"
+        life_s, _ = worker.overflow or (None, None)
+        if life_s is not None and self.is_deploy and self.compares and self._is_too_soon(life_s):
+            return f"exceeds max_memory on {worker.instance} after {life_s:.0f} s"
         return ""
 
     def _is_too_soon(self, life_s: float) -> bool:
@@ -291,9 +286,8 @@ class _Rollout:
             own = reports.get(self.owners[name])
             if own is None or own.knows_groups:
                 chosen.setdefault(group_of(name), name)
-        return [name for name in chosen.values() if name][
-            : TRIAL_MAX - len(self.release.trial or ())
-        ]
+        room = TRIAL_MAX - len(self.release.trial or ())
+        return [name for name in chosen.values() if name][:room]
 
     def _joined_by(self, names: list[str]) -> Release:
         if any(self.owners[name] in self.fleet.silent for name in names):

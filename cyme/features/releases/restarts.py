@@ -1,0 +1,144 @@
+"""Lets a requested restart follow a symbolic link that has moved since the last deploy.
+
+The app's revision notes the code of each such instance, so that its next worker has it too. When
+all instances have followed, their code counts as deployed.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+
+from cyme.application.code_digest import code_digest, package_digests
+from cyme.application.known import KnownApplications
+from cyme.application.locations import (
+    deployed_targets,
+    has_own_code,
+    with_targets,
+)
+from cyme.application.released import named_spec
+from cyme.controller.use_cases import UseCases
+from cyme.errors import CymeError
+from cyme.features.releases.groups import enabled
+from cyme.features.releases.rules import code
+from cyme.features.releases.writer import ReleaseWriter
+from cyme.models import releases
+from cyme.models.application import Application
+from cyme.models.records import (
+    BranchId,
+    DeployedCode,
+    Instance,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Revision,
+    Targets,
+    WorkerSpec,
+)
+from cyme.models.releases import RolloutOptions
+from cyme.peers.remote import remote
+from cyme.supervisor.interfaces import Machine
+
+#: Timeouts for a branch to report its links, and to note a restart, in seconds.
+ASK_S = 3.0
+WRITE_S = 5.0
+
+
+class Restarts(UseCases):
+    """The ``LinkFollower`` of the controller."""
+
+    _release_writer: ReleaseWriter
+    _machine: Machine
+    _known: KnownApplications
+
+    def moved(self, instance: Instance) -> WorkerSpec | None:
+        targets = self._followed(instance)
+        app = self._records.app(instance.app)
+        return with_targets(named_spec(self._records, instance, app), targets) if targets else None
+
+    def _followed(self, instance: Instance) -> Targets:
+        app, release = self._records.app(instance.app), self._records.release(instance.app)
+        if app is None or release is None or releases.needs_driver(app, release):
+            return ()
+        revision, spec = releases.common_revision(release), named_spec(self._records, instance, app)
+        deployed = deployed_targets(spec, revision, self._peers.here, instance.name)
+        targets = self._machine.targets_of(spec, revision.links)
+        has_moved = any(deployed.get(link, target) != target for link, target in targets)
+        return targets if revision.deployed and has_moved else ()
+
+    def follow(self, instance: Instance, spec: WorkerSpec, by: str) -> None:
+        if spec != self.moved(instance):
+            return
+        application = None if has_own_code(instance.spec) else self._known.of_spec(spec)
+        targets = self._followed(instance)
+        digest = code_digest(package_digests(application or Application()))
+        arguments = {"instance": instance, "targets": targets, "digest": digest, "by": by}
+
+        def note(branch: BranchId) -> None:
+            self._owners.merge(
+                [self._peers.ask(branch, self.note_restart_here, timeout_s=WRITE_S, **arguments)]
+            )
+
+        # One branch writes for all, so that restarts on several branches do not undo each other.
+        if self._peers.in_charge(f"releases of {instance.app}", note) == self._peers.here:
+            note(self._peers.here)
+
+    @remote(writes=True, is_idempotent=True)
+    def note_restart_here(
+        self, instance: Instance, targets: Targets, digest: str, by: str, *, timeout_s: float
+    ) -> Release | None:
+        deadline = self._deadlines.after(timeout_s)
+        with self._writes.holding_app(instance.app, deadline, alone=True):
+            app, release = self._find.app(instance.app), self._records.release(instance.app)
+            if release is None or releases.needs_driver(app, release):
+                return release
+            running = releases.current(app, release)
+            followed = code.with_restart(
+                running, DeployedCode((instance.name,), targets, digest), instance.owner
+            )
+            owners = [
+                (each.name, each.owner)
+                for each in enabled(app, self._records.instances_of(app.name))
+            ]
+            if (after := code.after_restarts(followed, owners)) is None:
+                return self._release_writer.note_restarts(release, followed.restarted, deadline)
+            before = replace(running, restarted=None)
+            new = self._release_writer.new(
+                app, (before, after), ReleaseKind.DEPLOY, by, RolloutOptions()
+            )
+            reason = "restarts have brought it to every worker, without a trial"
+            done = replace(new, state=ReleaseState.DONE, is_declared=True, reason=reason)
+            return self._release_writer.start(app, done, deadline)
+
+    def note_of_restart(self, instance: Instance) -> str:
+        """Return which code a restart takes if a link leads elsewhere than to the deployed code."""
+        deployed = self._revision(instance.app).deployed or ()
+        if any(link != target for each in deployed for link, target in each.targets):
+            with suppress(CymeError):
+                return self._peers.ask(
+                    instance.owner, self.note_of_restart_here, name=instance.name, timeout_s=ASK_S
+                )
+        return ""
+
+    @remote(writes=False)
+    def note_of_restart_here(self, name: str) -> str:
+        instance = self._find.owned(name)
+        app = self._find.app(instance.app)
+        spec, revision = named_spec(self._records, instance, app), self._revision(app.name)
+        deployed = deployed_targets(spec, revision, self._peers.here)
+        taken = deployed_targets(spec, revision, self._peers.here, name) | dict(
+            self._followed(instance)
+        )
+        for link, target in self._machine.targets_of(spec):
+            if deployed.get(link) in (None, target):
+                continue
+            if taken[link] == target:
+                return (
+                    f"It takes the code in {target}, which {link} leads to. That code is not "
+                    f"deployed; 'cyme deploy {app.name}' checks it and brings it to all workers."
+                )
+            return f"It keeps the code in {taken[link]}, because no release has accepted {target}."
+        return ""
+
+    def _revision(self, app: str) -> Revision:
+        return releases.current(self._find.app(app), self._records.release(app))
