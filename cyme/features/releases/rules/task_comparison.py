@@ -140,7 +140,7 @@ def compare(
                 f"{longest.runtime_s:.0f} s on {hung} (before: at most {usual_s:.1f} s)"
             )
     failing = [new_by[name] for name in _only_failing(new_by, old_by)] if is_strict else []
-    worst = _failed(max(failing, key=len)) if failing else []
+    worst = max((_failed(runs) for runs in failing), key=len, default=list[TaskRun]())
     doubt = _failures_text(worst, old_by[worst[0].name]) if worst else ""
     is_due = any(run.age_s >= DOUBT_S for run in worst)
     fault = fault or (doubt if is_due and len(worst) > 1 else "")
