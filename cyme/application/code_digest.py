@@ -27,6 +27,8 @@ _LOCAL = re.compile(r"(.*_)?(local|secrets?|credentials)(_.*)?|env")
 
 def package_digests(application: Application) -> dict[str, str]:
     """Return the digest of each package and top-level module of an application, by its name."""
+    if not application.packages:
+        return {}
     digests = in_thread(lambda: {name: _digest(Path(at)) for name, at in application.packages})
     return {name: digest for name, digest in digests.items() if digest}
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 from cyme.application.code_digest import code_digest, package_digests
@@ -71,7 +72,7 @@ class CodeChecker(UseCases):
             if not releases.affects(release, own):
                 continue
             old = replace(app, spec=own.over(release.before.spec))
-            earlier = self._records.application(None, old) or Application()
+            earlier = self._earlier(old, release, own)
             try:
                 application = self._try_out(old, release, own) or Application()
                 digests = package_digests(application)
@@ -94,7 +95,9 @@ class CodeChecker(UseCases):
             targets=tuple(sorted(targets.items())),
             digest=digest,
             packages=tuple((*key, each) for key, each in packages.items()),
-            lost_tasks=tuple(sorted(old_tasks - new_tasks)[:LOST_MAX]),
+            lost_tasks=tuple(sorted((old_tasks | self._named(app)) - new_tasks)[:LOST_MAX])
+            if new_tasks
+            else (),
             lost_arguments=tuple(sorted(lost_arguments)),
         )
         return check, None
@@ -124,6 +127,28 @@ class CodeChecker(UseCases):
         if broker != self._find.broker_of(old):
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
         return application
+
+    def _earlier(self, old: App, release: Release, own: WorkerSpec) -> Application:
+        """Return the application that a release replaces."""
+        known = self._records.application(None, old) or Application()
+        spec = deployed_spec(old.spec, release.before, self._peers.here)
+        if (
+            spec != old.spec
+            and not self._known.is_here(spec)
+            and spec != self.new_spec(release, own)
+        ):
+            # Before the first deploy, the known application may be that of the moved link.
+            with suppress(CymeError):
+                return self._known.check_for(spec) or known
+        return known
+
+    def _named(self, app: App) -> set[str]:
+        """Return the tasks of schedules and limits. Overwritten files may have had them."""
+        if any(each.spec.celery_app for each in self._records.instances_of(app.name)):
+            return set()  # another application may have them
+        names = [each.task for each in self._records.schedules_of(app.name)]
+        names += [each.task for each in self._limits.all(app.name)]
+        return {name for name in names if not name.startswith(("celery.", "cyme."))}
 
     def _lost_arguments(self, app: App, application: Application) -> list[tuple[str, str]]:
         arguments = dict(application.arguments)

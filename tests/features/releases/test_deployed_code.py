@@ -237,6 +237,9 @@ def test_a_deploy_and_its_dry_run_name_what_still_refers_to_lost_tasks(shop):
     shop.admin.limits.put("shop", "sync", {"at_once": 1, "per": "tenant"})
     shop.town.gossip()
     shop.link("v2")
+    for house in shop.town:  # as after "cyme describe app"
+        house.code.loaded.clear()
+    shop.load()
     expected = (
         "The new code has no task bill, which is still named by 2 waiting messages.",
         "The new code has no task mail, which is still named by a limit.",
