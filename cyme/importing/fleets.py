@@ -17,7 +17,7 @@ from cyme.importing.workers import Process, is_declarable, processes_of
 from cyme.models.command_lines import WORKER, app_name, free_name, instance_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.models.variables import unset_for
-from cyme.text.masking import is_secret_name, masked_text, secrets_of
+from cyme.text.masking import is_secret, masked_text, secrets_of
 from cyme.text.urls import MASK, secrets_in
 
 INSTANCES_MAX: Final = 10_000
@@ -165,13 +165,12 @@ class _Values:
     def __post_init__(self) -> None:
         pairs = {
             *self.sources.private,
-            *(each for env in self.environments for each in env.items()),
+            *(each for env in (*self.environments, self.sources.environ) for each in env.items()),
         }
-        pairs.update(each for each in self.sources.environ.items() if not each[0].endswith("PWD"))
         self._secrets = {
             value
             for name, value in pairs
-            if (is_secret_name(name) or _PRIVATE.search(name)) and len(value) >= _SECRET_CHARS_MIN
+            if (is_secret(name, value) or _PRIVATE.search(name)) and len(value) >= _SECRET_CHARS_MIN
         }
 
     def masked(self, note: str) -> str:
@@ -204,6 +203,6 @@ class _Values:
 
     def _is_secret(self, name: str, value: str) -> bool:
         rest = masked_text(value, ())  # the writer takes the password out of a URL
-        is_named = is_secret_name(name) or _PRIVATE.search(name) or _PRIVATE_VALUE.search(rest)
+        is_named = is_secret(name, value) or _PRIVATE.search(name) or _PRIVATE_VALUE.search(rest)
         long_ones = (each for each in self._secrets if len(each) >= 2 * _SECRET_CHARS_MIN)
         return bool(is_named) or any(secret in rest for secret in long_ones)

@@ -18,6 +18,9 @@ _SECRET_WORDS = (
     "pass", "pw", "secret", "token", "key", "credential", "dsn", "auth", "private", "sig"
 )  # fmt: skip
 
+#: Shells and sessions set these to paths. Their names only look like those of secrets.
+_PATHS = frozenset({"PWD", "OLDPWD", "SSH_AUTH_SOCK", "XAUTHORITY"})
+
 #: Transport options whose text values are not secret. Numbers are never secret.
 _HARMLESS = frozenset(
     {"confirm_publish", "fanout_prefix", "global_keyprefix", "master_name", "queue_name_prefix",
@@ -30,12 +33,17 @@ def is_secret_name(name: str) -> bool:
     return any(word in name.lower() for word in _SECRET_WORDS)
 
 
+def is_secret(name: str, value: str) -> bool:
+    """Return whether a variable is likely a secret. ``PWD`` is one unless it is a path."""
+    return is_secret_name(name) and not (name in _PATHS and value.startswith("/"))
+
+
 def secrets_of(env: Mapping[str, str], urls: Iterable[str | None] = ()) -> frozenset[str]:
     """Return the secret values in an environment and in some URLs.
 
     Each line of a secret counts by itself too, because logs are read line by line.
     """
-    found = {value for name, value in env.items() if is_secret_name(name)}
+    found = {value for name, value in env.items() if is_secret(name, value)}
     found |= {line.strip() for value in found for line in value.splitlines()}
     for text in (*env.values(), *urls):
         if text and "://" in text:

@@ -20,6 +20,12 @@ def test_finds_secrets_by_their_names_and_in_urls():
     }  # fmt: skip
 
 
+def test_the_directories_of_a_shell_are_no_secrets():
+    env = {"PWD": "/srv/shop/current", "OLDPWD": "/home/deploy", "DB_PWD": "/x8Kq2mZp"}
+    assert secrets_of(env) == {"/x8Kq2mZp"}
+    assert secrets_of({"PWD": "of-the-database"}) == {"of-the-database"}
+
+
 def test_masks_secrets_and_leaves_other_text():
     text = "eu-central-1 refused sk-0123456789 (p@ssw0rd-1) at redis://:pw@h/0 after 1234 ms"
     assert masked_text(text, secrets_of(ENV)) == (
