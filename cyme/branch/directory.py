@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from cyme.errors import DirectoryLocked, DirectoryUnusable, InvalidRequest, SettingsError
 from cyme.models.names import NAME_CHARS_MAX, check_name
-from cyme.store.files import lock_file, replace_file
+from cyme.store.files import keep_out_of_git, lock_file, replace_file
 from cyme.text.decoding import decoded
 
 LOCK_FILE = "branch.lock"
@@ -62,6 +62,7 @@ class BranchDirectory:
                 directory.mkdir(mode=0o700, exist_ok=True)
             self._make_private()
             self._take_lock()
+            keep_out_of_git(self.path)
         except (OSError, RuntimeError) as exc:
             self.close()
             raise self._unusable(_in_words(exc)) from exc

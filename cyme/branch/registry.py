@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
-from cyme.store.files import replace_file, usual_state_dir
+from cyme.store.files import is_private, keep_out_of_git, replace_file, usual_state_dir
 from cyme.text.decoding import decoded
 
 BRANCHES_DIR = "branches"
@@ -76,6 +76,8 @@ def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
     directory = state / BRANCHES_DIR
     for each in (state, directory):
         each.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if is_private(state.stat()):  # else the user made it, perhaps for other files too
+        keep_out_of_git(state)
     path = directory / f"{branch.id}{_SUFFIX}"
     other = _read(path)
     if other is not None and other.pid != branch.pid and _lives(other):  # in another cluster

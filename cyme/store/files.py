@@ -50,6 +50,16 @@ def _give_to_owner_of(directory: Path, descriptor: int) -> None:
         os.fchown(descriptor, owner.st_uid, owner.st_gid)
 
 
+def keep_out_of_git(directory: Path) -> None:
+    """Have git ignore a directory, so that ``git add -A`` in a project takes none of its secrets.
+
+    The top of a repository is left alone, because git would then ignore all its new files.
+    """
+    with suppress(OSError):  # a branch also runs on a full disk
+        if not any(os.path.lexists(directory / name) for name in (".gitignore", ".git")):
+            replace_file(directory / ".gitignore", "# Cyme keeps secrets here.\n*\n")
+
+
 def is_private(status: os.stat_result) -> bool:
     """Return whether other users have no access to a file.
 

@@ -1,7 +1,9 @@
 import os
 import re
+import shutil
 import socket
 import stat
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -54,6 +56,25 @@ def test_makes_a_private_directory_and_its_parents(umask, path):
     assert made.path == path
     assert (_mode(path), _mode(path.parent)) == (0o700, 0o700)
     assert {_mode(file) for file in path.iterdir()} == {0o600}
+
+
+@pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
+def test_git_takes_nothing_from_the_directory(path, tmp_path):
+    opened_once(path)
+    (path / "admin.token").write_text("hush")
+    (tmp_path / "shop.py").touch()
+    env = {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
+    subprocess.run(["git", "init", "-q"], cwd=tmp_path, env=env, check=True)
+    taken = subprocess.check_output(["git", "add", "-A", "-n"], cwd=tmp_path, env=env, text=True)
+    assert taken == "add 'shop.py'\n"
+
+
+@pytest.mark.parametrize("name", [".git", ".gitignore"])
+def test_the_rules_of_a_repository_stay_as_they_are(path, name):
+    path.mkdir(mode=0o700, parents=True)
+    (path / name).write_text("mine")
+    opened_once(path)
+    assert [each.read_text() for each in path.glob(".git*")] == ["mine"]
 
 
 def test_the_path_is_absolute_and_without_links(tmp_path, monkeypatch):
