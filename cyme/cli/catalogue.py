@@ -90,4 +90,6 @@ ENTRIES: Mapping[str, Entry] = {
     name: entry for section in SECTIONS.values() for name, entry in section.items()
 }
 ALIASES: Mapping[str, str] = {"sh": "shell"}
-NAMES: Sequence[str] = (*ENTRIES, *ALIASES)
+#: Types that are commands too: ``cyme tasks`` is ``cyme get tasks``.
+LISTS: Sequence[str] = ("tasks", "workers")
+NAMES: Sequence[str] = (*ENTRIES, *ALIASES, *LISTS)

@@ -182,7 +182,7 @@ def _data(row: Row, name: str) -> str:
     return text_of(data.get(name)) if isinstance(data, Mapping) else ""
 
 
-INSTANCES = ResourceKind("instances", "instance", ("inst", "in", "i"), "name", (
+INSTANCES = ResourceKind("instances", "instance", ("inst", "in", "i", "workers"), "name", (
     column("name", flexible=True),
     column("app", flexible=True),
     state(),

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cyme.cli.catalogue import ALIASES, ENTRIES, NAMES, SECTIONS
+from cyme.cli.catalogue import ALIASES, ENTRIES, LISTS, NAMES, SECTIONS
 from cyme.cli.exits import Exit, did_you_mean
 from cyme.cli.options import APP, CONNECTION, CONTEXT_SETTINGS, LOCAL, NOWAIT
 
@@ -56,9 +56,9 @@ class Root(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Return the command that the words name, and the rest of them.
 
-        ``instances.add w1`` is ``instances add w1``.
+        ``instances.add w1`` is ``instances add w1``, and ``tasks`` is ``get tasks``.
         """
-        word, *rest = args
+        word, *rest = ["get", *args] if args[0] in LISTS else args
         name, dot, action = word.partition(".")
         command = self.get_command(ctx, name if dot else word)
         if command is None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from cyme.cli import actions, inheritance, kinds, waiting
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
+from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import NOWAIT, OUTPUT, QUEUE, WAIT_TIMEOUT, command, kept, on_branch, option
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
@@ -57,7 +58,8 @@ def create(
         raise BadUsage("Name the type to create. Use: cyme create TYPE NAME.")
     kind, names = kinds.split_types(names_and_type, _CREATED)
     inherited = _app_labels(session, parameters) if kind is kinds.INSTANCES else {}
-    members = parameters_in(parameters, inherited) | present({"queues": queues, "branch": branch})
+    members = with_absolute_paths(session, parameters_in(parameters, inherited))
+    members |= present({"queues": queues, "branch": branch})
     if kind is not kinds.INSTANCES and (queues or branch or session.given.wait):
         raise BadUsage("--queues, --branch and --wait are for instances.")
     things: Sequence[str | None] = names or (None,)

@@ -9,6 +9,7 @@ import click
 
 from cyme.cli import kinds, releases
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together, wait_timeout
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_rows
@@ -70,7 +71,8 @@ def deploy(
     if len(names) > 1:
         raise BadUsage(f"{names[1]!r} is not a parameter; write it as workdir=/srv/shop-43.")
     app = names[0] if names else session.need_app()
-    changes = parameters_in(parameters, row_of(session, kinds.APPS, app))
+    before = row_of(session, kinds.APPS, app)
+    changes = with_absolute_paths(session, parameters_in(parameters, before))
     # An earlier branch refuses a flag that it does not know, even if it is false.
     given = {name: value for name, value in options.items() if value is not False}
     members = {**changes, **present({**given, "at_a_time": part}), "dry_run": dry_run}

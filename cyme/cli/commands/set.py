@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from cyme.cli import actions, inheritance, kinds, releases
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage, Exit
+from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import AT_A_TIME, NOWAIT, OUTPUT, command, option, wait_timeout
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
@@ -56,7 +57,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
     def change(name: str) -> None:
         row = row_of(session, kind, name)
         app = name if kind is kinds.APPS else str(row["app"])
-        members = parameters_in(parameters, row)
+        members = with_absolute_paths(session, parameters_in(parameters, row))
         print_written(session, kind, actions.change(session, kind, app, name, members))
         if kind is kinds.APPS:
             _report_release(session, name)
@@ -68,7 +69,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
 
 def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     before = row_of(session, kinds.APPS, app)
-    members = parameters_in(parameters, before)
+    members = with_absolute_paths(session, parameters_in(parameters, before))
     if None in members.values():
         raise BadUsage("--rolling cannot reset a parameter; use 'cyme deploy' for that.")
     others = sorted(set(members) - releases.ROLLED)
