@@ -10,7 +10,16 @@ from pathlib import Path
 from typing import Final
 
 from cyme.importing import shell
-from cyme.importing.services import UNKNOWN, VARIABLE, Service, Sources, Unreadable, absolute
+from cyme.importing.services import (
+    UNKNOWN,
+    VARIABLE,
+    Dollars,
+    Service,
+    Sources,
+    Unreadable,
+    absolute,
+)
+from cyme.importing.wrappers import name_of, notes_on
 from cyme.models.command_lines import celery_words
 
 #: Shells and scripts may call each other this deeply, and this often in all.
@@ -19,11 +28,6 @@ _SCRIPTS_MAX: Final = 100
 
 _ASSIGNMENT: Final = re.compile(rf"({VARIABLE})=(.*)", re.DOTALL)
 _SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh"})
-#: These only start the command behind them, or choose its interpreter.
-_PLAIN_WRAPPERS: Final = frozenset({
-    "env", "nohup", "setsid", "command", "tini", "dumb-init", "poetry", "uv", "pipenv", "pdm",
-    "hatch", "rye",
-})  # fmt: skip
 #: These run another program than the words behind them suggest.
 _NO_WRAPPERS: Final = frozenset({
     "echo", "printf", "pip", "pip3", "mkdir", "chown", "chmod", "rm", "touch", "pkill", "pgrep",
@@ -31,14 +35,6 @@ _NO_WRAPPERS: Final = frozenset({
 })  # fmt: skip
 #: These commands have no effect on a worker.
 _IDLE: Final = frozenset({"set", "echo", "printf", "sleep", "true", ":", "wait", "exit", "trap"})
-_INSTEAD: Final = {
-    "newrelic-admin": "call newrelic.agent.initialize() in the application",
-    "ddtrace-run": "import ddtrace.auto in the application",
-    "opentelemetry-instrument": "call CeleryInstrumentor().instrument() in the application",
-    "watchmedo": "start cyme-branch with --autoreload",
-    "watchfiles": "start cyme-branch with --autoreload",
-    **dict.fromkeys(("envdir", "dotenv", "doppler", "chamber"), "add its variables to env"),
-}
 
 
 @dataclass(slots=True, kw_only=True)
@@ -83,12 +79,12 @@ class _Reader:
     def command(self, words: Sequence[str], call: Invocation, depth: int) -> Iterator[Invocation]:
         """Yield the calls in one command, which may change ``call``."""
         words = list(words)
-        while words and (_ASSIGNMENT.match(words[0]) or _name(words[0]) in {"exec", "--"}):
+        while words and (_ASSIGNMENT.match(words[0]) or name_of(words[0]) in {"exec", "--"}):
             if assigned := _ASSIGNMENT.match(words.pop(0)):
                 call.env[assigned[1]] = assigned[2]
-        if not words or _name(words[0]) in _IDLE:
+        if not words or name_of(words[0]) in _IDLE:
             return
-        name = _name(words[0])
+        name = name_of(words[0])
         if UNKNOWN.fullmatch(words[0]) and {"worker", "multi", "beat"}.intersection(words):
             words[0] = "celery"  # such as ${CELERY_BIN}, from a file that is missing
         if found := celery_words(words):
@@ -107,25 +103,22 @@ class _Reader:
         self, words: Sequence[str], start: int, call: Invocation, depth: int
     ) -> Iterator[Invocation]:
         """Yield the calls in the command that begins at ``start``, behind a wrapper."""
-        wrapper, inner, name = words[:start], words[start:], _name(words[0])
+        wrapper, inner, name = words[:start], words[start:], name_of(words[0])
         for word, following in zip(wrapper, [*wrapper[1:], ""], strict=True):
             if assigned := _ASSIGNMENT.match(word):
                 call.env[assigned[1]] = assigned[2]
             elif name in {"uv", "poetry"} and word in {"--directory", "-C"}:
                 call.workdir = absolute(following, call.workdir or "/")
             elif name == "uv" and word == "--env-file":
-                self._load(following, call)
+                self._load(following, call, Dollars.COMPOSE)
         if name == "pipenv":
-            self._load(".env", call)
-        for each in dict.fromkeys([name, *(it for it in map(_name, wrapper) if it in _INSTEAD)]):
-            if each not in _PLAIN_WRAPPERS:
-                instead = f"; {_INSTEAD[each]}" if each in _INSTEAD else ""
-                self._note(f"The wrapper {each} is left out: Cyme starts Celery itself{instead}.")
+            self._load(".env", call, Dollars.BRACED)
+        self._service.notes += notes_on(wrapper)
         yield from self.command(["sh", "-c", *inner] if " " in inner[0] else inner, call, depth + 1)
 
-    def _load(self, path: str, call: Invocation) -> None:
+    def _load(self, path: str, call: Invocation, dollars: Dollars) -> None:
         if (file := self._file(path, call)) is not None:
-            call.env.update(self._sources.dotenv(file, call.env))
+            call.env.update(self._sources.dotenv(file, call.env, dollars))
 
     def _shell(self, words: Sequence[str], call: Invocation, depth: int) -> Iterator[Invocation]:
         rest = [*words]
@@ -225,10 +218,6 @@ class _Reader:
         return None
 
 
-def _name(word: str) -> str:
-    return UNKNOWN.sub(r"$\1", word.rpartition("/")[2])
-
-
 def _arguments(words: Sequence[str]) -> dict[str, str]:
     return {"@": " ".join(words)}
 
@@ -239,14 +228,14 @@ def _wrapped_at(words: Sequence[str]) -> int:
         rest = words[index:]
         if words[index - 1] in {"-u", "--user", "-n", "--name", "--with", "--extra", "--group"}:
             continue  # a user or an environment is often named celery
-        if rest[1:2] == ["celery"] and _name(rest[0]) == "celery":
+        if rest[1:2] == ["celery"] and name_of(rest[0]) == "celery":
             continue  # as in 'gosu celery celery worker'
-        if words[index - 1].endswith("manage.py") or _name(words[index - 1]) == "airflow":
+        if words[index - 1].endswith("manage.py") or name_of(words[index - 1]) == "airflow":
             break  # they have a command of that name, which is their own
-        if celery_words(rest) or (_name(rest[0]) in _SHELLS and rest[1:]):
+        if celery_words(rest) or (name_of(rest[0]) in _SHELLS and rest[1:]):
             return index
-        if _name(words[0]) == "env" and not re.match(rf"-|{VARIABLE}=", rest[0]):
+        if name_of(words[0]) == "env" and not re.match(rf"-|{VARIABLE}=", rest[0]):
             return index
-        if _name(words[0]) in {"watchfiles", "su"} and " " in rest[0]:
+        if name_of(words[0]) in {"watchfiles", "su"} and " " in rest[0]:
             return index  # they take the command as one word
     return 0

@@ -6,31 +6,46 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
+from typing import Final
 
 from cyme.importing import compose, procfile, supervisord, systemd
 from cyme.importing.services import SERVICES_MAX, Service, Sources, Unreadable
 
 _Reader = Callable[[Path, Sources], Iterator[Service]]
 
+#: Only the main file of supervisord has these sections.
+_WHOLE: Final = re.compile(r"(?m)^\s*\[(supervisord|include)\]")
+
 
 def services_in(paths: Sequence[Path], sources: Sources) -> list[Service]:
     """Return the services of some files. Compose files of one directory are one project.
+
+    So are the files of one directory that a supervisord.conf would include.
 
     Raises:
         Unreadable: A file is missing, has none of the formats, or has a syntax error.
     """
     found: list[Service] = []
+    for services in _read(list(dict.fromkeys(paths)), sources):
+        found += islice(services, SERVICES_MAX + 1)
+        if len(found) > SERVICES_MAX:
+            raise Unreadable(f"the files have more than {SERVICES_MAX} processes")
+    return found
+
+
+def _read(paths: Sequence[Path], sources: Sources) -> Iterator[Iterator[Service]]:
     projects: dict[Path, list[Path]] = {}
-    for path in dict.fromkeys(paths):
-        if reader := _reader_of(path, sources):
-            found += islice(reader(path, sources), SERVICES_MAX + 1)
-            if len(found) > SERVICES_MAX:
-                raise Unreadable(f"the files have more than {SERVICES_MAX} processes")
-        else:
+    parts: dict[Path, list[Path]] = {}
+    for path in paths:
+        reader = _reader_of(path, sources)
+        if reader is None:
             projects.setdefault(path.parent, []).append(path)
-    return found + [
-        each for files in projects.values() for each in compose.services(files, sources)
-    ]
+        elif reader is supervisord.services and not _WHOLE.search(sources.text(path)):
+            parts.setdefault(path.parent, []).append(path)
+        else:
+            yield reader(path, sources)
+    yield from (supervisord.services(first, sources, *more) for first, *more in parts.values())
+    yield from (compose.services(files, sources) for files in projects.values())
 
 
 def _reader_of(path: Path, sources: Sources) -> _Reader | None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import io
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any, Final
 
@@ -27,6 +28,14 @@ UNKNOWN: Final = re.compile("\ue000(\\w*)\ue001")
 
 class Unreadable(CymeError):
     """A file or a service cannot be imported; the message is the reason."""
+
+
+class Dollars(Enum):
+    """What ``$`` means in a file of variables. That depends on the program that reads the file."""
+
+    COMPOSE = auto()  # $NAME and ${NAME}, outside of single quotes; $$ is $
+    BRACED = auto()  # ${NAME} alone, as in python-dotenv
+    LITERAL = auto()  # nothing, as in honcho, foreman and heroku local
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,6 +65,11 @@ class Service:
     stop: str = ""
     notes: list[str] = field(default_factory=list)
 
+    def note_ignored(self, settings: Iterable[str]) -> None:
+        """Note the settings of its manager that no parameter replaces."""
+        if names := sorted(set(settings)):
+            self.notes.append(f"Cyme has no counterpart of {', '.join(names)}.")
+
 
 @dataclass(slots=True)
 class Sources:
@@ -81,7 +95,9 @@ class Sources:
         except (OSError, ValueError) as exc:
             raise Unreadable(f"{path} cannot be read: {getattr(exc, 'strerror', exc)}") from exc
 
-    def dotenv(self, path: Path, known: Mapping[str, str]) -> dict[str, str]:
+    def dotenv(
+        self, path: Path, known: Mapping[str, str], dollars: Dollars = Dollars.COMPOSE
+    ) -> dict[str, str]:
         """Return the variables of a file such as ``.env``, which may refer to the known ones."""
         from dotenv.parser import parse_stream  # noqa: PLC0415 - for such files alone
 
@@ -90,11 +106,18 @@ class Sources:
             if line.error:
                 self.notes.append((str(path), f"Line {line.original.line} is not NAME=value."))
             elif line.key is not None and line.value is not None:
-                is_literal = line.original.string.partition("=")[2].lstrip().startswith("'")
-                variables = {**known, **found}
-                found[line.key] = line.value if is_literal else interpolated(line.value, variables)
+                written = line.original.string.partition("=")[2].lstrip()
+                found[line.key] = _expanded(line.value, written, {**known, **found}, dollars)
         self.private.update(found.items())
         return found
+
+
+def _expanded(value: str, written: str, variables: Mapping[str, str], dollars: Dollars) -> str:
+    if dollars is Dollars.BRACED:
+        return substituted(_BRACED, lambda it: value_of(it, variables), value)
+    if dollars is Dollars.LITERAL or written.startswith("'"):
+        return value
+    return interpolated(value.replace("\\$", "$$") if written.startswith('"') else value, variables)
 
 
 def unknown(name: str = "") -> str:
@@ -129,6 +152,7 @@ def substituted(pattern: re.Pattern[str], value: Callable[[re.Match[str]], str],
 _NESTED: Final = r"(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*+"
 #: ``$NAME``, ``${NAME}`` and ``${NAME:-default}``, as shells and Compose have them.
 REFERENCE: Final = re.compile(rf"\$(?:({VARIABLE})|\{{({VARIABLE})(?:(:?[-=+?])({_NESTED}))?\}})")
+_BRACED: Final = re.compile(rf"(?=\$\{{){REFERENCE.pattern}")
 _REFERENCE_OR_DOLLAR: Final = re.compile(rf"{REFERENCE.pattern}|\$\$")
 
 

@@ -6,7 +6,7 @@ import configparser
 import glob
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -23,23 +23,16 @@ from cyme.importing.services import (
 _INCLUDES_MAX: Final = 1_000
 _EXPANSION: Final = re.compile(r"%%|%\((\w+)\)([-0 ]?\d{0,2}[sd])")
 _VARIABLE: Final = re.compile(r"""\s*(\w+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^,\n]*))\s*,?\s*""")
+#: Settings of a program or of supervisord that change a worker's process.
+_IGNORED: Final = frozenset({"umask", "minfds", "minprocs"})
 
 Section = Mapping[str, str]
 
 
-def services(path: Path, sources: Sources) -> Iterator[Service]:
-    """Yield a service for each process of each program."""
+def services(path: Path, sources: Sources, *more: Path) -> Iterator[Service]:
+    """Yield a service for each process of each program. ``path`` counts as including ``more``."""
     environ = {f"ENV_{name}": value for name, value in sources.environ.items()}
-    sections = _sections(path, sources)
-    for pattern in sections.get("include", {}).get("files", "").split():
-        expanded = _expanded(pattern, {**environ, "here": absolute(path.parent)})
-        files = sorted(glob.glob(absolute(expanded, path.parent)))  # noqa: PTH207 - it is absolute
-        if not files:
-            sources.notes.append((str(path), f"No file matches the include {pattern}."))
-        if len(files) > _INCLUDES_MAX:
-            raise Unreadable(f"{path} includes more than {_INCLUDES_MAX} files")
-        for file in files:
-            sections |= _sections(Path(file), sources)
+    sections = _sections(path, more, environ, sources)
     groups = {
         program.strip(): title.removeprefix("group:")
         for title, section in sections.items()
@@ -47,10 +40,13 @@ def services(path: Path, sources: Sources) -> Iterator[Service]:
         for program in section.get("programs", "").split(",")
     }
     daemon = sections.get("supervisord", {})
-    shared = _environment(daemon, {**environ, "here": absolute(path.parent)})
+    shared = _environment(daemon, environ)
     environ |= {f"ENV_{name}": value for name, value in shared.items()}
     for title, section in sections.items():
         kind, _, name = (part.strip() for part in title.partition(":"))
+        if kind in {"eventlistener", "fcgi-program"}:
+            note = f"It is left out: Cyme has no counterpart of [{kind}]."
+            sources.notes.append((f"{section['file']}: {name}", note))
         if kind != "program":
             continue
         try:
@@ -58,19 +54,45 @@ def services(path: Path, sources: Sources) -> Iterator[Service]:
                 service.env = {**shared, **service.env}
                 service.variables = sources.environ
                 service.user = service.user or daemon.get("user", "")
+                service.note_ignored(_IGNORED.intersection([*daemon, *section]))
                 yield service
         except Unreadable as exc:
             sources.notes.append((f"{section['file']}: {name}", f"It is left out: {exc.detail}."))
 
 
-def _sections(path: Path, sources: Sources) -> dict[str, Section]:
+def _sections(
+    path: Path, more: Sequence[Path], environ: Mapping[str, str], sources: Sources
+) -> Mapping[str, Section]:
+    sections: dict[str, dict[str, str]] = {}
+    _read(path, sections, sources)
+    for pattern in sections.get("include", {}).get("files", "").split():
+        files = sorted(glob.glob(absolute(_expanded(pattern, environ), path.parent)))  # noqa: PTH207 - it is absolute
+        if not files:
+            sources.notes.append((str(path), f"No file matches the include {pattern}."))
+        if len(files) > _INCLUDES_MAX:
+            raise Unreadable(f"{path} includes more than {_INCLUDES_MAX} files")
+        for file in files:
+            _read(Path(file), sections, sources)
+    for each in more:
+        _read(each, sections, sources)
+    return sections
+
+
+def _read(path: Path, sections: dict[str, dict[str, str]], sources: Sources) -> None:
+    """Add the sections of a file. As in supervisord, a later file replaces single settings."""
     parser = configparser.RawConfigParser(inline_comment_prefixes=(";", "#"), strict=False)
     try:
         parser.read_string(sources.text(path))
     except configparser.Error as exc:  # its message has the line, which may contain a secret
         line = getattr(exc, "lineno", None) or getattr(exc, "errors", [("?",)])[0][0]
         raise Unreadable(f"{path}, line {line}: supervisord cannot read this line") from None
-    return {title: {**parser[title], "file": str(path)} for title in parser.sections()}
+    here = absolute(path.parent).replace("%", "%%")
+    for title in parser.sections():
+        section = sections.setdefault(title, {"file": str(path)})
+        if title.startswith("program:") and absolute(section["file"]) != absolute(path):
+            origin = f"{section['file']}: {title.removeprefix('program:').strip()}"
+            sources.notes.append((origin, f"{path} has this program too, and its settings win."))
+        section |= {key: value.replace("%(here)s", here) for key, value in parser[title].items()}
 
 
 def _processes(
@@ -78,7 +100,7 @@ def _processes(
 ) -> Iterator[Service]:
     here = absolute(Path(section["file"]).parent)
     names: dict[str, str | int] = {
-        **environ, "here": here, "program_name": name, "group_name": group or name,
+        **environ, "program_name": name, "group_name": group or name,
         "host_node_name": unknown("HOSTNAME"),
     }  # fmt: skip
     count, first = (

@@ -129,8 +129,7 @@ def _service(path: Path, name: str, settings: Settings, sources: Sources) -> Ser
         _command(line, variables, is_complete=all(files)) for line in settings.get("ExecStart", ())
     ]
     _limits(last, service)
-    if others := sorted(key for key in settings if not _COVERED.fullmatch(key)):
-        service.notes.append(f"Cyme has no counterpart of {', '.join(others)}.")
+    service.note_ignored(key for key in settings if not _COVERED.fullmatch(key))
     return service
 
 

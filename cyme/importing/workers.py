@@ -157,6 +157,11 @@ def _parameters(
     found["env"] = _environment(service, call.env, notes)
     if command.action == WORKER:
         found |= {"arguments": _arguments(command, notes), "queues": _queues(command, notes)}
+        if command.node:
+            notes.append(
+                "Its node name is left out: Cyme names a worker INSTANCE@BRANCH. Change the health "
+                "checks and routes that use the old name."
+            )
         if "max_concurrency" not in found and found.get("pool") != "solo":
             notes.append(
                 "It sets no concurrency. Celery's default is a process for each core, and Cyme's "
@@ -169,7 +174,10 @@ def _parameters(
     if "python" not in found:
         notes.append("Its interpreter is not known; give it with --python.")
     if service.user:
-        notes.append(f"It ran as {service.user}. Workers run as the user of their branch.")
+        notes.append(
+            f"It ran as {service.user}. Workers run as the user of their branch; under a branch "
+            "of root, add --uid to arguments."
+        )
     service.notes += notes if command.action == WORKER else command.notes
     return found
 

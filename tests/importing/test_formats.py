@@ -1,5 +1,7 @@
 """Each format is read as its own program reads it."""
 
+import re
+
 import pytest
 
 from cyme.importing.fleets import import_files
@@ -131,12 +133,68 @@ def test_a_procfile_with_its_variables(imported, tmp_path):
             "celery_app": "shop",
             "workdir": str(tmp_path),
             "python": "/v/bin/python",
-            "env": {"N": "3", "A": "$N", "B": "3 b", "REMAP_SIGTERM": "SIGQUIT"},
+            "env": {"N": "3", "A": "$N", "B": "$N b", "REMAP_SIGTERM": "SIGQUIT"},
             "min_concurrency": 3,
             "max_concurrency": 3,
             "queues": ["mails"],
         }
     }
+
+
+@pytest.mark.parametrize(
+    ("wrapper", "value"), [("", "pa$$word $N ${N}"), ("pipenv run", "pa$$word $N 3")]
+)
+def test_dollars_mean_what_they_mean_to_the_reader_of_the_file(imported, wrapper, value):
+    files = {"Procfile": f"w: {wrapper} celery -A shop worker", ".env": 'N=3\nA="pa$$word $N ${N}"'}
+    assert imported(files).workers["w"]["env"]["A"] == value
+
+
+@pytest.mark.parametrize("names", [["supervisord.conf"], ["conf.d/a.conf", "conf.d/b.conf"]])
+def test_a_program_of_supervisord_in_two_files_has_the_settings_of_both(imported, names):
+    files = {
+        "supervisord.conf": "[supervisord]\n[include]\nfiles = %(here)s/conf.d/*.conf",
+        "conf.d/a.conf": "[program:w]\ncommand=celery -A shop worker -c 2\nstopwaitsecs=5",
+        "conf.d/b.conf": "[program:w]\nstopwaitsecs=300\numask=002\n[eventlistener:memmon]",
+    }
+    result = imported(files, *names)
+    assert [
+        (each["max_concurrency"], each["stop_timeout"]) for each in result.workers.values()
+    ] == [(2, 300)]
+    for note in ("b.conf has this program too", "no counterpart of umask", "[eventlistener]"):
+        assert note in result.notes
+
+
+def test_here_is_the_directory_of_the_file_that_has_the_setting(imported, tmp_path):
+    files = {
+        "s.conf": "[include]\nfiles=d/a.conf\n[program:w]\ncommand=%(here)s/bin/celery -A s worker",
+        "d/a.conf": "[program:w]\ndirectory=%(here)s",
+    }
+    worker = imported(files).workers["w"]
+    assert (worker["python"], worker["workdir"]) == (f"{tmp_path}/bin/python", f"{tmp_path}/d")
+
+
+@pytest.mark.parametrize(
+    ("before", "named"),
+    [
+        ("nice -n 5 ionice -c3 /opt/trace", ["nice", "ionice", "trace"]),
+        ("poetry run trace", ["trace"]),
+        ("tini -- gosu shop trace", ["gosu", "trace"]),
+        (
+            "vault s3cret --token s3cret -- ./wait.sh db:5432 timeout 1h",
+            ["vault", "wait.sh", "timeout"],
+        ),
+        ("doppler run --token s3cret -- ddtrace-run", ["doppler", "ddtrace-run"]),
+        ("uv run --with redis --no-sync", []),
+    ],
+)
+def test_every_wrapper_is_named_and_none_of_its_arguments(imported, before, named):
+    notes = imported({"Procfile": f"w: {before} celery -A shop worker"}).notes
+    assert re.findall(r"The wrapper (\S+) is left out", notes) == named
+
+
+def test_a_node_name_is_noted(imported):
+    assert "node name" in imported({"Procfile": "w: celery -A shop worker -n a@%h"}).notes
+    assert "node name" not in imported({"Procfile": "w: celery -A shop worker"}).notes
 
 
 def test_compose_files(imported, tmp_path):

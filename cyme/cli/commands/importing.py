@@ -109,19 +109,20 @@ def _report_variables(session: Session, imported: Imported, env_file: str | None
 
 def _report_steps(session: Session, imported: Imported, file: str, env_file: str | None) -> None:
     apps = imported.fleet.apps
-    count = sum(len(app.instances) for app in apps.values())
+    instances = [each for app in apps.values() for each in app.instances.values()]
+    count = len(instances)
     session.info(f"Imported: {count} worker{'s' * (count != 1)} of {', '.join(apps)}. Next:")
     variables = ["--env-file", env_file] if env_file else []
+    apply = shlex.join(["cyme", "apply", "-f", file, *variables, "--wait"])
     steps: list[tuple[str, Sequence[str]]] = [
-        (
-            "Start the new workers:",
-            [shlex.join(["cyme", "apply", "-f", file, *variables, "--wait"])],
-        ),
-        ("Stop the old workers, and keep them from starting again:", imported.stop_workers),
+        ("Start the new workers:", [apply]),
+        ("Stop the old workers that these replace, and keep them stopped:", imported.stop_workers),
     ]
+    if not any(each.get("is_enabled", True) for each in instances):
+        steps = [("Apply the file:", [apply]), ("Keep the old workers: no new one starts.", [])]
     if any(app.follows_beat for app in apps.values()):
         steps.insert(0, ("Stop beat, or its tasks are sent twice:", imported.stop_beats))
     for number, (title, lines) in enumerate(steps, 1):
-        session.info(f"{number}. {title if lines else title.removesuffix(':') + '.'}")
+        session.info(f"{number}. {title if lines else title.rstrip(':.') + '.'}")
         for line in lines:
             session.info(f"     {line}")
