@@ -12,9 +12,17 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from cyme.application.launch import effective_spec, result_backend_of, settings_in, usual_settings
+from cyme.application.launch import (
+    effective_spec,
+    explicit_spec,
+    result_backend_of,
+    settings_in,
+    usual_settings,
+)
+from cyme.errors import InvalidRequest
 from cyme.models.application import Application
-from cyme.models.records import App, Broker, BrokerOptions, WorkerSpec
+from cyme.models.records import App, Broker, BrokerOptions, Instance, WorkerSpec
+from cyme.models.worker_options import BEAT, read_arguments
 from cyme.text.masking import harmless_options
 from cyme.text.urls import masked, masked_in
 from cyme.worker_protocol.additions import described
@@ -126,6 +134,37 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
         )
     found += [f"In its workers, {described(*each)}." for each in application.missing_additions]
     return found
+
+
+def left_to_do(app: App, instances: Sequence[Instance], application: Application) -> Sequence[str]:
+    """Return what Celery's own commands would do for an application, and Cyme does not yet."""
+    found = []
+    specs = [explicit_spec(each, app) for each in instances] or [app.spec]
+    is_sent = app.follows_beat or "beat" in application.option_variables
+    if "beat_schedule" in application.said and not (is_sent or any(map(_runs_beat, specs))):
+        found.append(
+            "The application has a beat_schedule, which Cyme does not send. Keep its beat running, "
+            f"or stop it and run 'cyme take-over {app.name}'."
+        )
+    is_unset = not (application.concurrency or application.autoscale)
+    if is_unset and all(_has_default_concurrency(each, application) for each in specs):
+        found.append(
+            "Each worker runs one task at a time, where Celery would run one for each core. "
+            f"'cyme set app {app.name} max_concurrency=N' changes that."
+        )
+    return found
+
+
+def _runs_beat(spec: WorkerSpec) -> bool:
+    try:
+        return BEAT in dict(read_arguments(spec.arguments or "").options)
+    except InvalidRequest:  # a newer Cyme wrote them
+        return False
+
+
+def _has_default_concurrency(spec: WorkerSpec, application: Application) -> bool:
+    is_solo = (spec.pool or application.pool) == "solo"
+    return not (is_solo or spec.max_concurrency or spec.min_concurrency)
 
 
 def _configured(application: Application, options: BrokerOptions) -> Mapping[str, str | None]:

@@ -17,7 +17,7 @@ from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
 from cyme.application.released import as_deployed, wanted_spec
-from cyme.application.settings import SettingInUse, doubts, settings_in_use
+from cyme.application.settings import SettingInUse, doubts, left_to_do, settings_in_use
 from cyme.brokers.urls import settled
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
@@ -77,11 +77,17 @@ class Applications(UseCases):
             settings=settings_in_use(
                 record, known, self._default_broker, self._default_result_backend
             ),
-            doubts=() if application is None else doubts(record, application, self._default_broker),
+            doubts=() if application is None else self._doubts(record, application),
             restarts=restart_strategy(record.spec, known),
             error=error,
             load_failures=failures,
         )
+
+    def _doubts(self, app: App, application: Application) -> Sequence[str]:
+        return [
+            *doubts(app, application, self._default_broker),
+            *left_to_do(app, self._records.instances_of(app.name), application),
+        ]
 
     def load_failures(self, app: str | None = None, *, timeout_s: float) -> Sequence[LoadFailure]:
         """Return the applications that fail to load, from all branches that answer."""

@@ -64,7 +64,8 @@ def test_an_application_that_no_branch_knows_is_loaded_before_its_tasks_are_sent
 
 def test_shows_what_an_app_runs_with_wherever_its_code_is_or_why_it_cannot(town):
     here, there = (house.admin.applications.get("shop") for house in town)
-    assert (here.application, here.error, list(here.doubts)) == (SHOP, "", [])
+    assert (here.application, here.error) == (SHOP, "")
+    assert ["one task at a time" in each for each in here.doubts] == [True]
     assert (there.application, there.settings) == (SHOP, here.settings)
     values = {each.name: each.value for each in here.settings}
     assert values["broker_url"] == "redis://shop/3"

@@ -1,6 +1,8 @@
 """What the workers of an app run with, and who says so."""
 
-from cyme.application.settings import Origin, doubts, settings_in_use
+from dataclasses import replace
+
+from cyme.application.settings import Origin, doubts, left_to_do, settings_in_use
 from cyme.models.application import Application
 from cyme.models.records import Broker, BrokerOptions
 from tests.rules import records
@@ -101,3 +103,27 @@ def test_a_variable_that_makes_every_worker_run_beat_is_a_doubt():
     application = Application(option_variables=("beat",))
     (doubt,) = doubts(records.app(celery_app="shop"), application, DEFAULT)
     assert "CELERY_WORKER_BEAT" in doubt
+
+
+def to_do(application, *instances, follows_beat=False, **spec):
+    app = replace(records.app(celery_app="shop", **spec), follows_beat=follows_beat)
+    return left_to_do(app, [records.instance(**each) for each in instances], application)
+
+
+def test_a_beat_schedule_that_nothing_sends_is_named():
+    periodic = Application(said=("beat_schedule",), concurrency=2)
+    (note,) = to_do(periodic, {"arguments": "--pool=refused"})
+    assert "beat_schedule, which Cyme does not send" in note
+    assert not to_do(periodic, follows_beat=True)
+    assert not to_do(periodic, {}, {"arguments": "--beat"})
+    assert not to_do(replace(periodic, option_variables=("beat",)))
+
+
+def test_one_process_in_place_of_all_cores_is_named_until_somebody_chooses():
+    (note,) = to_do(Application())
+    assert "one task at a time" in note
+    assert to_do(Application(), {}) == [note]
+    assert not to_do(Application(), max_concurrency=1)
+    assert not to_do(Application(), {"min_concurrency": 4})
+    assert not to_do(Application(pool="solo"))
+    assert not to_do(Application(autoscale=(4, 1)))
