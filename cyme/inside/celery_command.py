@@ -5,10 +5,11 @@ It differs from plain ``celery`` in these ways:
 * The interpreter's environment is activated, so that tasks find its programs.
 * A variable has no effect where it would override a parameter or defeat the supervisor.
 * A setting on the command line always wins over the application's.
+* With ``--uid``, the worker keeps access to its files (``other_user``).
 * It does not load what only other commands of Celery need: a sixth of a worker's memory, and a
   quarter where Flower is installed.
 
-This module imports the standard library and Celery alone, and runs on Python 3.8.
+This module imports the standard library, Celery and ``other_user``, and runs on Python 3.8.
 """
 
 # ruff: noqa: PLC0415 - little may be imported before a pool has patched the standard library
@@ -23,6 +24,8 @@ import types
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any
+
+from cyme.inside.other_user import change_user
 
 #: The branch sets these flags beside Celery's variable for an option of ``celery``. The option's
 #: other variables, such as ``BROKER_URL``, stay visible to the application and have no effect.
@@ -58,6 +61,8 @@ def prepared_command() -> Any:
     worker = sys.modules["celery.bin.worker"].worker
     _ignore_variables(worker, SUPERVISED)
     _defer_defaults(worker)
+    start = worker.callback
+    worker.callback = lambda **options: start(**change_user(options))
     return run
 
 
@@ -142,6 +147,14 @@ def in_namespace(conf: Any, name: str) -> str:
     prefix: str = conf.prefix or ""
     whole = name if name.startswith(prefix) else prefix + name
     return whole.upper() if prefix.isupper() else whole.lower()
+
+
+def is_set(conf: Any, name: str) -> bool:
+    """Return whether the application has a setting, also in a namespace or by its old name."""
+    # Celery's own value_set_for may miss both.
+    renamed = [rename(name) for rename in getattr(conf, "_keys", None) or ()]
+    keys = (in_namespace(conf, name), name, *renamed)
+    return any(key in each for each in conf.maps[:-1] for key in keys)  # the last has the defaults
 
 
 def _keep_overrides() -> None:

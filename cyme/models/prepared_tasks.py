@@ -257,6 +257,7 @@ class BeatSchedule:
     source: str  # where it is defined: ``application`` or ``django``
     version: str  # changes with the entries, as far as is detectable without reading them
     entries: tuple[BeatEntry, ...] | None  # None if the caller already knew this version
+    refusal: str = ""  # why only the application's own beat can send the entries
 
 
 def beat_schedule_of(data: Mapping[str, Any]) -> BeatSchedule:
@@ -266,6 +267,7 @@ def beat_schedule_of(data: Mapping[str, Any]) -> BeatSchedule:
         source=data["source"],
         version=data["version"],
         entries=None if entries is None else tuple(BeatEntry(**each) for each in entries),
+        refusal=data.get("refusal", ""),
     )
 
 

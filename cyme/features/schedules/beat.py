@@ -16,7 +16,7 @@ from typing import Final
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
-from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest, WorkerStartFailed
+from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest, WorkerStartFailed
 from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
 from cyme.features.schedules.rules.timetable import LATE_S_MAX, last_due
 from cyme.features.schedules.use_cases import Schedules
@@ -116,9 +116,11 @@ class BeatSchedules(UseCases):
             self._applications.at(app, self.follow_beat_here, timeout_s=READ_S)
         except CymeError as exc:
             logger.info("cannot compare the schedules of %s now: %s", app.name, exc.detail)
-            if isinstance(exc, WorkerStartFailed):
+            if isinstance(exc, WorkerStartFailed | Conflict):
                 self._retry_at[app.name] = self._clock.monotonic() + RETRY_S
-            if app.follows_beat and isinstance(exc, WorkerStartFailed | BrokerUnavailable):
+            if app.follows_beat and isinstance(
+                exc, WorkerStartFailed | BrokerUnavailable | Conflict
+            ):
                 self._log_refused(app, {"": exc.detail})
         else:
             if "" in self._refused.get(app.name, ()):
@@ -164,6 +166,13 @@ class BeatSchedules(UseCases):
         beat = self._gateway.beat_schedule(
             source, known, is_new=is_new, is_dry_run=dry_run, timeout_s=timeout_s
         )
+        if beat.refusal:
+            # Schedules from before stay. Nothing else would send their runs.
+            raise Conflict(
+                f"Cyme takes over no periodic task of {app.name}, because {beat.refusal}. Keep its "
+                f"beat running, or run it in one instance: cyme create instance {app.name}-beat "
+                f"-a {app.name} arguments=-B"
+            )
         taken = self._write(app, beat, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
         if not dry_run:  # a dry run wrote nothing, so the entries must be read again
             self._read[app.name] = loaded, beat.version

@@ -15,7 +15,7 @@ import sys
 import traceback
 from typing import Any
 
-from cyme.inside.celery_command import in_namespace
+from cyme.inside.celery_command import is_set
 from cyme.inside.loading import Loaded, accepts_pickle, load
 from cyme.inside.programs.lifecycle import lifecycle_hooks
 from cyme.inside.programs.loaded_files import LoadedFiles, own_packages
@@ -171,14 +171,6 @@ def options_added(app: Any) -> list[str]:
     return sorted(name for names in spellings for name in names)
 
 
-def is_set(conf: Any, name: str) -> bool:
-    """Return whether the application has a setting, also in a namespace or by its old name."""
-    # Celery's own value_set_for may miss both.
-    renamed = [rename(name) for rename in getattr(conf, "_keys", None) or ()]
-    keys = (in_namespace(conf, name), name, *renamed)
-    return any(key in each for each in conf.maps[:-1] for key in keys)  # the last has the defaults
-
-
 def in_force(loaded: Loaded, option: str) -> Any:
     """Return an option of the worker from its variable, else from the setting of that name."""
     if os.environ.get(OPTION_PREFIX + option.upper()):
@@ -269,7 +261,10 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "timezone": name_of_zone(app.timezone),
         "acks_late": bool(conf.task_acks_late),
         "is_direct": bool(conf.worker_direct),
-        "said": [name for name in ASKED if is_set(conf, name)],
+        "said": [
+            *(name for name in ASKED if is_set(conf, name)),
+            *(["beat_schedule"] if conf.beat_schedule else []),  # add_periodic_task sets nothing
+        ],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
         "arguments": task_arguments(app),

@@ -290,12 +290,54 @@ def test_a_scheduler_with_entries_of_its_own_is_named(load, setting, why):
     assert entries["often"].every_s == 60
 
 
+SCHEDULERS = """
+from celery import beat
+
+class EachTenant:
+    def apply_entry(self, entry, producer=None): pass
+
+class Tenants(EachTenant, beat.Scheduler): pass
+
+class Picky(beat.Scheduler):
+    class Entry(beat.ScheduleEntry):
+        def is_due(self): return False, 60
+"""
+
+
+@pytest.mark.parametrize(
+    ("named", "method"),
+    [("'shop:Tenants'", "apply_entry"), pytest.param("Picky", "is_due", marks=pytest.mark.rare)],
+)
+def test_a_scheduler_that_sends_in_its_own_way_is_refused(load, named, method):
+    code = f"{APPLICATION}{SCHEDULERS}app.conf.beat_scheduler = {named}"
+    found = beat(load(code, BROKER="memory://"))
+    assert found.entries is None
+    assert found.refusal.endswith(f"decides how its entries are sent ({method})")
+
+
 @pytest.mark.rare
-def test_tables_are_not_read_where_the_settings_of_django_name_redbeat(load, django):
-    django(ROWS, SETTINGS + "CELERY_BEAT_SCHEDULER = 'redbeat.RedBeatScheduler'")
+@pytest.mark.parametrize(
+    ("scheduler", "is_named", "has_rows"),
+    [
+        ("redbeat.RedBeatScheduler", True, False),
+        ("celery.beat:PersistentScheduler", False, False),
+        ("shop:Files", True, False),
+        ("shop:Tables", True, True),
+        ("django", False, True),
+    ],
+)
+def test_tables_are_read_only_for_a_scheduler_that_reads_them(
+    load, django, scheduler, is_named, has_rows
+):
+    django(ROWS, SETTINGS + f"CELERY_BEAT_SCHEDULER = {scheduler!r}")
     configured = (
         "app.config_from_object('django.conf:settings', namespace='CELERY')\napp.conf.update("
     )
     code = DJANGO + APPLICATION.replace("app.conf.update(", configured)
+    code += """
+from django_celery_beat.schedulers import DatabaseScheduler, Scheduler
+class Files(Scheduler): pass
+class Tables(DatabaseScheduler): pass
+"""
     entries = entries_of(beat(load(code, BROKER="memory://"), is_dry_run=True))
-    assert ("beat_scheduler" in entries, "tick" in entries) == (True, False)
+    assert ("beat_scheduler" in entries, "tick" in entries) == (is_named, has_rows)

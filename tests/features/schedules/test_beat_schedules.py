@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.errors import BrokerUnavailable, NotSupported, WorkerStartFailed
+from cyme.errors import BrokerUnavailable, Conflict, NotSupported, WorkerStartFailed
 from cyme.features.schedules.beat import FOLLOW_S, RETRY_S
 from cyme.features.schedules.rules.beat_entries import missed_run
 from cyme.models.application import Application
@@ -59,6 +59,26 @@ def test_what_cyme_cannot_send_is_named_and_what_users_made_stays(house):
         ("refused", "the app already has a schedule 'mine'"),
     ]
     assert schedule(house, "mine").every_s == 5.0
+
+
+OWN_SCHEDULER = BeatSchedule(source="application", version="", entries=None, refusal="it differs")
+
+
+def test_nothing_is_taken_over_from_a_scheduler_that_sends_in_its_own_way(house):
+    house.tasks.beat = OWN_SCHEDULER
+    with pytest.raises(Conflict, match=r"because it differs\. .* -a shop arguments=-B"):
+        take_over(house)
+    assert not house.records.app("shop").follows_beat
+
+
+def test_schedules_stay_when_new_code_brings_such_a_scheduler(house):
+    house.tasks.beat = beat_with(entry())
+    take_over(house)
+    house.tasks.beat = OWN_SCHEDULER
+    house.code.there["shop"] = replace(house.code.there["shop"], celery="5.9")
+    house.service.beat_schedules.follow()
+    assert schedule(house).every_s == 60.0
+    assert "it differs" in house.last_event().reason
 
 
 def test_schedules_follow_their_application_and_no_others(house):

@@ -1,11 +1,14 @@
 """Finds out where an application's beat keeps its entries (``beat_scheduler``), and reads them."""
 
+# ruff: noqa: PLC0415 - Celery may be missing
+
 from __future__ import annotations
 
 import os
 import sys
 from typing import Any
 
+from cyme.inside.celery_command import is_set
 from cyme.inside.programs.sender.beat import entries_of
 from cyme.inside.programs.sender.django_beat import has_tables, read_tables
 
@@ -14,17 +17,29 @@ _PLAIN = frozenset({"celery.beat.PersistentScheduler", "celery.beat.Scheduler"})
 _DJANGO = frozenset({"django", "django_celery_beat.schedulers.DatabaseScheduler"})
 
 _REDBEAT = "redbeat."
+_VARIABLE = "CELERY_BEAT_SCHEDULER"
+
+
+#: Cyme sends entries as the schedulers of these packages do.
+_KNOWN_PACKAGES = frozenset({"celery", "django_celery_beat", "redbeat"})
+#: With these methods, a scheduler or its class of entries decides whether and how a run is sent.
+_SENDING = ("apply_entry", "apply_async", "send_task", "is_due", "reserve", "tick")
 
 
 def beat_schedule(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> dict[str, Any]:
     """Return the fields of ``BeatSchedule``. An unknown scheduler becomes a refused entry."""
     scheduler = _configured(app)
-    if has_tables() and not scheduler.startswith(_REDBEAT):
+    classes = _classes_of(app)
+    if methods := _own_sending(classes):
+        refusal = f"the scheduler {scheduler} decides how its entries are sent ({methods})"
+        return {"source": "application", "version": "", "entries": None, "refusal": refusal}
+    # The default proves nothing: many projects name their scheduler only in ``celery beat -S``.
+    is_default = not (os.environ.get(_VARIABLE) or is_set(app.conf, "beat_scheduler"))
+    if has_tables() and (is_default or not _DJANGO.isdisjoint(map(_name_of, classes))):
         found = read_tables(app, known, is_new=is_new, is_dry_run=is_dry_run)
     else:
         entries = entries_of(app, declares=not is_dry_run)
         found = {"source": "application", "version": "", "entries": entries}
-    # The default proves nothing: many projects name their scheduler only in ``celery beat -S``.
     if scheduler in _PLAIN and _has_redbeat(app):
         scheduler = _REDBEAT
     if scheduler not in _PLAIN | _DJANGO and found["entries"] is not None:
@@ -32,11 +47,40 @@ def beat_schedule(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> di
     return found
 
 
+def _named(app: Any) -> Any:
+    return os.environ.get(_VARIABLE) or app.conf.beat_scheduler or "celery.beat.Scheduler"
+
+
 def _configured(app: Any) -> str:
-    named = os.environ.get("CELERY_BEAT_SCHEDULER") or app.conf.beat_scheduler
-    if isinstance(named, type):
-        return f"{named.__module__}.{named.__qualname__}"
-    return str(named or "celery.beat.Scheduler").replace(":", ".")
+    named = _named(app)
+    return _name_of(named) if isinstance(named, type) else str(named).replace(":", ".")
+
+
+def _name_of(kind: type[Any]) -> str:
+    return f"{kind.__module__}.{kind.__qualname__}"
+
+
+def _classes_of(app: Any) -> tuple[type[Any], ...]:
+    """Return the scheduler's class and its bases, found as beat finds it; none if it is missing."""
+    from celery.utils.imports import load_extension_class_names, symbol_by_name
+
+    aliases = dict(load_extension_class_names("celery.beat_schedulers"))
+    try:
+        found = symbol_by_name(_named(app), aliases=aliases, imp=app.loader.import_from_cwd)
+    except (AttributeError, ImportError, ValueError):  # only beat's environment may have it
+        return ()
+    return tuple(getattr(found, "__mro__", ()))
+
+
+def _own_sending(classes: tuple[type[Any], ...]) -> str:
+    """Return the methods with which a scheduler sends in its own way; empty if it has none."""
+    entry = getattr(classes[0], "Entry", None) if classes else None
+    own = [
+        each
+        for each in (*classes, *getattr(entry, "__mro__", ()))
+        if each.__module__.partition(".")[0] not in _KNOWN_PACKAGES
+    ]
+    return ", ".join(name for name in _SENDING if any(name in vars(each) for each in own))
 
 
 def _has_redbeat(app: Any) -> bool:

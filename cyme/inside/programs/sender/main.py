@@ -19,7 +19,7 @@ These requests change nothing:
     ``{"body": ..., "type": ..., "encoding": ...}`` by the application's serializer, or ``why`` not.
 ``{"beat": {"known": version, "is_new": ..., "is_dry_run": true}}``
     ``{"source": ..., "version": ..., "entries": [{...}]}``: the entries of Celery's beat. They are
-    null where their version is known and the code is not new.
+    null where their version is known and the code is not new, or where ``refusal`` is the reason.
 
 These act:
 
