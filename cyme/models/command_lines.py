@@ -58,7 +58,9 @@ _PARAMETERS: Final = {
 _BEAT_SETTINGS: Final = {"-s": "beat_schedule_filename", "--scheduler": "beat_scheduler"}
 #: Cyme sets these itself, so the old values are dropped without a note.
 _REPLACED: Final = frozenset({"--pidfile", "-D", "-C", "--max-interval", "--no-execv"})
-_AS_BRANCH: Final = "workers run as the user of their branch"
+_AS_BRANCH: Final = (
+    "workers run as the user of their branch; a branch of root takes it in arguments"
+)
 _LEFT_OUT: Final = {
     "--purge": "it would delete the waiting messages at every start",
     "-f": "Cyme keeps the log, and 'cyme logs' shows it",

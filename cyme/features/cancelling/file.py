@@ -21,7 +21,7 @@ from gevent.lock import BoundedSemaphore
 from cyme.errors import StorageUnavailable
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
-from cyme.store.files import replace_file
+from cyme.store.shared_files import replace_shared_file
 
 logger = logging.getLogger(__name__)
 
@@ -81,7 +81,7 @@ class CancelledTasks:
             if (known != self._moments or self._file_has_more) and self._path is not None:
                 path = self._path
                 try:
-                    in_thread(lambda: replace_file(path, _lines(known)))
+                    in_thread(lambda: replace_shared_file(path, _lines(known)))
                 except OSError as exc:
                     raise StorageUnavailable(
                         f"The list of cancelled tasks cannot be written to {path}: {exc}."

@@ -12,8 +12,8 @@ from cyme.features.limits.rules import KIND, limits_in, workers_file
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import App, Policy, Record
-from cyme.store.files import replace_file
 from cyme.store.records import RecordStore
+from cyme.store.shared_files import replace_shared_file
 
 logger = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ class LimitFiles(PeriodicTask):
 
         def write() -> None:
             self._directory.mkdir(mode=0o700, exist_ok=True)
-            replace_file(self._directory / f"{app}.json", text)
+            replace_shared_file(self._directory / f"{app}.json", text)
 
         try:
             text = workers_file(app, limits_in(self._records.policies_of(app, KIND)))

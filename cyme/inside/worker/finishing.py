@@ -15,10 +15,11 @@ import os
 import threading
 import time
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from celery.worker import state
+
+from cyme.inside.other_user import own_file
 
 logger = logging.getLogger(__name__)
 
@@ -33,7 +34,7 @@ class FinishingReport:
     """Keeps the list of tasks current, and sends the events that had to wait for the broker."""
 
     def __init__(self, worker: Any) -> None:
-        self._path = Path(os.environ["CYME_WORKER"], f"finishing-{os.getpid()}.json")
+        self._path = own_file(f"finishing-{os.getpid()}.json")
         self._app = worker.app
         self._dispatcher = getattr(worker.consumer, "event_dispatcher", None)
         self._since = time.time()

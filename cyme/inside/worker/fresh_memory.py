@@ -14,6 +14,7 @@ from typing import Any
 
 from celery.signals import task_received
 
+from cyme.inside.other_user import own_file
 from cyme.inside.worker.hooks import Hooks
 
 
@@ -28,4 +29,4 @@ def _on_first_task(sender: Any, **_: object) -> None:
         with suppress(OSError):  # the process has ended, or the kernel hides its figures
             rollups[pid] = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii")
     with suppress(OSError):  # the branch then uses its own measurement
-        Path(os.environ["CYME_WORKER"], "worker.fresh").write_text(json.dumps(rollups), "ascii")
+        own_file("worker.fresh").write_text(json.dumps(rollups), "ascii")

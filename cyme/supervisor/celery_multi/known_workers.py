@@ -26,6 +26,7 @@ from cyme.supervisor.celery_multi.worker_files import (
     recorded_leaving,
     remember,
     remember_leaving,
+    text_of,
 )
 
 #: A scan for processes that this branch did not start is reused this long, in seconds.
@@ -72,7 +73,7 @@ class Worker:
         """
         if self.main is None:
             try:
-                pid = int((self.path / PID_FILE).read_text(encoding="ascii"))
+                pid = int(text_of(self.path / PID_FILE))
             except (OSError, ValueError):
                 return self.process
             if pid == self.process.pid:

@@ -31,6 +31,7 @@ OUTPUT_FILE = "worker.out"
 _READ_FILE = "worker.out.read"
 _BEGIN_FILE = "worker.begin"
 _LEFT_FILE = "worker.left"
+_NEXT_FILE = "worker.next"
 
 #: The log of an instance that runs elsewhere by now is kept this long, in seconds.
 LEFT_S = 7 * 24 * 3600.0
@@ -87,7 +88,9 @@ def leave_log(directory: Path) -> None:
             shutil.rmtree(directory, ignore_errors=True)
             return
         for path in directory.iterdir():
-            if not path.name.startswith(LOG_FILE):
+            if path.is_dir() and not path.is_symlink():  # that of a worker with --uid
+                shutil.rmtree(path)
+            elif not path.name.startswith(LOG_FILE):
                 path.unlink()
         (directory / _LEFT_FILE).touch(mode=0o600)
     except OSError as exc:
@@ -101,8 +104,18 @@ def _rotate(directory: Path, kept: int) -> None:
             (directory / f"{LOG_FILE}.{number}").unlink(missing_ok=True)
         else:
             (directory / f"{LOG_FILE}.{number}").rename(directory / f"{LOG_FILE}.{number + 1}")
-    (directory / LOG_FILE).rename(directory / f"{LOG_FILE}.1")
-    _append_to_log(directory)
+    log, first = directory / LOG_FILE, directory / f"{LOG_FILE}.1"
+    owner = log.stat().st_uid
+    if os.geteuid() == 0 != owner:
+        # A worker with --uid cannot create its log, so the name must never be missing.
+        fresh = directory / _NEXT_FILE
+        fresh.touch(mode=0o600)
+        os.chown(fresh, owner, -1)
+        first.hardlink_to(log)
+        fresh.replace(log)
+    else:
+        log.rename(first)
+        _append_to_log(directory)
 
 
 def rotated(directory: Path) -> list[int]:

@@ -29,6 +29,7 @@ PID_FILE = "worker.pid"
 _WORKER = "worker.json"
 _LEAVING = "leaving.json"
 _FRESH = "worker.fresh"
+_FILE_BYTES_MAX = 16 * 1024 * 1024
 
 
 def facts(directory: Path) -> Mapping[str, Any]:
@@ -115,10 +116,24 @@ def _process(fields: Mapping[str, Any]) -> Process | None:
         return None
 
 
+def text_of(path: Path) -> str:
+    """Return the text of a file beside a worker, or raise ``OSError`` or ``ValueError``.
+
+    For a worker with ``--uid``, the path is a link into a directory of its user. That user must not
+    make root read another file, wait for a pipe, or fill its memory.
+    """
+    file = path.parent / path.readlink() if path.is_symlink() else path
+    descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    try:
+        return os.read(descriptor, min(os.fstat(descriptor).st_size, _FILE_BYTES_MAX)).decode()
+    finally:
+        os.close(descriptor)
+
+
 def _read(path: Path) -> Any:
     try:
-        return json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+        return json.loads(text_of(path))
+    except (OSError, RecursionError, ValueError):
         return None
 
 

@@ -35,6 +35,7 @@ from cyme.interpreter.children import spawn
 from cyme.interpreter.programs import Interpreter, check_paths
 from cyme.models.names import check_name
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
+from cyme.store.shared_files import share
 from cyme.supervisor.celery_multi.fork_servers import Fork, ForkServers, NotForked
 from cyme.supervisor.celery_multi.known_workers import KnownWorkers, Worker
 from cyme.supervisor.celery_multi.log_rotation import (
@@ -56,6 +57,7 @@ from cyme.supervisor.celery_multi.worker_files import (
     recorded,
     remember,
 )
+from cyme.worker_protocol.other_user import SHARED_VARIABLES
 
 logger = logging.getLogger(__name__)
 
@@ -158,13 +160,16 @@ class CeleryMulti:
     def _spawn(self, launch: Launch, directory: Path) -> Worker:
         workdir = launch.workdir or str(directory)
         check_paths(launch.python, workdir)
+        env = self._interpreter.environment({**launch.env, MARKER: str(directory)})
+        if "--uid" in dict(launch.options) or env.get("CELERY_WORKER_UID"):
+            for path in filter(None, map(launch.env.get, SHARED_VARIABLES)):
+                share(Path(path))
         with self._tending:
             log_fd = open_output(directory)
         try:
             if (fork := self._forks.get(launch.instance)) is not None:
                 child = fork.become_worker(directory, log_fd)
             else:
-                env = self._interpreter.environment({**launch.env, MARKER: str(directory)})
                 command = command_line(launch, directory)
                 child = spawn(command, env=env, cwd=workdir, output_fd=log_fd, error_fd=log_fd)
         finally:
