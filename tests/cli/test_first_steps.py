@@ -47,8 +47,9 @@ def test_an_interpreter_without_a_directory_is_found_on_path(cli, branch, projec
     assert "no 'pypy' on PATH" in cli("set app shop python=pypy", code=Exit.USAGE).err
 
 
-def test_a_relative_path_is_refused_before_another_machine_is_asked(cli):
-    ran = cli("--url https://far.invalid create app shop workdir=.", code=Exit.USAGE)
+def test_a_relative_path_is_refused_for_another_machine(cli, monkeypatch):
+    monkeypatch.setattr("cyme.cli.local_paths.LOOPBACK", ())
+    ran = cli("create app shop workdir=.", code=Exit.USAGE)
     assert "the branch is on another machine" in ran.err
 
 
