@@ -23,7 +23,8 @@ _VARIABLE = "CELERY_BEAT_SCHEDULER"
 #: Cyme sends entries as the schedulers of these packages do.
 _KNOWN_PACKAGES = frozenset({"celery", "django_celery_beat", "redbeat"})
 #: With these methods, a scheduler or its class of entries decides whether and how a run is sent.
-_SENDING = ("apply_entry", "apply_async", "send_task", "is_due", "reserve", "tick")
+#: Many schedulers extend ``tick`` only to write a liveness file, so it does not count.
+_SENDING = ("apply_entry", "apply_async", "send_task", "is_due", "reserve")
 
 
 def beat_schedule(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> dict[str, Any]:
