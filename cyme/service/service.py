@@ -216,7 +216,7 @@ class Service:
         applications, reports = self.applications, self.task_reports
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
         self._build_releases(parts, context)
-        self.scaling = Scalings(context, self.branches, instances)
+        self.scaling = Scalings(context, applications, self.branches, instances)
         new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
         self.scaler = Scaler(
             context, applications, instances, self.scaling, brokers, parts.load_probe_of, new_facts

@@ -2,10 +2,12 @@
 
 import { h } from "../dom.js";
 import { button, select } from "../parts.js";
+import { mayCancel } from "./last-queue.js";
 import { toast } from "../toast.js";
 
 /** `verb` is "put" to make the instance consume from the queue, or "delete" to end that. */
 export async function changeConsumer({ api, live }, verb, { app, name }, queue) {
+  if (verb === "delete" && !(await mayCancel(api, live.instances.get(name), queue))) return;
   await api[verb](api.path(app, "instances", name, "queues", queue));
   live.instances.put(await api.get(api.path(app, "instances", name)));
   toast(`${name} ${verb === "put" ? "consumes" : "no longer consumes"} from ${queue}`);
