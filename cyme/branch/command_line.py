@@ -5,6 +5,7 @@ from __future__ import annotations
 import platform
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import click
@@ -13,7 +14,7 @@ from cyme.branch import daemon
 from cyme.branch.options import SectionedCommand, options, split
 from cyme.build import build_version
 from cyme.errors import CymeError, DirectoryUnusable, StartupError, StorageUnavailable
-from cyme.settings import read_settings
+from cyme.settings import read_settings, worker_environment
 
 PROGRAM = "cyme-branch"
 
@@ -128,4 +129,11 @@ def _run(ready_fd: int | None, **given: Any) -> int:
     sys.modules.update(dict.fromkeys(blocked))  # type: ignore[arg-type]  # None is allowed there
     from cyme.branch.serve import serve  # noqa: PLC0415 - it imports all the heavy modules
 
-    return serve(loaded, ready_fd=ready_fd)
+    apply = None
+    if (path := loaded.settings.fleet_file) is not None:
+        from cyme.branch.fleet_file import FleetFile  # noqa: PLC0415 - it imports the client
+
+        apply = FleetFile.read(
+            (loaded.settings.workdir or Path()) / path, worker_environment()
+        ).apply
+    return serve(loaded, ready_fd=ready_fd, apply=apply)

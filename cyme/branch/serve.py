@@ -20,7 +20,7 @@ from cyme.branch.registry import register
 from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
 from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
-from cyme.branch.wiring import start_branch
+from cyme.branch.wiring import Apply, start_branch
 from cyme.errors import CymeError, DuplicateBranch, SettingsError, StartupError
 from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
 
@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 SWITCH_INTERVAL_S = 0.0005
 
 
-def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
+def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = None) -> int:
     """Run a branch until it is asked to stop; raise ``StartupError`` if it cannot start.
 
     Returns 0 after a requested stop, and 1 after a bug, which is logged. A detached branch reports
@@ -49,7 +49,9 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
     manager = ServiceManager(*take_notify_socket())
     lifetimes = ShutdownStack(signals.is_stop_asked)
     try:
-        facts = _start(loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)))
+        facts = _start(
+            loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)), apply
+        )
         # Register at once, because the command finds its token through the registry.
         _register(loaded.settings, facts, lifetimes)
         # The parts are long-lived too, and a full collection would block while it visits them.
@@ -69,6 +71,8 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
         lifetimes.is_for_good = signals.is_for_good  # an earlier run may have left workers
         logger.info("stopped before the branch was ready")
     except CymeError as exc:
+        # Workers may run already, and the end of their container would kill them.
+        lifetimes.is_for_good = signals.is_for_good
         if logs.goes_to_file():  # the caller prints it on standard error
             logger.error("the branch cannot run: %s", exc)  # noqa: TRY400 - an expected error
         raise
@@ -81,7 +85,9 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
     return 0
 
 
-def _start(loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], None]) -> BranchFacts:
+def _start(
+    loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], None], apply: Apply | None
+) -> BranchFacts:
     settings = loaded.settings
     _enter(settings)
     if settings.pidfile is not None:
@@ -96,7 +102,7 @@ def _start(loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], No
     daemon.become(settings.uid, settings.gid)
     if settings.uid is not None:
         daemon.check_readable(settings.uid, [sys.executable, os.__file__, __file__])
-    return start_branch(loaded, listening, tls, lifetimes, on_halt)
+    return start_branch(loaded, listening, tls, lifetimes, on_halt, apply)
 
 
 def _register(settings: Settings, facts: BranchFacts, lifetimes: ShutdownStack) -> None:

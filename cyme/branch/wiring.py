@@ -11,6 +11,7 @@ import logging
 import os
 import socket
 import ssl
+import sys
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import partial
@@ -35,6 +36,7 @@ from cyme.branch.directory import (
 )
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
+from cyme.branch.worker_lines import WorkerLines
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -95,6 +97,9 @@ ALERTS_STOP_TIMEOUT_S = 2.0
 #: The timeout for handing all instances over, in seconds. The rest stay with this branch.
 DRAIN_TIMEOUT_S = 600.0
 
+#: Applies a fleet file. It is passed in, so that other branches do not load the client.
+Apply = Callable[[Service, ShutdownStack], None]
+
 
 @dataclass(frozen=True, slots=True)
 class _Parts:
@@ -116,6 +121,7 @@ def start_branch(
     tls: ssl.SSLContext | None,
     lifetimes: ShutdownStack,
     on_halt: Callable[[str], None],
+    apply: Apply | None = None,
 ) -> BranchFacts:
     """Start all parts of a branch in order, and return the facts for its banner.
 
@@ -124,6 +130,7 @@ def start_branch(
     Args:
         listening: The HTTP socket, or None.
         on_halt: Ends the branch when another branch has its id.
+        apply: Applies the fleet file, if the settings name one.
     """
     check(loaded.settings)
     secret = alert_secret(loaded.settings)
@@ -135,6 +142,8 @@ def start_branch(
         end=cluster.driver.stop,
         end_title="leaving the cluster",
     )
+    if loaded.settings.log_workers:  # it starts before the workers, so it stops after them
+        lifetimes.run(WorkerLines(base.directory / WORKERS_DIR, sys.stdout.fileno()))
     parts = _make_parts(base, cluster, secret)
     silent = lifetimes.step(
         "checking the broker", partial(why_silent, parts.brokers, base.default.broker, base.clock)
@@ -142,6 +151,8 @@ def start_branch(
     lifetimes.step("finding other branches", cluster.wait_joined)
     _begin_watching(base, parts, cluster)
     parts.service.draining.resume()
+    if apply is not None:
+        lifetimes.step("applying the fleet file", partial(apply, parts.service, lifetimes))
     if listening is not None:
         _serve(base, parts, cluster, listening, tls)
     # The branch announces that it is leaving before its parts stop.

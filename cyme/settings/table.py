@@ -56,6 +56,13 @@ class Settings:
         "the secret of a cluster on this machine.",
         default_text="$XDG_STATE_HOME/cyme or ~/.local/state/cyme",
     )
+    fleet_file: Path | None = setting(
+        kinds.path,
+        "A fleet file to apply at the start, as 'cyme apply' does. It may refer to environment "
+        "variables. The branch deletes nothing, and does not start if the file has a fault.",
+        key="apply",
+        default_text="none",
+    )
     cluster: str = setting(
         kinds.name,
         "The name of the cluster. Branches with the same cluster name find each other. Those of "
@@ -271,6 +278,11 @@ class Settings:
         "The log file. The branch reopens it when logrotate has moved it, and on SIGHUP.",
         short="f",
         default_text="standard error; cyme-branch.log in the directory with --detach",
+    )
+    log_workers: bool = setting(
+        kinds.switch,
+        "Also write the logs of the workers to standard output, each line after the name of its "
+        "instance. For containers.",
     )
     log_bytes_max: int = setting(
         kinds.size,

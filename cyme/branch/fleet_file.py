@@ -1,0 +1,97 @@
+"""``--apply``: applies a fleet file at the start, through the API as ``cyme apply`` does.
+
+The file is read before anything starts, and applied before the branch serves HTTP. So a branch that
+answers its readiness probe has the file's records. Nothing is deleted.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import gevent
+
+from cyme.api.app import create_app
+from cyme.branch.offline.transport import InProcess
+from cyme.branch.shutdown_stack import ShutdownStack
+from cyme.client import Client, fleet
+from cyme.client.errors import ClientError
+from cyme.errors import SettingsError, StartupError
+from cyme.models.access import Caller, Role
+from cyme.service.service import Service
+from cyme.text.words import counted
+
+logger = logging.getLogger(__name__)
+
+#: The timeout of one request, which may load an application, in seconds.
+REQUEST_S: Final = 90.0
+
+#: Failed changes are planned again for this long, with this pause, in seconds. A new branch may be
+#: fenced for half a minute, and branches that start together may apply the same file.
+PATIENCE_S: Final = 45.0
+PAUSE_S: Final = 1.0
+
+#: Whoever starts the branch chooses the code that it runs anyway.
+_CALLER: Final = Caller(Role.ADMIN, "--apply")
+
+
+@dataclass(frozen=True, slots=True)
+class FleetFile:
+    path: Path
+    wanted: fleet.Fleet
+
+    @classmethod
+    def read(cls, path: Path, environ: Mapping[str, str]) -> FleetFile:
+        """Read a file, or raise ``SettingsError`` with all its faults."""
+        try:
+            return cls(path, fleet.read(path, environ))
+        except fleet.InvalidFleet as exc:
+            raise _refused(exc) from exc
+
+    def apply(self, service: Service, lifetimes: ShutdownStack) -> None:
+        """Make the cluster match the file.
+
+        Raises:
+            SettingsError: The cluster refuses a part of the file; nothing was changed.
+            StartupError: A change still fails after ``PATIENCE_S``.
+        """
+        deadline = time.monotonic() + PATIENCE_S
+        with _client_of(service) as client:
+            while fault := lifetimes.step("", lambda: self._attempt(client)):
+                if time.monotonic() >= deadline:
+                    raise StartupError(f"--apply: {self.path} is not applied in full.\n{fault}")
+                gevent.sleep(PAUSE_S)
+
+    def _attempt(self, client: Client) -> str:
+        """Plan and make the changes; return what failed, or an empty text."""
+        try:
+            plan = fleet.plan(fleet.observe(client, self.wanted), self.wanted)
+            faults = fleet.refusals(client, plan, file=str(self.path))
+        except fleet.InvalidFleet as exc:
+            raise _refused(exc) from exc
+        except ClientError as exc:
+            return exc.detail
+        if faults:
+            raise _refused(fleet.InvalidFleet(faults))
+        outcome = fleet.apply(client, plan)
+        if not outcome.is_complete:
+            return outcome.text()
+        logger.info("applied %s: %s", self.path, counted(len(outcome.done), "change"))
+        return ""
+
+
+def _refused(error: fleet.InvalidFleet) -> SettingsError:
+    return SettingsError(f"--apply: nothing was changed. Correct the file:\n{error}")
+
+
+def _client_of(service: Service) -> Client:
+    """Return a client of an API that no socket serves, so it needs no real token."""
+    api = create_app(service, authenticate=lambda _: _CALLER, open_access=False)
+    transport = InProcess(
+        api, token=_CALLER.name, name="this branch", may_write=True, on_close=lambda: None
+    )
+    return Client(transport=transport, timeout_s=REQUEST_S, retries=0)
