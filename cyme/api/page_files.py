@@ -20,11 +20,15 @@ from cyme.api import page_parameters
 from cyme.api.compression import accepts_gzip
 from cyme.api.conditions import send_tag
 from cyme.api.operations import ApiRequest
+from cyme.errors import InvalidRequest
 
 ROOT = "/admin"
 STATIC = f"{ROOT}/static/"
 
 INDEX = "index.html"
+
+#: A prefix becomes part of the page's markup, and must not lead to another host (``//host``).
+_PREFIX = re.compile(r"(/[\w~-][\w.~-]*)*", re.ASCII)
 
 #: This style sheet imports the others. The branch joins them, which halves their size on the wire.
 STYLES = "css/page.css"
@@ -116,6 +120,9 @@ class PageResource:
         file = self._files.get(path) or self._files.get(without_digest)
         if file is None:
             raise falcon.HTTPRouteNotFound
+        if file is self._files[INDEX] and (prefix := _prefix_of(req)):
+            moved = file.content.replace(STATIC.encode(), f"{prefix}{STATIC}".encode())
+            file = PageFile(file.media_type, moved)
         has_digest = path in self._files and without_digest in self._files
         if has_digest and without_digest != INDEX:
             resp.set_headers(_HEADERS_OF_PARTS)
@@ -130,6 +137,16 @@ class PageResource:
 
     on_head = on_get
     on_head_static = on_get_static
+
+
+def _prefix_of(req: ApiRequest) -> str:
+    """Return the path that a reverse proxy has removed from the request; empty without one."""
+    prefix = str(req.env.get("HTTP_X_FORWARDED_PREFIX", "")).rstrip("/")
+    if _PREFIX.fullmatch(prefix) is None:
+        raise InvalidRequest.of(
+            "X-Forwarded-Prefix", "must be a path such as /cyme, of letters, digits and '-._~'"
+        )
+    return prefix
 
 
 def is_page(path: str) -> bool:

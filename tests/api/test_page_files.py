@@ -119,3 +119,11 @@ def test_a_link_on_another_site_may_open_the_page_and_nothing_else(client):
     ):
         assert client.get(path, headers=visit | more).status_code == status, path
     assert client.post("/admin/session/", headers=visit).status_code == 403
+
+
+def test_the_page_names_its_files_below_the_prefix_of_a_proxy(client):
+    page = client.get("/admin/tasks", headers={"X-Forwarded-Prefix": "/ops/cyme/"})
+    assert page.text.count('"/ops/cyme/admin/static/') == page.text.count("/admin/static/") > 0
+    assert page.headers["etag"] != client.get("/admin/tasks").headers["etag"]
+    for prefix in ("//example.com", '/"><b>', "cyme", "/.."):
+        assert client.get("/admin/", headers={"X-Forwarded-Prefix": prefix}).status_code == 400

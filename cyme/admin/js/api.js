@@ -12,6 +12,9 @@
    status 0 means that the branch did not answer. Its message is meant for users.
    api.onLoggedOut = () => {}         called when the branch wants a login (401) */
 
+/** The path under which a reverse proxy serves the branch; empty without one. */
+export const PREFIX = new URL(import.meta.url).pathname.replace(/\/admin\/static\/.*/, "");
+
 const TIMEOUT_MS = 30_000;
 
 /** The page's words for each remedy that the branch suggests in the words of the API. */
@@ -109,7 +112,7 @@ class Api {
     }
     let response;
     try {
-      response = await fetch(this.url(path, query), {
+      response = await fetch(PREFIX + this.url(path, query), {
         method,
         body: content,
         headers: sent,

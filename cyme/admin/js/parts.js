@@ -27,6 +27,7 @@
    tabs({ label, value, options: [[value, label]], run })      .select(value) shows another one
    refreshTimes()             called every few seconds by the shell */
 
+import { PREFIX } from "./api.js";
 import { debounce, fill, h, icon, optionNodes, uniqueId, write } from "./dom.js";
 import { ago, clock, millis, moment, NOTHING, shortly, until } from "./format.js";
 import { toast } from "./toast.js";
@@ -411,5 +412,5 @@ export function problemBox(error) {
 }
 
 export function logo() {
-  return h("img", { src: "/admin/static/icon.svg", alt: "", width: 32, height: 32, class: "logo" });
+  return h("img", { src: `${PREFIX}/admin/static/icon.svg`, alt: "", width: 32, height: 32, class: "logo" });
 }

@@ -12,9 +12,9 @@
    URLSearchParams as they were when it was mounted; takeQuery(name): reads and removes a parameter, so that a
    reload does not repeat its action; signal: aborted at unmount. */
 
-import { api } from "./api.js";
+import { api, PREFIX } from "./api.js";
 
-const ROOT = "/admin/";
+const ROOT = `${PREFIX}/admin/`;
 
 let onRoute = (_how) => {};
 

@@ -13,6 +13,8 @@
    - When the connection ends, the other tabs connect. The newest connection remains.
    - A tab that comes to the front connects if no frame came lately: the other tab may be frozen. */
 
+import { PREFIX } from "./api.js";
+
 /** A branch sends a tick every five seconds. */
 const QUIET_MS_MAX = 6_000;
 /** Hidden tabs wait up to this long, so that a visible tab gets the connection. */
@@ -37,10 +39,10 @@ export class SharedStream {
    * @param {(state: string) => void} [changed]
    */
   constructor(url, listeners, changed = () => {}) {
-    this.#url = url;
+    this.#url = PREFIX + url;
     this.#listeners = listeners;
     this.#changed = changed;
-    this.#tabs = new BroadcastChannel(`cyme-stream ${url}`);
+    this.#tabs = new BroadcastChannel(`cyme-stream ${this.#url}`);
     this.#tabs.onmessage = ({ data }) => (data.type ? this.#relayed(data) : this.#vacated());
     const { signal } = this.#off;
     addEventListener("pagehide", () => this.#leave(), { signal });

@@ -1,5 +1,6 @@
 /* The version, the keyboard shortcuts, and links to other interfaces. */
 
+import { PREFIX } from "../api.js";
 import { h } from "../dom.js";
 import { facts, link, panel, screenHead } from "../parts.js";
 import { keyList, keyTable } from "../shell.js";
@@ -43,11 +44,11 @@ export function mount(root, { session, href }) {
         panel(
           { title: "Other interfaces" },
           facts([
-            ["The HTTP API", h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "OpenAPI document")],
-            ["Metrics", h("a", { href: "/metrics", target: "_blank", rel: "noopener" }, "For Prometheus")],
+            ["The HTTP API", h("a", { href: `${PREFIX}/openapi.json`, target: "_blank", rel: "noopener" }, "OpenAPI document")],
+            ["Metrics", h("a", { href: `${PREFIX}/metrics`, target: "_blank", rel: "noopener" }, "For Prometheus")],
             [
               "Dashboard",
-              h("a", { href: "/metrics/dashboard/", target: "_blank", rel: "noopener" }, "For Grafana, as JSON"),
+              h("a", { href: `${PREFIX}/metrics/dashboard/`, target: "_blank", rel: "noopener" }, "For Grafana, as JSON"),
             ],
             ["The command line", h("code", {}, "cyme --help")],
           ]),
