@@ -45,7 +45,7 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
 
     ``name`` is the name of the token, or ``local`` on an ``open`` branch, which needs no login.
     Requests that change something must send ``csrf`` in ``X-CSRF-Token``. Without a session it is
-    empty and not needed.
+    empty and not needed. ``watches`` is true under ``cyme watch``.
     """
 
     name: str
@@ -55,6 +55,7 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
     branch: str
     cluster: str
     version: str
+    watches: bool
 
 
 class LoginResource(Resource):
@@ -120,6 +121,7 @@ class LoginResource(Resource):
             branch=self._service.branches.branch_id,
             cluster=self._service.branches.view().name,
             version=build_version(),
+            watches=self._service.watching.app is not None,
         )
 
     def _refuse(self, env: Mapping[str, Any]) -> NoReturn:

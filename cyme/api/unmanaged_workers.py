@@ -11,12 +11,22 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 
 
+class UnmanagedTaskReply(msgspec.Struct, frozen=True, kw_only=True):
+    """A task that an unmanaged worker runs."""
+
+    uuid: str
+    name: str
+    began_at: datetime | None
+
+
 class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     """A worker that no branch has started; it is ``running``, ``silent`` or ``gone``.
 
     ``apps`` are those whose queues it consumes from, and ``missing_tasks`` their tasks that it has
     not registered. ``failures`` counts its failed tasks by exception class; ``discarded`` of them
-    are messages that it could not run. ``problems`` has all that is wrong, in sentences.
+    are messages that it could not run. ``problems`` has all that is wrong, in sentences. It
+    runs ``busy`` tasks, and ``running`` has the oldest eight. ``is_watched`` is true under
+    ``cyme watch``.
     """
 
     node: str
@@ -34,6 +44,9 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     failures: Mapping[str, int]
     discarded: int
     problems: Sequence[str]
+    is_watched: bool
+    busy: int | None
+    running: Sequence[UnmanagedTaskReply]
 
 
 class UnmanagedWorkersResource(Resource):

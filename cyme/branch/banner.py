@@ -59,6 +59,7 @@ def facts_of(
     )
     admin_token = str(branch.token_file) if branch.token_file.exists() else None
     owned = base.records.count_owned(base.branch_id)
+    instances = {0: "no instances yet", 1: "1 instance"}.get(owned, f"{owned} instances")
     rows = {
         "HTTP": url or "none (--without-http)",
         "page": url and f"{url}/admin/",
@@ -67,7 +68,7 @@ def facts_of(
         "database": masked(settings.database or str(directory / DATABASE_FILE)),
         "broker": f"{base.default.broker.masked_url} ({base.default.kind})",
         "log": base.log or "standard error",
-        "workers": {0: "no instances yet", 1: "1 instance"}.get(owned, f"{owned} instances"),
+        "workers": "all on the broker are watched" if settings.watch and not owned else instances,
         "settings": loaded.file,
         "admin token": admin_token,
     }
@@ -80,6 +81,7 @@ def facts_of(
             admin_token if needs_token else None,
             is_tls=settings.tls_cert is not None,
             state_dir=settings.state_dir,
+            watches=settings.watch,
         ),
         warnings=[*more_warnings, *_warnings(loaded, is_public)],
     )
@@ -108,7 +110,12 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
 
 
 def commands_for(
-    url: str | None, token_file: str | None, *, is_tls: bool, state_dir: Path | None = None
+    url: str | None,
+    token_file: str | None,
+    *,
+    is_tls: bool,
+    state_dir: Path | None = None,
+    watches: bool = False,
 ) -> Sequence[str]:
     """Return the suggested first commands, or none without HTTP; ``token_file`` is for curl."""
     if url is None:
@@ -119,6 +126,14 @@ def commands_for(
     finding = (
         [f"export CYME_STATE_DIR={shlex.quote(str(state_dir.absolute()))}"] if state_dir else []
     )
+    if watches:
+        return (
+            *finding,
+            f"export {trust}CYME_URL={url}",
+            "cyme get workers                      # their queues, slots and running tasks",
+            "cyme get failures                     # failed tasks, grouped",
+            "cyme why                              # what is stuck",
+        )
     return (
         *finding,
         f"{trust}cyme create app foo                   # an app named foo",

@@ -58,7 +58,8 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         gc.collect()
         gc.freeze()
         daemon.release_free_memory()
-        _announce(loaded, facts, _fate_of_workers(signals.is_for_good))
+        fate = _fate_of_workers(signals.is_for_good)
+        _announce(loaded, facts, "watched workers keep running" if loaded.settings.watch else fate)
         manager.ready()
         if ready_fd is not None:
             daemon.notify_ready(ready_fd)

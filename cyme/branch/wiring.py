@@ -62,8 +62,10 @@ from cyme.features.limits.duty import LimitFiles
 from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_watch import RunWatch
+from cyme.features.watching import duty as watching
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import HttpServer
+from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
@@ -202,6 +204,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         state_of=lambda instance: service.statuses.of(instance).status.state,
         ledgers=lambda: service.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
         inspections=inspections,
+        watched=lambda key: service.unmanaged_workers.watched_on(key),  # noqa: PLW0108 - as above
     )
     alert_targets = AlertTargets(
         base.directory / ALERT_TARGETS_FILE,
@@ -229,6 +232,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         clock=clock,
         default_broker=default_broker,
         default_result_backend=base.default.result_backend,
+        watched_app=WATCHED_APP if settings.watch else None,
         load=lambda: os.getloadavg()[0],
         hub_lag_s=lambda: cluster.driver.node.lag_s,
         memory_bytes=lambda: int(psutil.Process().memory_info().rss),
@@ -335,6 +339,9 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     applications, unmanaged = service.applications, service.unmanaged_workers
     run(PeriodicTask(applications.learn, period_s=LEARN_S, what="fetching application settings"))
     run(PeriodicTask(unmanaged.refresh, period_s=UNMANAGED_S, what="looking for unmanaged workers"))
+    if base.settings.watch:
+        step = service.watching.step
+        run(PeriodicTask(step, period_s=watching.PERIOD_S, is_due=True, what="watching workers"))
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))

@@ -59,6 +59,13 @@ def queue_names(reply: object) -> tuple[str, ...]:
     return tuple(dict.fromkeys(filter(None, names)))
 
 
+def lasting_queue_names(reply: object) -> tuple[str, ...]:
+    """Return the queues in an answer to ``active_queues`` that do not end with their worker."""
+    own = ("auto_delete", "exclusive")  # as a broadcast and the queue of worker_direct are
+    lasting = (each for each in _maps(reply) if not any(map(each.get, own)))
+    return tuple(str(each["name"]) for each in lasting if each.get("name"))
+
+
 def limits(stats: object) -> tuple[int, int] | None:
     """Return the (minimum, maximum) in an answer to ``stats``, None if it has no autoscaler."""
     if not isinstance(stats, Mapping):

@@ -23,6 +23,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "top": Entry("Watch branches, instances and queues, live."),
         "logs": Entry("Show the logs of workers, from all branches."),
         "events": Entry("Show or follow the events of the cluster."),
+        "watch": Entry("Monitor the workers of a broker that Cyme did not start."),
         "wait": Entry("Wait until an instance, a task or a queue is in a state."),
     },
     "Create and change": {

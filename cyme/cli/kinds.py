@@ -114,6 +114,11 @@ def _broker(row: Row) -> str:
     return str(broker.get("url") or "") if isinstance(broker, Mapping) else ""
 
 
+def _runner(task: Row) -> str:
+    """Return a task's instance, or the node name of a worker that Cyme did not start."""
+    return text_of(task.get("instance") or task.get("worker"))
+
+
 def _count(name: str) -> Column:
     return Column(name.upper(), lambda row: str(len(row.get(name) or ())), right=True)
 
@@ -283,7 +288,7 @@ TASKS = ResourceKind("tasks", "task", ("t",), "uuid", (
     column("name", flexible=True),
     state(),
     column("queue", flexible=True),
-    column("instance", flexible=True),
+    Column("INSTANCE", _runner, flexible=True),
     age("at"),
     number("runtime_s", "RUNTIME", figures.seconds),
     column("app", wide=True, flexible=True),
@@ -370,6 +375,21 @@ UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unma
     number("uptime_s", "UP", figures.age, wide=True),
     column("broker", wide=True, flexible=True),
     column("problems", write=" ".join, flexible=True, folds=True),
+))  # fmt: skip
+#: Instances and unmanaged workers in one list. Only ``get`` knows it, so it is not in ``KINDS``.
+WORKERS = ResourceKind("workers", "worker", (), "name", (
+    column("name", flexible=True),
+    column("app", flexible=True),
+    state(),
+    column("branch", flexible=True),
+    column("queues", flexible=True),
+    number("slots"),
+    number("busy"),
+    column("running", write=lambda tasks: ",".join(each["name"] for each in tasks), flexible=True),
+    number("taken", wide=True),
+    number("pid", wide=True),
+    number("uptime_s", "UP", figures.age, wide=True),
+    column("reason", flexible=True, folds=True),
 ))  # fmt: skip
 EARLIER_WORKERS = ResourceKind("earlier-workers", "earlier-worker", ("earlier",), "instance", (
     column("instance", flexible=True),

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from cyme.cli import kinds
+from cyme.cli import kinds, unmanaged
 from cyme.cli.exits import CommandFailed, Exit, did_you_mean, error_text
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.text.figures import clock_time, parsed, seconds
@@ -312,6 +312,35 @@ def _unmanaged_workers(session: Session, wanted: Wanted) -> list[Row]:
     return [row for row in rows if session.given.app in {None, *row["apps"]}]
 
 
+def _workers(session: Session, wanted: Wanted) -> list[Row]:
+    """Return the instances, and then the workers that Cyme did not start."""
+    instances = _with_queues(session, _instances(session, Wanted()))
+    usage: Mapping[str, Row] = {}
+    if instances:
+        with suppress(ClientError):
+            usage = vitals(session).get("instances", {})
+    rows: list[Row] = []
+    for row, queues in instances:
+        figures = {
+            key: usage.get(row["name"], {}).get(key) for key in ("slots", "busy", "uptime_s")
+        }
+        pid = next(iter(row.get("pids") or ()), None)
+        rows.append({**row, **figures, "queues": queues, "pid": pid})
+    rows += [
+        {
+            **row,
+            "name": row["node"],
+            "app": ",".join(row["apps"]),
+            "reason": " ".join(row["problems"]),
+        }
+        for row in unmanaged.present(session)
+        if session.app in {None, *row["apps"]}
+    ]
+    if wanted.names:
+        rows = _named(rows, "name", wanted.names, "There is no worker")
+    return [row for row in rows if wanted.fits(row) and wanted.queue in {None, *row["queues"]}]
+
+
 def vitals(session: Session) -> Mapping[str, Any]:
     """Return the cluster's figures: instances, queues, tasks, branches and alerts."""
     found: Mapping[str, Any] = session.get("cluster", "vitals")
@@ -398,5 +427,6 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.EARLIER_WORKERS: _earlier_workers,
     kinds.RELEASES: _releases,
     kinds.ADOPTIONS: _adoptions,
+    kinds.WORKERS: _workers,
     kinds.UNMANAGED_WORKERS: _unmanaged_workers,
 }

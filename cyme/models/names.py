@@ -26,6 +26,9 @@ RESERVED_SCHEDULE_NAMES = frozenset({"take-over"})
 #: Every instance consumes from its own queue, named with this prefix and the instance's name.
 DIRECT_QUEUE_PREFIX = "dq."
 
+#: The app that has the queues and tasks of the workers that a branch only watches.
+WATCHED_APP = "watched"
+
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*\Z")
 
 

@@ -8,6 +8,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Final
 
+from cyme.models.inspection import HeldTask
 from cyme.models.task_events import REFUSALS
 from cyme.text.words import counted, first_few
 
@@ -34,6 +35,8 @@ class WorkerProfile:
     pid: int | None = None
     uptime_s: float | None = None
     taken: int | None = None  # tasks that it has begun since it started
+    running: tuple[HeldTask, ...] | None = None
+    lasting_queues: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +50,9 @@ class UnmanagedWorker:
         failures: How many tasks failed on it, by exception class, according to its events.
         sends_events: Whether it sends task events; None until it has run a task.
         seen_at: When it last answered or sent an event, in seconds since 1970 UTC.
+        is_watched: Whether a branch watches it (``--watch``), so that it is an ordinary worker.
+        busy: How many tasks it runs; ``running`` has the oldest of them.
+        lasting_queues: Its queues that outlive it, so neither broadcasts nor its direct queue.
     """
 
     node: str
@@ -63,6 +69,10 @@ class UnmanagedWorker:
     pid: int | None = None
     uptime_s: float | None = None
     taken: int | None = None
+    is_watched: bool = False
+    busy: int | None = None
+    running: tuple[HeldTask, ...] = ()
+    lasting_queues: tuple[str, ...] = ()
 
     @property
     def answers(self) -> bool:
@@ -89,8 +99,11 @@ class UnmanagedWorker:
             self.missing_tasks
             and f"It consumes from {_named(self.shared_queues)} and discards the tasks that it "
             f"has not registered: {_named(self.missing_tasks)}.",
-            errors and f"{counted(self.failed, 'task')} failed on it ({_named(errors)}).",
-            self.state is Presence.SILENT and "It does not answer, so its queues are not known.",
+            errors
+            and not self.is_watched
+            and f"{counted(self.failed, 'task')} failed on it ({_named(errors)}).",
+            self.state is Presence.SILENT
+            and f"It does not answer{'' if self.queues else ', so its queues are not known'}.",
             self.shared_queues
             and self.sends_events is False
             and (

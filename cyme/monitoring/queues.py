@@ -75,6 +75,7 @@ class QueueMonitor(PeriodicTask):
     Attributes:
         ledgers: Returns the ledgers of task events, by the keys of their brokers.
         inspections: Asks workers for their reserved tasks; without it, only events count.
+        watched: Returns the queues of each watched worker on the broker of a key.
     """
 
     probe_of: ProbeOf
@@ -85,6 +86,7 @@ class QueueMonitor(PeriodicTask):
     state_of: Callable[[Instance], InstanceState]
     ledgers: Callable[[], Mapping[str, TaskLedger]] = dict
     inspections: Inspections | None = None
+    watched: Callable[[str], Mapping[str, frozenset[str]]] = lambda _key: {}
 
     def __post_init__(self) -> None:
         super().__init__(
@@ -137,7 +139,7 @@ class QueueMonitor(PeriodicTask):
             self.probe_of(broker),
             clock=self.clock,
             consumption=lambda queues: self._consumption(key, queues),
-            reserved=lambda queues: counter.count(self._by_node(queues), self._ledger(key)),
+            reserved=lambda queues: counter.count(self._by_node(key, queues), self._ledger(key)),
         )
 
     def _ledger(self, key: str) -> TaskLedger:
@@ -227,9 +229,9 @@ class QueueMonitor(PeriodicTask):
 
     # --- consumers ------------------------------------------------------------------------------
 
-    def _by_node(self, queues: BrokerQueues) -> Mapping[str, frozenset[str]]:
+    def _by_node(self, key: str, queues: BrokerQueues) -> Mapping[str, frozenset[str]]:
         """Return the queues of each worker that runs."""
-        by_node: dict[str, frozenset[str]] = {}
+        by_node = dict(self.watched(key))
         for name, consumed in queues.consumers.items():
             instance = self.records.instance(name)
             if instance is not None and self.state_of(instance) in _CONSUMING:
@@ -238,7 +240,7 @@ class QueueMonitor(PeriodicTask):
 
     def _consumption(self, key: str, queues: BrokerQueues) -> Mapping[str, Consumption]:
         """Return which workers consume from each queue, and what they took from it."""
-        by_node, ledger = self._by_node(queues), self._ledger(key)
+        by_node, ledger = self._by_node(key, queues), self._ledger(key)
         heard = {each.node for each in ledger.workers(self.clock.wall()) if each.is_heard}
         counts, unplaced = ledger.counts(), ledger.unplaced()
         return consumption_of(queues.queues, by_node, counts, unplaced, heard)

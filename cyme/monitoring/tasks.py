@@ -94,6 +94,7 @@ class TaskMonitor:
     Args:
         feed: Receives the task events that clients of this branch watch.
         history: Writes the task history. With None, only recent tasks are kept.
+        watched_app: The app of the tasks of unmanaged workers, if they are watched.
     """
 
     def __init__(
@@ -110,7 +111,9 @@ class TaskMonitor:
         late_tasks: LateTasks,
         history: HistoryWriter | None = None,
         queues: Callable[[], Sequence[QueueVitals]] = tuple,
+        watched_app: str | None = None,
     ) -> None:
+        self._unmanaged = NOWHERE if watched_app is None else WorkerLocation(app=watched_app)
         self._records = records
         self._clock = clock
         self.history = TaskHistory(history, clock=clock, sighting=self.sighting, queues=queues)
@@ -257,5 +260,6 @@ class TaskMonitor:
         name, _, branch = node.partition("@")
         instance = self._records.instance_or_tombstone(name)
         if instance is None:
-            return WorkerLocation(branch=branch) if name in {_SENDER, _OTHER_SENDER} else NOWHERE
+            is_branch = name in {_SENDER, _OTHER_SENDER}
+            return WorkerLocation(branch=branch) if is_branch else self._unmanaged
         return WorkerLocation(instance=instance.name, app=instance.app, branch=branch)

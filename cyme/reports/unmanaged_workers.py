@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
-from cyme.brokers.keys import broker_key
+from cyme.brokers.keys import broker_key, shares_queues
 from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
@@ -26,6 +26,7 @@ from cyme.monitoring.task_stats import HeardWorker, TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
@@ -36,10 +37,13 @@ TIMEOUT_S: Final = 6.0
 
 #: A broker is surveyed in the background this often, and sooner when events name a new worker.
 SURVEY_S: Final = 60.0
+#: The same for watched workers, whose queues decide what counts as unconsumed.
+WATCHED_SURVEY_S: Final = timer_s(15.0)
 
 AT_A_TIME: Final = 16
 WORKERS_MAX: Final = 200
 MISSING_TASKS_MAX: Final = 20
+RUNNING_MAX: Final = 8
 
 #: Every application has these tasks, or Cyme adds them.
 _BUILT_IN: Final = ("celery.", "cyme.")
@@ -50,11 +54,17 @@ class _Survey:
     at: float
     asked: frozenset[str]
     profiles: Mapping[str, WorkerProfile]
+    #: The last queues of watched workers that were asked and did not answer.
+    silent: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def queues_of(self, node: str) -> tuple[str, ...]:
+        return self.profiles[node].queues if node in self.profiles else self.silent.get(node, ())
 
 
 class UnmanagedWorkers(UseCases):
     _telemetry: TaskMonitor
     _surveys: WorkerSurveys
+    _watched_app: str | None = None
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -80,6 +90,27 @@ class UnmanagedWorkers(UseCases):
         """Return the unmanaged workers from the latest survey and events, without waiting."""
         return self._known([plan for plan in self._plans() if plan.is_of(broker)])
 
+    def is_watched(self, broker: Broker) -> bool:
+        """Return whether the unmanaged workers on a broker count as ordinary ones."""
+        return self._watched_app is not None and shares_queues(
+            broker, self._default_broker, self._records.namespace_of
+        )
+
+    def watched_on(self, key: str) -> Mapping[str, frozenset[str]]:
+        """Return the queues of each watched worker on the broker of a key, without waiting."""
+        namespace_of, broker = self._records.namespace_of, self._default_broker
+        if self._watched_app is None or namespace_of(key) != namespace_of(broker_key(broker)):
+            return {}
+        return {each.node: frozenset(each.queues) for each in self.known_here(broker)}
+
+    def watched_tasks(self, broker: Broker) -> Set[str]:
+        """Return the names of the tasks that the watched workers on a broker have registered."""
+        plans = [each for each in self._plans() if each.is_of(broker) and self.is_watched(broker)]
+        surveys = filter(None, (self._latest.get(each.broker) for each in plans))
+        return {
+            name for one in surveys for each in one.profiles.values() for name in each.registered
+        }
+
     def _known(self, plans: Sequence[BrokerPlan]) -> tuple[UnmanagedWorker, ...]:
         found = {(each.node, each.broker): each for plan in plans for each in self.known_on(plan)}
         return tuple(found.values())[:WORKERS_MAX]
@@ -102,7 +133,8 @@ class UnmanagedWorkers(UseCases):
 
     def _is_due(self, plan: BrokerPlan) -> bool:
         survey = self._latest.get(plan.broker)
-        if survey is None or not 0 <= self._clock.wall() - survey.at < SURVEY_S:
+        period_s = WATCHED_SURVEY_S if self.is_watched(plan.broker) else SURVEY_S
+        if survey is None or not 0 <= self._clock.wall() - survey.at < period_s:
             return True
         return any(
             node not in survey.asked if each.is_up else node in survey.profiles
@@ -123,7 +155,11 @@ class UnmanagedWorkers(UseCases):
                 profiles = self._surveys.profiles(plan.broker, asked, timeout_s=PROFILE_S)
         except CymeError as exc:
             logger.debug("cannot list the workers on a broker: %s", exc.detail)
-        self._latest[plan.broker] = _Survey(began_at, frozenset(nodes), profiles)
+        silent = {}
+        if self.is_watched(plan.broker) and (before := self._latest.get(plan.broker)):
+            # One late answer must not make a worker's queues look unconsumed.
+            silent = {node: before.queues_of(node) for node in nodes - profiles.keys()}
+        self._latest[plan.broker] = _Survey(began_at, frozenset(nodes), profiles, silent)
 
     # --- descriptions ----------------------------------------------------------------------------
 
@@ -158,8 +194,11 @@ class UnmanagedWorkers(UseCases):
         answer = survey.profiles.get(node)
         if heard is not None and not heard.is_up and heard.seen_at > survey.at:
             answer = None  # it has ended since it answered
-        profile = answer or WorkerProfile()
         state = Presence.SILENT if heard is not None and heard.is_up else Presence.GONE
+        last_queues = survey.silent.get(node, ()) if state is Presence.SILENT else ()
+        profile = answer or WorkerProfile(queues=last_queues)
+        is_watched = self.is_watched(plan.broker)
+        running = sorted(profile.running or (), key=lambda task: task.began_at or 0.0)
         shared = tuple(queue for queue in profile.queues if queue in plan.queues)
         apps = sorted({app for queue in shared for app in plan.queues[queue]})
         missing = {name for app in apps for name in plan.tasks[app]} - set(profile.registered)
@@ -167,6 +206,7 @@ class UnmanagedWorkers(UseCases):
         listened_s = survey.at - self._ledger(plan).missed_at
         ran_unreported = bool(profile.taken) and (profile.uptime_s or 0.0) < listened_s
         is_quiet = ran_unreported or (heard is not None and heard.is_up and not heard.is_heard)
+        is_quiet &= not is_watched  # its events were off only until the branch switched them on
         return UnmanagedWorker(
             node=node,
             broker=plan.broker.masked_url,
@@ -182,6 +222,10 @@ class UnmanagedWorkers(UseCases):
             pid=profile.pid,
             uptime_s=profile.uptime_s,
             taken=profile.taken,
+            is_watched=is_watched,
+            busy=None if profile.running is None else len(running),
+            running=tuple(running[:RUNNING_MAX]),
+            lasting_queues=profile.lasting_queues if is_watched else (),
         )
 
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
@@ -192,7 +236,10 @@ class UnmanagedWorkers(UseCases):
         return self._telemetry.collecting.ledgers().get(broker_key(plan.broker)) or TaskLedger()
 
     def _plans(self) -> Sequence[BrokerPlan]:
-        return broker_plans(self._records, self._default_broker)
+        plans, default = broker_plans(self._records, self._default_broker), self._default_broker
+        if self._watched_app is None or any(plan.is_of(default) for plan in plans):
+            return plans
+        return [*plans, BrokerPlan(default, self._records.namespace_of)]  # it has no queue yet
 
     def _led(self) -> Sequence[BrokerPlan]:
         return [plan for plan in self._plans() if self._leaders.is_here(plan.broker)]

@@ -39,6 +39,8 @@ class Parts:
     default_broker: Broker
     default_result_backend: str | None  # the one that goes with the default broker, if any
     takes: Callable[[BranchInfo], bool] = lambda info: info.is_alive  # may get instances
+    #: The app of the unmanaged workers on the default broker; None unless they are watched.
+    watched_app: str | None = None
 
     supervisor: Supervision
     known_applications: KnownApplications

@@ -58,6 +58,7 @@ from cyme.features.schedules.runs import ScheduleRuns
 from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
+from cyme.features.watching.duty import Watching
 from cyme.greenlets.background_pool import BackgroundPool
 from cyme.greenlets.deadlines import Deadlines
 from cyme.models.access import Caller
@@ -104,6 +105,7 @@ class Service:
             late_tasks=lambda app, names: self.tasks.late(app, names),  # noqa: PLW0108 - made later
             history=parts.task_history,
             queues=parts.watching.known,
+            watched_app=parts.watched_app,
         )
         self.context = Context(
             records=records,
@@ -167,7 +169,9 @@ class Service:
             parts.inspections,
             parts.read_stacks,
         )
-        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys)
+        self.unmanaged_workers = UnmanagedWorkers(
+            context, telemetry, parts.surveys, parts.watched_app
+        )
         self.vitals = Vitals(
             context,
             self.applications,
@@ -202,7 +206,9 @@ class Service:
         self.task_cancelling = TaskCancelling(
             context, applications, reports, parts.brokers, cancelled, new_run
         )
-        self.task_retries = TaskRetries(context, reports, telemetry, gateway, cancelled)
+        self.task_retries = TaskRetries(
+            context, reports, telemetry, gateway, cancelled, parts.watched_app
+        )
         self.application_runs = runs = ApplicationRuns(
             context, applications, gateway, parts.machine
         )
@@ -220,6 +226,9 @@ class Service:
         new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
         self.scaler = Scaler(
             context, applications, instances, self.scaling, brokers, parts.load_probe_of, new_facts
+        )
+        self.watching = Watching(
+            context, self.apps, self.queues, unmanaged, brokers, parts.watched_app
         )
         self.twins = Twins(context, applications, parts.machine, parts.surveys)
         self.adoptions = Adoptions(

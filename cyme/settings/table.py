@@ -134,6 +134,11 @@ class Settings:
         "Where the workers of new apps keep results.",
         default_text="the broker itself, or this branch for AMQP",
     )
+    watch: bool = setting(
+        kinds.switch,
+        "Monitor the workers on --broker that Cyme did not start, as 'cyme watch' does. The branch "
+        "switches their task events on, and lists their queues and tasks in the app 'watched'.",
+    )
     broker_idle_s: float | None = setting(
         kinds.seconds_or_off,
         "Stop the embedded broker when it has been unused and empty for this many seconds. It is "

@@ -1,6 +1,6 @@
 /* The user of this page.
 
-   session.name, .role, .open, .branch, .cluster, .version
+   session.name, .role, .open, .branch, .cluster, .version, .watches
    session.may("operator")      whether the role suffices; roles: viewer, operator, admin
    session.isLoggedIn           false for the local operator of a branch that asks for no token
    await session.load()         asks the branch; throws a Problem (401: a login is needed)
@@ -21,6 +21,7 @@ class Session {
   branch = "";
   cluster = "";
   version = "";
+  watches = false;
   isLoggedIn = false;
   onChanged = () => {};
 
@@ -53,6 +54,7 @@ class Session {
       branch: reply.branch,
       cluster: reply.cluster,
       version: reply.version,
+      watches: reply.watches,
       isLoggedIn: Boolean(reply.csrf),
     });
   }

@@ -12,6 +12,7 @@ from uuid import uuid4
 
 from cyme.brokers.answers import (
     held_tasks,
+    lasting_queue_names,
     missing_additions,
     queue_names,
     registered_tasks,
@@ -31,7 +32,7 @@ from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 #: A broker has this long to connect and to return the echo, in seconds.
 BROKER_S = 3.0
 
-_PROFILE = ("active_queues", "registered", "stats")
+_PROFILE = ("active_queues", "registered", "stats", "active")
 
 
 class CelerySurveys:
@@ -49,10 +50,12 @@ class CelerySurveys:
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
-        queues, registered, stats = commands = questions(_PROFILE, nodes)
+        queues, registered, stats, active = commands = questions(_PROFILE, nodes)
         self._ask(broker, commands, timeout_s)
         return {
-            node: _profile(answer, registered.answers[node], stats.answers.get(node))
+            node: _profile(
+                answer, registered.answers[node], stats.answers.get(node), active.answers.get(node)
+            )
             for node, answer in queues.answers.items()
             if node in registered.answers
         }
@@ -101,7 +104,7 @@ class CelerySurveys:
             mailbox.close(LEAVE_S)
 
 
-def _profile(queues: object, registered: object, stats: object) -> WorkerProfile:
+def _profile(queues: object, registered: object, stats: object, active: object) -> WorkerProfile:
     figures: Mapping[str, Any] = stats if isinstance(stats, Mapping) else {}
     pid, uptime = figures.get("pid"), figures.get("uptime")
     return WorkerProfile(
@@ -111,6 +114,8 @@ def _profile(queues: object, registered: object, stats: object) -> WorkerProfile
         pid=pid if isinstance(pid, int) else None,
         uptime_s=float(uptime) if isinstance(uptime, int | float) else None,
         taken=sum(tasks_begun(stats).values()) if "total" in figures else None,
+        running=tuple(held_tasks(active, Holding.ACTIVE)) if isinstance(active, list) else None,
+        lasting_queues=lasting_queue_names(queues),
     )
 
 

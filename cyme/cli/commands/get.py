@@ -72,6 +72,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get failures --since 1d                failed tasks by exception and location
+    cyme get workers                            instances, and workers that Cyme did not start
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
     cyme get instances -w                       and every change from now on
@@ -97,9 +98,12 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 def get(
     session: Session, words: Sequence[str], watch: bool, sort: str | None, **filters: Any
 ) -> None:
-    kind, names = kinds.split_types(words, kinds.KINDS)
+    if words[0].lower() in kinds.WORKERS.names:
+        kind, names = kinds.WORKERS, list(words[1:])
+    else:
+        kind, names = kinds.split_types(words, kinds.KINDS)
     given = {name for name, value in filters.items() if value not in (None, {})}
-    _refuse(kind, given)
+    _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
     wanted = Wanted(names=names, with_vitals=session.given.output != "name", **filters)
     if watch:
         if sort:

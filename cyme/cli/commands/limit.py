@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from cyme.cli import unmanaged
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import LIMITS
 from cyme.cli.options import OUTPUT, command, option
@@ -50,6 +51,7 @@ def limit(session: Session, task: str, **options: str | None) -> None:
     session.info(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
     if row["warning"]:
         session.warn(row["warning"])
+    unmanaged.warn_of_limit(session, app)
 
 
 def _in_words(row: Row) -> str:

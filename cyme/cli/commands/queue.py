@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from cyme.cli import actions, kinds, reading, waiting
+from cyme.cli import actions, kinds, reading, unmanaged, waiting
 from cyme.cli.completing import names
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_bytes
@@ -239,6 +239,8 @@ def pause(session: Session, words: Sequence[str]) -> None:
     if kind is kinds.SCHEDULES:
         of_type, again = "schedule ", "lets it run again"
     session.info(f"{name} is paused: 'cyme resume {of_type}{name} -a {app}' {again}.")
+    if kind is kinds.QUEUES:
+        unmanaged.warn_of_pause(session, app, name)
 
 
 @command(

@@ -54,6 +54,11 @@ _UNDER_WAY: Final = frozenset(state for state in TaskState if not state.is_final
 #: A retry names this many of the tasks that may have run again.
 NAMED_MAX: Final = 10
 
+_NOT_KEPT_BY_WATCHED: Final = (
+    "A worker that Cyme did not start keeps the messages of failed tasks only if the application's "
+    "settings have the line 'import cyme.inside.keep_failed_tasks'."
+)
+
 
 def _in_doubt(uuids: Sequence[str]) -> str:
     if not uuids:
@@ -71,6 +76,7 @@ class TaskRetries(UseCases):
     _telemetry: TaskMonitor
     _gateway: TaskGateway
     _cancelled: CancelledTasks
+    _watched_app: str | None = None
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -125,6 +131,8 @@ class TaskRetries(UseCases):
 
     def _why_not_kept(self, wanted: TaskFilter) -> str:
         apps = wanted.apps or [each.name for each in self._records.apps()]
+        if self._watched_app in apps:
+            return _NOT_KEPT_BY_WATCHED
         return self._find.missing_addition("failed-tasks", apps)
 
     def retry_all(

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache
 from importlib.util import find_spec
 from types import CodeType
@@ -148,11 +148,20 @@ _SINCE = {"_maximum_prefetch_restored": (5, 3)}
 
 def on_worker_init(sender: Any, **_: object) -> None:
     """Install the additions in a worker that a branch has started."""
+    if MARKER in os.environ:
+        _install_all(sender, ALL)
+
+
+def install_alone(worker: Any, name: str) -> None:
+    """Install one addition in a worker that no branch has started."""
     if MARKER not in os.environ:
-        return
+        _install_all(worker, [each for each in ALL if each.name == name])
+
+
+def _install_all(sender: Any, additions: Iterable[Addition]) -> None:
     disabled = os.environ.get(DISABLED_VARIABLE, "").split(",")
     points, missing = Points(), {}
-    for addition in ALL:
+    for addition in additions:
         if addition.name in disabled:
             missing[addition.name] = DISABLED
         elif reason := lack_of(addition) or _install(addition, Hooks(sender, points)):

@@ -38,14 +38,16 @@ export async function mount(root, context) {
   const period = periodOf(context.query);
   if (period) return showPast(context, period, lead, container);
   await live.ready;
+  const watching = context.session.watches ? await import("./instances/watched.js") : null;
   if (signal.aborted) return undefined;
+  const watched = watching?.watchedWorkers(context, () => update());
   const verdict = verdictPanel(context);
   const limited = limitedTasks(context, () => update());
   const parts = [
     steps(context),
     verdict,
     silent(context),
-    tiles(context, limited),
+    tiles(context, limited, watched),
     throughput(context),
     states(context),
     queues(context, limited),
@@ -58,12 +60,14 @@ export async function mount(root, context) {
     guide.node,
     missing.node,
     figures.node,
+    watched?.node,
     chart.node,
     h("div", { class: "columns" }, h("div", { class: "stack" }, bar.node, deepest.node), latest.node),
   );
   const update = () => {
     for (const part of parts) part.update();
-    write(lead, summary(context));
+    bar.node.hidden = Boolean(watched) && live.instances.size === 0;
+    write(lead, watched ? watched.summary() : summary(context));
   };
   update();
   const ends = [live.vitals, live.instances, live.apps, live.queues, live.branches, live.events].map((store) =>
@@ -104,7 +108,7 @@ function steps(context) {
   const node = h("div", { hidden: true });
   let guide = null;
   const update = async () => {
-    const isNew = () => live.apps.loaded && live.instances.loaded && !isAtWork(live);
+    const isNew = () => !context.session.watches && live.apps.loaded && live.instances.loaded && !isAtWork(live);
     if (isNew()) {
       guide ??= import("../diagnosis/first-steps.js").then(({ firstSteps }) => firstSteps(context, node));
       (await guide).update();
@@ -148,7 +152,7 @@ function silent({ live }) {
 
 // --- figures ------------------------------------------------------------------------------------
 
-function tiles(context, limited) {
+function tiles(context, limited, watched) {
   const { live, href } = context;
   const tasks = () => live.vitals.get()?.tasks;
   const running = () => live.instances.all().filter((row) => row.state === "running").length;
@@ -196,6 +200,8 @@ function tiles(context, limited) {
       () => `CPU ${percent(cpu())}`,
     ),
   ];
+  // Cyme does not see the processes of watched workers, so two other tiles replace those of instances.
+  if (watched) [made[2], made[4]] = watched.tiles(tile);
   return {
     node: h(
       "ul",

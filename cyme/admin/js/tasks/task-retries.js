@@ -22,7 +22,7 @@ export async function retryMany({ api }, filters, period = "") {
   // Tasks that fail while the dialog is open are not in its number, so they are not sent.
   const until = filters.until ?? trial[0]?.began_at;
   if (!found.kept) {
-    toast("No failed task can be run again", { kind: "info", detail: notes(found) });
+    toast("No failed task can be run again", { kind: "info", detail: `${notes(found)} ${found.reason}`.trim() });
     return false;
   }
   const rate = field({

@@ -197,6 +197,7 @@ class BrokerFactFinder(UseCases):
         records = filter(None, map(self._records.app, apps))
         applications = filter(None, (self._records.application(None, each) for each in records))
         names = {name for each in applications for name in each.tasks}
+        names |= self._unmanaged_workers.watched_tasks(asked.broker)
         unmanaged = [
             each
             for each in self._unmanaged_workers.known_here(asked.broker)
@@ -230,6 +231,7 @@ class BrokerFactFinder(UseCases):
             parents=parents(tasks),
             known_tasks=frozenset(names.union(*(each.registered for each in workers))),
             unmanaged=tuple(unmanaged),
+            is_watched=self._unmanaged_workers.is_watched(asked.broker),
             beats=frozenset(each.node for each in unmanaged if self._runs_beat(each)),
             has_schedules=any(map(self._records.has_schedules, apps)),
             doubled=tuple(self._outcome_facts.doubled(asked, apps, tasks)),

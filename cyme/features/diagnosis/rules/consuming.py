@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
+from shlex import quote
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import Case, Verdict, names
@@ -137,7 +138,9 @@ def no_consumer(case: Case) -> Verdict:
     is_settled = all(each.changed_s >= SETTLED_S for each in case.running)
     if not queue.depth or is_explained or not is_settled:
         return None
-    return _left_out(case) if case.running else _nobody(case)
+    if case.running:
+        return _left_out(case)
+    return _no_watched_worker(case) if case.facts.is_watched else _nobody(case)
 
 
 def _consumers(case: Case) -> str:
@@ -146,7 +149,8 @@ def _consumers(case: Case) -> str:
     if case.consuming:
         return f"{does(names(case.consuming), 'consume')} from {queue.name}"
     if case.unmanaged:
-        return f"{does(case.unmanaged, 'consume')} from {queue.name} (not managed by Cyme)"
+        note = "" if case.facts.is_watched else " (not managed by Cyme)"
+        return f"{does(case.unmanaged, 'consume')} from {queue.name}{note}"
     if queue.consumers:
         count = counted(queue.consumers, "consumer")
         if silent := [each for each in case.workers if each.state in _MAY_CONSUME]:
@@ -175,6 +179,19 @@ def _nobody(case: Case) -> Finding:
         advice="" if queue.app else "Or send the tasks to another queue: queue=, task_routes.",
         instances=names(others),
         is_certain=queue.consumers == 0,
+    )
+
+
+def _no_watched_worker(case: Case) -> Finding:
+    """Return the finding that tasks wait in a queue which no watched worker consumes from."""
+    name = case.queue.name
+    return Finding(
+        cause=Cause.NO_CONSUMER,
+        reason=f"No worker consumes from {name}.",
+        evidence=case.evidence(),
+        command=f"celery -A APP worker -Q {quote(name)}",
+        advice="Cyme only watches these workers. Start one in the way that you usually do.",
+        is_certain=case.queue.consumers == 0,
     )
 
 
@@ -217,8 +234,9 @@ def unknown(case: Case) -> Iterator[str]:
     """Yield the facts about the queue that cannot be determined, and why."""
     queue = case.queue
     if queue.depth and queue.consumers is None and not (queue.is_paused or _consumers(case)):
+        kind = "busy solo" if case.facts.is_watched else "unmanaged"
         yield (
-            f"whether unmanaged workers consume from {queue.name} (this broker does not count "
+            f"whether {kind} workers consume from {queue.name} (this broker does not count "
             "consumers)"
         )
 

@@ -64,6 +64,7 @@ from cyme.features.diagnosis.rules.slots import (
     task_hangs,
 )
 from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
+from cyme.features.diagnosis.rules.watched import discarded, watched_slots_busy
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration
@@ -86,6 +87,7 @@ RULES: Final[tuple[Rule, ...]] = (
     tasks_held,
     queue_full,
     slots_busy,
+    watched_slots_busy,
     other_consumer,
     messages_expire,
     sent_elsewhere,
@@ -142,6 +144,7 @@ def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]
 
 def _of_names(facts: Facts) -> Iterator[Finding]:
     yield from not_run(facts)
+    yield from discarded(facts)
     yield from filter(None, [unrouted(facts)])
     yield from (doubled(facts, each) for each in facts.doubled)
     for each in facts.failing:

@@ -280,6 +280,7 @@ class Facts:
         awaiting: The ids of running tasks whose stacks show that they wait for a result.
         strays: Queues with messages where the workers do not look.
         known_tasks: The names of the tasks of the apps on this broker.
+        is_watched: Whether the unmanaged workers are the ordinary ones, as under ``cyme watch``.
         beats: The node names of the unmanaged workers that run a beat.
         has_schedules: Whether Cyme sends schedules on this broker.
         gaps: Descriptions of the facts that could not be gathered.
@@ -310,6 +311,7 @@ class Facts:
     strays: tuple[StrayQueue, ...] = ()
     known_tasks: frozenset[str] = frozenset()
     unmanaged: tuple[UnmanagedWorker, ...] = ()
+    is_watched: bool = False
     beats: frozenset[str] = frozenset()
     has_schedules: bool = False
     doubled: tuple[DoubledSchedule, ...] = ()

@@ -15,6 +15,7 @@ import { createTable } from "../../table/table.js";
 import { selectionBar, tally } from "../../table/table-bars.js";
 import { earlierWorkers } from "./earlier.js";
 import { unmanagedWorkers } from "./unmanaged.js";
+import { watchedWorkers } from "./watched.js";
 import { appColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 const FILTERS = ["state", "app", "branch", "label"];
@@ -32,8 +33,20 @@ const STATES = [
 const HIGHLIGHTED = new Set(["bad", "warn"]);
 
 export function mount(root, context) {
+  if (context.session.watches) return mountWatching(root, context);
   const screen = new InstanceList(root, context);
   return () => screen.close();
+}
+
+/** Watched workers come first. The list of instances follows only if there are any, or one is to be created. */
+async function mountWatching(root, context) {
+  const { live, query, signal } = context;
+  await live.ready;
+  if (signal.aborted) return undefined;
+  const screen = live.instances.size > 0 || query.has("create") ? new InstanceList(root, context) : null;
+  if (!screen) fill(root, screenHead({ title: "Instances", lead: "The Celery workers on the watched broker." }));
+  root.firstElementChild.after(watchedWorkers(context).node);
+  return () => screen?.close();
 }
 
 class InstanceList {

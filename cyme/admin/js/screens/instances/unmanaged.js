@@ -36,7 +36,7 @@ export function unmanagedWorkers(context) {
     const isAdopted = (worker) => adoptions.some((each) => isUnderWay(each) && each.pid === worker.pid);
     const rows = [
       ...adoptions.map(adoptionNotice),
-      ...workers.filter((worker) => !isAdopted(worker)).map((worker) => row(worker, onAdopt)),
+      ...workers.filter((worker) => !worker.is_watched && !isAdopted(worker)).map((worker) => row(worker, onAdopt)),
     ];
     // New rows would take the focus from a button, so they replace only rows that differ.
     const text = JSON.stringify([rows.map((each) => each.textContent), workers.map((worker) => worker.pid)]);

@@ -40,9 +40,9 @@ export function taskTable({ href, go }, empty) {
       {
         id: "instance",
         label: "Instance",
-        value: (row) => row.instance,
+        value: (row) => row.instance ?? row.worker,
         hide: "narrow",
-        render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : NOTHING),
+        render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : row.worker || NOTHING),
       },
       figureColumn("runtime", "Took", (row) => row.runtime_s, duration),
     ],

@@ -1,0 +1,1 @@
+"""``--watch``: monitors the workers of a broker that no branch has started."""

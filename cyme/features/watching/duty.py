@@ -1,0 +1,92 @@
+"""Keeps an app with the queues of the watched workers, and switches their task events on.
+
+The queues become records, so everything that works on declared queues works on them. A record
+outlives the last worker of its queue, which is how that loss is noticed.
+
+The only command that changes a worker is ``enable_events``. Cyme declares a queue at the broker
+only for an instance or a task that it sends, so these records change nothing there.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from cyme.brokers.monitor import Brokers
+from cyme.controller.apps import Apps
+from cyme.controller.queues import Queues
+from cyme.controller.use_cases import UseCases
+from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
+from cyme.greenlets.rate_limited_log import RateLimitedLog
+from cyme.models.access import Caller, Role
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.text.words import listed
+from cyme.timers import timer_s
+
+logger = logging.getLogger(__name__)
+
+#: A worker forgets the command when it reconnects, so it is repeated this often, as Flower does.
+PERIOD_S: Final = timer_s(5.0)
+
+#: Timeouts for a write and for the broadcast, and the pause between equal warnings, in seconds.
+WRITE_S: Final = 10.0
+COMMAND_S: Final = 3.0
+LOG_PERIOD_S: Final = 600.0
+
+_CALLER: Final = Caller(Role.ADMIN, "--watch")
+
+
+class Watching(UseCases):
+    _apps: Apps
+    _queues: Queues
+    _unmanaged_workers: UnmanagedWorkers
+    _brokers: Brokers
+    app: str | None  # None if this branch watches no workers
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._log = RateLimitedLog(logger, self._clock, period_s=LOG_PERIOD_S)
+
+    def step(self) -> None:
+        if self.app is None or not self._can_write():
+            return
+        try:
+            self._keep_app(self.app)
+            if self._leaders.is_here(self._default_broker):
+                control = self._brokers.control(self._default_broker)
+                control.tell_all("enable_events", {}, timeout_s=COMMAND_S)
+                self._unmanaged_workers.refresh()
+                self._declare_queues(self.app)
+        except BrokerUnavailable:
+            pass  # the broker's monitor reports that
+        except CymeError as exc:
+            self._log.warn("cannot watch the workers", exc.detail)
+
+    def check_pause(self, app: str, queue: str) -> None:
+        """Raise ``Conflict`` if a pause would stop no worker, because all of them are watched."""
+        if app != self.app or self._records.instances_of(app):
+            return
+        self._find.queue(app, queue)
+        workers = self._unmanaged_workers.known_here(self._default_broker)
+        nodes = [each.node for each in workers if queue in each.queues]
+        raise Conflict(
+            f"The queue {queue!r} is not paused: a pause does not reach "
+            f"{listed(nodes) or 'workers'}, which Cyme only watches. Celery's own commands do: "
+            f"'celery -A APP control cancel_consumer {queue}', and later 'add_consumer {queue}'."
+        )
+
+    def _keep_app(self, name: str) -> None:
+        """Create the app, and follow a change of the broker's URL, such as a new password."""
+        app = self._records.app(name)
+        if app is None or app.spec.broker != self._default_broker:
+            changes = {"broker": self._default_broker}
+            self._apps.put(name, changes, caller=_CALLER, timeout_s=WRITE_S)
+
+    def _declare_queues(self, app: str) -> None:
+        workers = self._unmanaged_workers.known_here(self._default_broker)
+        for name in sorted({name for each in workers for name in each.lasting_queues}):
+            if self._records.queue(app, name) is None:
+                try:
+                    self._queues.put(app, name, caller=_CALLER, timeout_s=WRITE_S)
+                except InvalidRequest as exc:
+                    self._log.warn("cannot watch a queue", exc.detail)

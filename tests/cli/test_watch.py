@@ -1,0 +1,91 @@
+"""``cyme watch``, and the commands that meet workers which Cyme did not start."""
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from cyme.cli.exits import Exit
+from cyme.models.inspection import HeldTask
+from cyme.models.task_events import WorkerEvent
+from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.service.service import Service
+
+PLAIN = WorkerProfile(
+    queues=("orders", "all"),
+    lasting_queues=("orders",),
+    slots=4,
+    running=(HeldTask(uuid="t1", name="shop.pay", began_at=1.0),),
+)
+
+
+@pytest.fixture
+def started(monkeypatch):
+    """Return the arguments and the environment of each program that replaced the command."""
+    calls = []
+    monkeypatch.delenv("CELERY_BROKER_URL", raising=False)
+    monkeypatch.setattr(os, "execve", lambda _program, *rest: calls.append(rest))
+    return calls
+
+
+@pytest.fixture
+def watching(branch):
+    branch.service = Service(replace(branch.service.parts, watched_app="watched"))
+    branch.surveys.workers["celery@box"] = PLAIN
+    branch.service.watching.step()
+    return branch
+
+
+def test_the_password_is_in_no_argument_and_a_new_one_keeps_the_history(cli, started, monkeypatch):
+    cli("watch redis://:first-secret@127.0.0.1:1/0 --port 5555 -- --require-token")
+    monkeypatch.setenv("CELERY_BROKER_URL", "redis://:second-secret@127.0.0.1:1/0")
+    cli("watch")
+    cli("watch redis://127.0.0.1:1/1")
+    (arguments, first), (_, second), (_, other) = started
+    assert arguments[-2:] == ["--watch", "--require-token"]
+    assert "secret" not in " ".join(arguments)
+    assert ("second-secret" in second["CYME_BROKER"], first["CYME_ADDRESS"]) == (True, ":5555")
+    for name in ("CYME_INSTANCE_DIR", "CYME_CLUSTER"):
+        assert first[name] == second[name] != other[name]
+
+
+@pytest.mark.parametrize("words", ["watch", "watch ftp://me:hidden@127.0.0.1", "watch nonsense"])
+def test_a_missing_or_wrong_broker_is_refused(cli, started, words):
+    error = cli(words, code=Exit.USAGE).err
+    assert ("broker" in error, "hidden" in error, started) == (True, False, [])
+
+
+def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):
+    watching.surveys.workers.clear()
+    watching.clock.advance(60.0)
+    watching.service.watching.step()
+    assert watching.controls.calls == [("enable_events", "{}")] * 2
+    assert watching.service.queues.names("watched") == ["orders"]
+    assert watching.service.unmanaged_workers.list() == []
+
+
+def test_a_worker_that_misses_one_answer_keeps_its_queues(watching):
+    service = watching.service
+    service.telemetry.collecting.judge()
+    watching.surveys.workers.clear()
+    beat = WorkerEvent("celery@box", watching.clock.wall(), online=True)
+    watching.listeners.deliver(service.parts.default_broker, beat)
+    (worker,) = service.unmanaged_workers.list()
+    assert (worker.state, worker.queues) == ("silent", PLAIN.queues)
+
+
+def test_watched_workers_are_rows_and_a_pause_is_refused(watching, url, cli):
+    row = cli("get workers").lines[1].split()
+    assert row[:8] == ["celery@box", "watched", "running", "-", "orders,all", "4", "1", "shop.pay"]
+    assert "does not reach celery@box" in cli("pause orders -a watched", code=Exit.CONFLICT).err
+    assert watching.records.app("watched").paused_queues == ()
+
+
+def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url, cli):
+    branch.surveys.workers = {"celery@box": PLAIN, "other@box": WorkerProfile(queues=("own",))}
+    cli("create app shop")
+    cli("create queue orders -a shop")
+    cli("create instance w1 -a shop -q orders")
+    assert "celery@box keeps consuming from orders" in cli("pause orders -a shop").err
+    assert "celery@box ignores the limit" in cli("limit shop.pay -a shop --at-once 1").err
+    assert cli("get workers --queue orders -o name").lines == ["worker/w1", "worker/celery@box"]
