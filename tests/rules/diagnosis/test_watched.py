@@ -6,7 +6,7 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
-from tests.rules.diagnosis.test_diagnosis import NOW, active, facts, unrun
+from tests.rules.diagnosis.test_diagnosis import NOW, active, facts, troubled, unrun
 
 UNKNOWN = "NotRegistered('mail')"
 
@@ -40,6 +40,11 @@ def test_busy_slots_are_a_finding():
 def test_discarded_tasks_are_a_finding(error, cause):
     (found,) = diagnose(watched(more={"not_run": (unrun(error),)})).findings
     assert (found.cause, found.name) == (cause, "mail")
+
+
+def test_the_log_of_a_watched_worker_is_no_remedy():
+    (found,) = diagnose(watched(more={"stranded": (troubled(queue="orders"),)})).findings
+    assert (found.cause, found.command) == (Cause.TASKS_STRANDED, "")
 
 
 WELL = {

@@ -40,7 +40,7 @@ export async function mount(root, context) {
   await live.ready;
   const watching = context.session.watches ? await import("./instances/watched.js") : null;
   if (signal.aborted) return undefined;
-  const watched = watching?.watchedWorkers(context, () => update());
+  const watched = watching?.watchedWorkers(context, { changed: () => update() });
   const verdict = verdictPanel(context);
   const limited = limitedTasks(context, () => update());
   const parts = [

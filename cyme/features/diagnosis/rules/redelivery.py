@@ -202,6 +202,8 @@ def tasks_stranded(case: Case) -> Verdict:
     instance = tasks[0].instance
     limit_s = next((_limit_s(each) for each in case.workers if each.answer), VISIBILITY_TIMEOUT_S)
     left_s = max(0.0, limit_s - max(each.at_s for each in tasks))
+    logs = Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,))
+    is_watched = case.facts.is_watched and all(each.instance != instance for each in case.workers)
     return Finding(
         cause=Cause.TASKS_STRANDED,
         reason=(
@@ -212,7 +214,7 @@ def tasks_stranded(case: Case) -> Verdict:
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
             for each in tasks[:_SHOWN_MAX]
         ),
-        remedy=Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,)),
+        remedy=None if is_watched else logs,  # Cyme has no log of a watched worker
         advice=(
             "That delay is the application's visibility_timeout. You can shorten it, but not below "
             "the longest task and countdown. Find out why the worker ended."

@@ -1,6 +1,6 @@
 /* The workers of `cyme watch`, as a table that follows them until the screen is left.
 
-   const workers = watchedWorkers(context, changed);   workers.node
+   const workers = watchedWorkers(context, { changed, test });   workers.node
    workers.summary()   workers.tiles(tile)      the Overview's lead, and two of its tiles */
 
 import { h, write } from "../../dom.js";
@@ -12,7 +12,7 @@ import { shortTable } from "../../table/table-short.js";
 /** Each request asks every worker, so a hidden tab sends none. */
 const POLL_MS = 5000;
 
-export function watchedWorkers(context, changed = () => {}) {
+export function watchedWorkers(context, { changed = () => {}, test = (_worker) => true } = {}) {
   const { api, href, go, live, signal } = context;
   const tasksOf = (row) => href("tasks", { q: row.node });
   const table = shortTable({
@@ -33,11 +33,11 @@ export function watchedWorkers(context, changed = () => {}) {
     const found = document.hidden ? null : await api.get(path, { signal }).catch(() => null);
     if (signal.aborted) return;
     if (found) {
-      workers = found.filter((row) => row.is_watched && row.state !== "gone");
+      workers = found.filter((row) => row.is_watched && row.state !== "gone" && test(row));
       table.setRows(workers);
       table.node.hidden = !workers.length;
       none.hidden = workers.length > 0;
-      write(none, "No worker answers on this broker. A worker appears here a few seconds after its start.");
+      write(none, "No worker answers. A worker appears here a few seconds after its start.");
       changed();
     }
     setTimeout(() => signal.aborted || look(), POLL_MS);

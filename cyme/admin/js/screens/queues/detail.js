@@ -25,6 +25,7 @@ import { toast } from "../../toast.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { adderForm, changeConsumer } from "../../instances/consumers.js";
+import { watchedWorkers } from "../instances/watched.js";
 
 const LOOK_MS = 5_000;
 
@@ -125,8 +126,19 @@ class QueueScreen {
   }
 
   async #setPause(verb) {
-    await this.context.api.post(`${this.path}${verb}/`);
+    const { api } = this.context;
+    await api.post(`${this.path}${verb}/`);
     toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`);
+    const others = verb === "pause" ? await api.get(api.path("cluster", "unmanaged-workers")).catch(() => []) : [];
+    const nodes = others.filter((each) => this.#isConsumer(each)).map((each) => each.node);
+    if (nodes.length) {
+      const detail = "A pause reaches only workers that Cyme started.";
+      toast(`The pause does not reach ${nodes.join(", ")}`, { kind: "info", detail });
+    }
+  }
+
+  #isConsumer(worker) {
+    return worker.apps.includes(this.app) && worker.queues.includes(this.name);
   }
 
   #drawGone() {
@@ -194,6 +206,9 @@ class QueueScreen {
       this.panels.paused,
       this.panels.trouble,
       this.panels.diagnosis,
+      this.context.session.watches
+        ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node
+        : null,
       detailGrid(
         [
           panel(
