@@ -46,6 +46,7 @@ from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
 from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
+from cyme.api.watched import WatchedAppGuard
 from cyme.errors import CymeError, NotSupported
 from cyme.http.problems import (
     CHALLENGE_OF_BROWSERS,
@@ -134,7 +135,8 @@ def create_app(
         if all(described.role is None for described in route.operations.values())
     }
     guard = _Guard(BrowserGuard(allowed_hosts), authenticator, public)
-    app = falcon.App(request_type=ApiRequest, middleware=(meter, guard))
+    watched = [WatchedAppGuard(service.watching)] if service.watching.app else []
+    app = falcon.App(request_type=ApiRequest, middleware=(meter, guard, *watched))
     app.req_options.strip_url_path_trailing_slash = True
     app.add_error_handler(Exception, _answer_unforeseen)
     app.add_error_handler(falcon.HTTPError, _answer_falcon)

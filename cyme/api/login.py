@@ -45,7 +45,7 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
 
     ``name`` is the name of the token, or ``local`` on an ``open`` branch, which needs no login.
     Requests that change something must send ``csrf`` in ``X-CSRF-Token``. Without a session it is
-    empty and not needed. ``watches`` is true under ``cyme watch``.
+    empty and not needed. ``watches`` names the app of the workers of ``cyme watch``, if any.
     """
 
     name: str
@@ -55,7 +55,7 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
     branch: str
     cluster: str
     version: str
-    watches: bool
+    watches: str
 
 
 class LoginResource(Resource):
@@ -121,7 +121,7 @@ class LoginResource(Resource):
             branch=self._service.branches.branch_id,
             cluster=self._service.branches.view().name,
             version=build_version(),
-            watches=self._service.watching.app is not None,
+            watches=self._service.watching.app or "",
         )
 
     def _refuse(self, env: Mapping[str, Any]) -> NoReturn:

@@ -212,7 +212,6 @@ class QueuesResource(Resource):
 
     @operation("Pause a queue", "POST /{app}/queues/{name}/pause")
     def pause_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
-        self._service.watching.check_pause(app, name)
         self._service.queues.pause(app, name, **req.call)
         return Ok()
 

@@ -81,6 +81,29 @@ def test_watched_workers_are_rows_and_a_pause_is_refused(watching, url, cli):
     assert watching.records.app("watched").paused_queues == ()
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        "create instance w1 -q orders",
+        "-n create instance w1 -q orders",
+        "scale watched 1",
+        "limit shop.pay --at-once 1",
+        "queue watched orders http://127.0.0.1:1/",
+        "send watched shop.pay",
+        "create schedule s task=shop.pay every=60 queue=orders",
+    ],
+)
+def test_nothing_runs_in_the_watched_app(watching, url, cli, words):
+    assert "only watches celery@box" in cli(f"-a watched {words}", code=None).err
+    assert watching.records.instances() == []
+
+
+def test_the_watched_app_and_its_queues_can_be_changed(watching, url, cli):
+    cli("create queue mails -a watched")
+    cli("delete queue mails -a watched")
+    cli("set app watched max_concurrency=2")
+
+
 def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url, cli):
     branch.surveys.workers = {"celery@box": PLAIN, "other@box": WorkerProfile(queues=("own",))}
     cli("create app shop")

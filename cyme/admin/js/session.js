@@ -1,6 +1,7 @@
 /* The user of this page.
 
-   session.name, .role, .open, .branch, .cluster, .version, .watches
+   session.name, .role, .open, .branch, .cluster, .version
+   session.watches              the app of the workers of `cyme watch`; otherwise empty
    session.may("operator")      whether the role suffices; roles: viewer, operator, admin
    session.isLoggedIn           false for the local operator of a branch that asks for no token
    await session.load()         asks the branch; throws a Problem (401: a login is needed)
@@ -21,7 +22,7 @@ class Session {
   branch = "";
   cluster = "";
   version = "";
-  watches = false;
+  watches = "";
   isLoggedIn = false;
   onChanged = () => {};
 

@@ -16,11 +16,10 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.apps import Apps
 from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
-from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
+from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
-from cyme.text.words import listed
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
@@ -62,18 +61,10 @@ class Watching(UseCases):
         except CymeError as exc:
             self._log.warn("cannot watch the workers", exc.detail)
 
-    def check_pause(self, app: str, queue: str) -> None:
-        """Raise ``Conflict`` if a pause would stop no worker, because all of them are watched."""
-        if app != self.app or self._records.instances_of(app):
-            return
-        self._find.queue(app, queue)
+    def nodes(self, queue: str | None = None) -> list[str]:
+        """Return the known workers of a queue, or of any, without waiting."""
         workers = self._unmanaged_workers.known_here(self._default_broker)
-        nodes = [each.node for each in workers if queue in each.queues]
-        raise Conflict(
-            f"The queue {queue!r} is not paused: a pause does not reach "
-            f"{listed(nodes) or 'workers'}, which Cyme only watches. Celery's own commands do: "
-            f"'celery -A APP control cancel_consumer {queue}', and later 'add_consumer {queue}'."
-        )
+        return [each.node for each in workers if each.queues and queue in {None, *each.queues}]
 
     def _keep_app(self, name: str) -> None:
         """Create the app, and follow a change of the broker's URL, such as a new password."""

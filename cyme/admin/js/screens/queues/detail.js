@@ -106,6 +106,10 @@ class QueueScreen {
     this.#drawFigures(this.context.live.queueUsage(this.app, this.name));
   }
 
+  get isWatched() {
+    return this.app === this.context.session.watches;
+  }
+
   get isPaused() {
     return Boolean(this.context.live.apps.get(this.app)?.paused_queues?.includes(this.name));
   }
@@ -167,6 +171,11 @@ class QueueScreen {
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.stepper = workerStepper(context, row, { isTimed: true });
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
+    const ofManaged = [
+      button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guard }),
+      button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
+      this.pause,
+    ];
     this.panels = {
       paused: h("div", { class: "trouble" }),
       trouble: h("div", { class: "trouble" }),
@@ -182,9 +191,7 @@ class QueueScreen {
         lead: h("span", {}, "A queue of ", link(this.app, context.href("apps", this.app))),
         actions: [
           button("Why is it stuck?", { icon: "search", run: () => this.#diagnose() }),
-          button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guard }),
-          button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
-          this.pause,
+          ...(this.isWatched ? [] : ofManaged),
           button("Purge", {
             icon: "drain",
             run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(),
@@ -206,9 +213,8 @@ class QueueScreen {
       this.panels.paused,
       this.panels.trouble,
       this.panels.diagnosis,
-      this.context.session.watches
-        ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node
-        : null,
+      // The record of a watched queue has neither instances nor the queue's real declaration.
+      this.isWatched ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node :
       detailGrid(
         [
           panel(
@@ -252,7 +258,7 @@ class QueueScreen {
         notice({
           kind: "warn",
           title: "Tasks are waiting, and the queue has no consumer",
-          body: "Add a consumer below, or start one that is stopped.",
+          body: this.isWatched ? "Start a worker for it." : "Add a consumer below, or start one that is stopped.",
           actions: [button("Why?", { small: true, run: () => this.#diagnose() })],
         })
       );

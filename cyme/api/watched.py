@@ -1,0 +1,48 @@
+"""Refuses the requests that would harm the workers of ``cyme watch``, or would not reach them.
+
+The watched app has the workers' queues, and neither their code nor their declarations. An instance
+of it would discard their tasks. A task sent through it would declare a queue in the wrong way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import falcon
+
+from cyme.api.operations import SLASH_IN_NAME, ApiRequest
+from cyme.errors import Conflict
+from cyme.features.watching.duty import Watching
+from cyme.text.words import listed
+
+#: These create nothing, except that any method queues a URL.
+_HARMLESS = frozenset({"GET", "HEAD", "DELETE"})
+
+
+class WatchedAppGuard:
+    """Middleware that lets a caller change only the watched app itself and its queues."""
+
+    def __init__(self, watching: Watching) -> None:
+        self._watching = watching
+
+    def process_resource(
+        self, req: ApiRequest, resp: falcon.Response, resource: object, params: Mapping[str, str]
+    ) -> None:
+        app = self._watching.app
+        if app is None or params.get("app") != app:
+            return
+        template = req.uri_template or ""
+        noun = next((each for each in template.split("/")[2:] if each != "!"), "")
+        if noun == "queues" and template.endswith("/pause"):
+            queue = params["name"].replace(SLASH_IN_NAME, "/")
+            raise Conflict(
+                f"The queue {queue!r} is not paused: a pause does not reach "
+                f"{listed(self._watching.nodes(queue)) or 'workers'}, which Cyme only watches. "
+                f"'celery -A APP control cancel_consumer {queue}' does, and add_consumer ends it."
+            )
+        if noun == "queue" or not (req.method in _HARMLESS or noun in {"", "queues"}):
+            raise Conflict(
+                f"Cyme only watches {listed(self._watching.nodes()) or 'the workers'}, and does "
+                f"not have their code. So the app {app!r} cannot run instances, send tasks or "
+                "apply limits. Create an app with celery_app for that, or use 'cyme adopt'."
+            )
