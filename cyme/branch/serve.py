@@ -48,6 +48,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
     signals.install()
     manager = ServiceManager(*take_notify_socket())
     lifetimes = ShutdownStack(signals.is_stop_asked)
+    fate_of = partial(_fate_of_workers, loaded.settings)
     try:
         facts = _start(
             loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)), apply
@@ -58,14 +59,13 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         gc.collect()
         gc.freeze()
         daemon.release_free_memory()
-        fate = _fate_of_workers(signals.is_for_good)
-        _announce(loaded, facts, "watched workers keep running" if loaded.settings.watch else fate)
+        _announce(loaded, facts, fate_of(signals.is_for_good))
         manager.ready()
         if ready_fd is not None:
             daemon.notify_ready(ready_fd)
         signals.wait()
         lifetimes.is_for_good = signals.is_for_good
-        fate = _fate_of_workers(lifetimes.is_for_good)
+        fate = fate_of(lifetimes.is_for_good)
         log_step(f"stopping; {fate}")
         logger.info("the branch stops; %s", fate)
     except StopAsked:
@@ -80,7 +80,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
     except Exception as exc:  # noqa: BLE001 - the program's last handler
         return _report_bug(exc)
     finally:
-        manager.stopping(_fate_of_workers(lifetimes.is_for_good))
+        manager.stopping(fate_of(lifetimes.is_for_good))
         lifetimes.stop()
     logger.info("the branch has stopped")
     return 0
@@ -127,7 +127,9 @@ def _enter(settings: Settings) -> None:
             ) from exc
 
 
-def _fate_of_workers(stop_with_it: bool) -> str:
+def _fate_of_workers(settings: Settings, stop_with_it: bool) -> str:
+    if settings.watch:
+        return "the watched workers keep running"
     if stop_with_it:
         return "its workers finish their tasks and stop with it"
     return "its workers keep running, and the next start adopts them"

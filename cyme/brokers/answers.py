@@ -24,6 +24,9 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
 #: ``registered`` lists a task as ``name [rate_limit=10/m]``.
 _REGISTERED = re.compile(r"(?P<name>.+?)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
 
+#: The end of the name of the queue that ``worker_direct`` gives each worker.
+_WORKER_DIRECT = ".dq2"
+
 #: A UUID, with or without its dashes.
 _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
@@ -61,9 +64,9 @@ def queue_names(reply: object) -> tuple[str, ...]:
 
 def lasting_queue_names(reply: object) -> tuple[str, ...]:
     """Return the queues in an answer to ``active_queues`` that do not end with their worker."""
-    own = ("auto_delete", "exclusive")  # as a broadcast and the queue of worker_direct are
-    lasting = (each for each in _maps(reply) if not any(map(each.get, own)))
-    return tuple(str(each["name"]) for each in lasting if each.get("name"))
+    own = ("auto_delete", "exclusive")  # as the queue of a broadcast is
+    names = (str(each.get("name") or "") for each in _maps(reply) if not any(map(each.get, own)))
+    return tuple(name for name in names if name and not name.endswith(_WORKER_DIRECT))
 
 
 def limits(stats: object) -> tuple[int, int] | None:

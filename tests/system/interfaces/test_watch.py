@@ -21,6 +21,7 @@ from celery import Celery
 import cyme.inside.keep_failed_tasks
 
 app = Celery("shop")
+app.conf.worker_direct = True
 
 @app.task(name="pay")
 def pay():
@@ -67,7 +68,8 @@ def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, 
         with plain_worker(room, broker_url) as worker:
             eventually(lambda: rows("queues"), 90)
             (row,) = eventually(lambda: [each for each in rows("workers") if each["slots"]], 60)
-            assert (row["name"], row["queues"]) == ("plain@box", ["orders"])
+            assert (row["name"], row["queues"][0]) == ("plain@box", "orders")
+            assert "cannot watch" not in branch.log.read_text()
 
             def failed():
                 app.send_task("pay", queue="orders")
