@@ -135,8 +135,9 @@ def create_app(
         if all(described.role is None for described in route.operations.values())
     }
     guard = _Guard(BrowserGuard(allowed_hosts), authenticator, public)
-    watched = [WatchedAppGuard(service.watching)] if service.watching.app else []
-    app = falcon.App(request_type=ApiRequest, middleware=(meter, guard, *watched))
+    app = falcon.App(request_type=ApiRequest, middleware=(meter, guard))
+    if service.watching.app is not None:
+        app.add_middleware(WatchedAppGuard(service.watching))
     app.req_options.strip_url_path_trailing_slash = True
     app.add_error_handler(Exception, _answer_unforeseen)
     app.add_error_handler(falcon.HTTPError, _answer_falcon)

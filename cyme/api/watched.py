@@ -6,7 +6,7 @@ of it would discard their tasks. A task sent through it would declare a queue in
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from typing import Any
 
 import falcon
 
@@ -26,7 +26,7 @@ class WatchedAppGuard:
         self._watching = watching
 
     def process_resource(
-        self, req: ApiRequest, resp: falcon.Response, resource: object, params: Mapping[str, str]
+        self, req: ApiRequest, resp: falcon.Response, resource: object, params: dict[str, Any]
     ) -> None:
         app = self._watching.app
         if app is None or params.get("app") != app:

@@ -13,7 +13,13 @@ import click
 from cyme.branch import daemon
 from cyme.branch.options import SectionedCommand, options, split
 from cyme.build import build_version
-from cyme.errors import CymeError, DirectoryUnusable, StartupError, StorageUnavailable
+from cyme.errors import (
+    CymeError,
+    DirectoryUnusable,
+    SettingsError,
+    StartupError,
+    StorageUnavailable,
+)
 from cyme.settings import read_settings, worker_environment
 
 PROGRAM = "cyme-branch"
@@ -119,6 +125,8 @@ def _show_version(ctx: click.Context, _option: click.Parameter, wanted: bool) ->
 )
 def _run(ready_fd: int | None, **given: Any) -> int:
     loaded = read_settings(*split(given))
+    if loaded.settings.watch and loaded.settings.broker is None:
+        raise SettingsError(f"{loaded.sources['watch']}: name the workers' broker in CYME_BROKER.")
     if loaded.settings.detach and ready_fd is None:
         return daemon.detach(sys.argv[1:])
     for warning in loaded.warnings:

@@ -91,8 +91,6 @@ def load(
         values[row.field], sources[row.key] = tuple(found) if row.is_list else found[0], source
     # The values have the types of their rows' kinds, which the table pairs with the fields.
     settings = Settings(**values)  # type: ignore[arg-type]
-    if settings.watch and settings.broker is None:
-        raise SettingsError(f"{sources['watch']}: name the workers' broker with CYME_BROKER.")
     return Loaded(settings, sources, path, tuple(_warnings(settings, sources, path, environ)))
 
 

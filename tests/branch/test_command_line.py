@@ -116,3 +116,7 @@ def test_it_runs_from_a_checkout(home):
 )
 def test_a_bad_command_line_is_refused(command, arguments, words):
     refused(command(*arguments), 2, *words)
+
+
+def test_watching_needs_a_broker(command):
+    refused(command("--watch"), 2, "--watch", "CYME_BROKER")

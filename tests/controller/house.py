@@ -100,6 +100,7 @@ def idle_parts(**given):
     refusing = {each.name: unsupported(f"has {each.name}") for each in fields(Parts)}
     idle = {
         "default_result_backend": None,
+        "watched_app": None,
         "takes": lambda info: info.is_alive,
         "known_applications": NoApplications(),
         "machine": FakeMachine(),

@@ -44,11 +44,18 @@ export function mount(root, { session, href }) {
         panel(
           { title: "Other interfaces" },
           facts([
-            ["The HTTP API", h("a", { href: `${PREFIX}/openapi.json`, target: "_blank", rel: "noopener" }, "OpenAPI document")],
+            [
+              "The HTTP API",
+              h("a", { href: `${PREFIX}/openapi.json`, target: "_blank", rel: "noopener" }, "OpenAPI document"),
+            ],
             ["Metrics", h("a", { href: `${PREFIX}/metrics`, target: "_blank", rel: "noopener" }, "For Prometheus")],
             [
               "Dashboard",
-              h("a", { href: `${PREFIX}/metrics/dashboard/`, target: "_blank", rel: "noopener" }, "For Grafana, as JSON"),
+              h(
+                "a",
+                { href: `${PREFIX}/metrics/dashboard/`, target: "_blank", rel: "noopener" },
+                "For Grafana, as JSON",
+              ),
             ],
             ["The command line", h("code", {}, "cyme --help")],
           ]),

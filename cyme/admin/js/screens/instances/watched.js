@@ -24,7 +24,11 @@ export function watchedWorkers(context, { changed = () => {}, test = (_worker) =
   });
   table.node.hidden = true;
   const none = h("p", { class: "table-none" }, "Looking for workers …");
-  const node = panel({ title: "Workers", note: "Cyme watches them, and does not manage them.", flush: true }, table.node, none);
+  const node = panel(
+    { title: "Workers", note: "Cyme watches them, and does not manage them.", flush: true },
+    table.node,
+    none,
+  );
   node.classList.add("watched-workers");
   let workers = [];
   const look = async () => {

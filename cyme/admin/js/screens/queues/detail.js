@@ -214,16 +214,17 @@ class QueueScreen {
       this.panels.trouble,
       this.panels.diagnosis,
       // The record of a watched queue has neither instances nor the queue's real declaration.
-      this.isWatched ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node :
-      detailGrid(
-        [
-          panel(
-            { title: "Consumers", note: "Instances that consume from this queue.", actions: [this.stepper] },
-            this.panels.consumers,
+      this.isWatched
+        ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node
+        : detailGrid(
+            [
+              panel(
+                { title: "Consumers", note: "Instances that consume from this queue.", actions: [this.stepper] },
+                this.panels.consumers,
+              ),
+            ],
+            [panel({ title: "Declaration" }, this.panels.declaration)],
           ),
-        ],
-        [panel({ title: "Declaration" }, this.panels.declaration)],
-      ),
     );
   }
 
