@@ -116,7 +116,8 @@ def _broker(row: Row) -> str:
 
 def _runner(task: Row) -> str:
     """Return a task's instance, or the node name of a worker that Cyme did not start."""
-    return text_of(task.get("instance") or task.get("worker"))
+    is_received = task.get("state") != "PENDING"  # until then, the node is that of its sender
+    return text_of(task.get("instance") or (task.get("worker") if is_received else None))
 
 
 def _count(name: str) -> Column:

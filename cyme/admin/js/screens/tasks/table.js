@@ -40,9 +40,9 @@ export function taskTable({ href, go }, empty) {
       {
         id: "instance",
         label: "Instance",
-        value: (row) => row.instance ?? row.worker,
+        value: (row) => row.instance ?? nodeOf(row),
         hide: "narrow",
-        render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : row.worker || NOTHING),
+        render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : nodeOf(row) || NOTHING),
       },
       figureColumn("runtime", "Took", (row) => row.runtime_s, duration),
     ],
@@ -51,4 +51,9 @@ export function taskTable({ href, go }, empty) {
     tone: (row) => TONES[row.state] ?? "",
     empty,
   });
+}
+
+/** Returns the node name of a task's worker. Until a worker receives the task, the name is that of its sender. */
+function nodeOf(row) {
+  return row.state === "PENDING" ? null : row.worker;
 }
