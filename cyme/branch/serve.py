@@ -20,7 +20,7 @@ from cyme.branch.registry import register
 from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
 from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
-from cyme.branch.wiring import start_branch
+from cyme.branch.wiring import Apply, start_branch
 from cyme.errors import CymeError, DuplicateBranch, SettingsError, StartupError
 from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
 
@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 SWITCH_INTERVAL_S = 0.0005
 
 
-def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
+def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = None) -> int:
     """Run a branch until it is asked to stop; raise ``StartupError`` if it cannot start.
 
     Returns 0 after a requested stop, and 1 after a bug, which is logged. A detached branch reports
@@ -48,40 +48,47 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
     signals.install()
     manager = ServiceManager(*take_notify_socket())
     lifetimes = ShutdownStack(signals.is_stop_asked)
+    fate_of = partial(_fate_of_workers, loaded.settings)
     try:
-        facts = _start(loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)))
+        facts = _start(
+            loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)), apply
+        )
         # Register at once, because the command finds its token through the registry.
         _register(loaded.settings, facts, lifetimes)
         # The parts are long-lived too, and a full collection would block while it visits them.
         gc.collect()
         gc.freeze()
         daemon.release_free_memory()
-        _announce(loaded, facts, _fate_of_workers(signals.is_for_good))
+        _announce(loaded, facts, fate_of(signals.is_for_good))
         manager.ready()
         if ready_fd is not None:
             daemon.notify_ready(ready_fd)
         signals.wait()
         lifetimes.is_for_good = signals.is_for_good
-        fate = _fate_of_workers(lifetimes.is_for_good)
+        fate = fate_of(lifetimes.is_for_good)
         log_step(f"stopping; {fate}")
         logger.info("the branch stops; %s", fate)
     except StopAsked:
         lifetimes.is_for_good = signals.is_for_good  # an earlier run may have left workers
         logger.info("stopped before the branch was ready")
     except CymeError as exc:
+        # Workers may run already, and the end of their container would kill them.
+        lifetimes.is_for_good = signals.is_for_good
         if logs.goes_to_file():  # the caller prints it on standard error
             logger.error("the branch cannot run: %s", exc)  # noqa: TRY400 - an expected error
         raise
     except Exception as exc:  # noqa: BLE001 - the program's last handler
         return _report_bug(exc)
     finally:
-        manager.stopping(_fate_of_workers(lifetimes.is_for_good))
+        manager.stopping(fate_of(lifetimes.is_for_good))
         lifetimes.stop()
     logger.info("the branch has stopped")
     return 0
 
 
-def _start(loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], None]) -> BranchFacts:
+def _start(
+    loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], None], apply: Apply | None
+) -> BranchFacts:
     settings = loaded.settings
     _enter(settings)
     if settings.pidfile is not None:
@@ -96,7 +103,7 @@ def _start(loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], No
     daemon.become(settings.uid, settings.gid)
     if settings.uid is not None:
         daemon.check_readable(settings.uid, [sys.executable, os.__file__, __file__])
-    return start_branch(loaded, listening, tls, lifetimes, on_halt)
+    return start_branch(loaded, listening, tls, lifetimes, on_halt, apply)
 
 
 def _register(settings: Settings, facts: BranchFacts, lifetimes: ShutdownStack) -> None:
@@ -120,7 +127,9 @@ def _enter(settings: Settings) -> None:
             ) from exc
 
 
-def _fate_of_workers(stop_with_it: bool) -> str:
+def _fate_of_workers(settings: Settings, stop_with_it: bool) -> str:
+    if settings.watch:
+        return "the watched workers keep running"
     if stop_with_it:
         return "its workers finish their tasks and stop with it"
     return "its workers keep running, and the next start adopts them"

@@ -11,6 +11,7 @@ import logging
 import os
 import socket
 import ssl
+import sys
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import partial
@@ -35,6 +36,7 @@ from cyme.branch.directory import (
 )
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
+from cyme.branch.worker_lines import WorkerLines
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -60,8 +62,10 @@ from cyme.features.limits.duty import LimitFiles
 from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_watch import RunWatch
+from cyme.features.watching import duty as watching
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import HttpServer
+from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
@@ -95,6 +99,9 @@ ALERTS_STOP_TIMEOUT_S = 2.0
 #: The timeout for handing all instances over, in seconds. The rest stay with this branch.
 DRAIN_TIMEOUT_S = 600.0
 
+#: Applies a fleet file. It is passed in, so that other branches do not load the client.
+Apply = Callable[[Service, ShutdownStack], None]
+
 
 @dataclass(frozen=True, slots=True)
 class _Parts:
@@ -116,6 +123,7 @@ def start_branch(
     tls: ssl.SSLContext | None,
     lifetimes: ShutdownStack,
     on_halt: Callable[[str], None],
+    apply: Apply | None = None,
 ) -> BranchFacts:
     """Start all parts of a branch in order, and return the facts for its banner.
 
@@ -124,6 +132,7 @@ def start_branch(
     Args:
         listening: The HTTP socket, or None.
         on_halt: Ends the branch when another branch has its id.
+        apply: Applies the fleet file, if the settings name one.
     """
     check(loaded.settings)
     secret = alert_secret(loaded.settings)
@@ -135,6 +144,8 @@ def start_branch(
         end=cluster.driver.stop,
         end_title="leaving the cluster",
     )
+    if loaded.settings.log_workers:  # it starts before the workers, so it stops after them
+        lifetimes.run(WorkerLines(base.directory / WORKERS_DIR, sys.stdout.fileno()))
     parts = _make_parts(base, cluster, secret)
     silent = lifetimes.step(
         "checking the broker", partial(why_silent, parts.brokers, base.default.broker, base.clock)
@@ -142,6 +153,8 @@ def start_branch(
     lifetimes.step("finding other branches", cluster.wait_joined)
     _begin_watching(base, parts, cluster)
     parts.service.draining.resume()
+    if apply is not None:
+        lifetimes.step("applying the fleet file", partial(apply, parts.service, lifetimes))
     if listening is not None:
         _serve(base, parts, cluster, listening, tls)
     # The branch announces that it is leaving before its parts stop.
@@ -191,6 +204,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         state_of=lambda instance: service.statuses.of(instance).status.state,
         ledgers=lambda: service.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
         inspections=inspections,
+        watched=lambda key: service.unmanaged_workers.watched_on(key),  # noqa: PLW0108 - as above
     )
     alert_targets = AlertTargets(
         base.directory / ALERT_TARGETS_FILE,
@@ -218,6 +232,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         clock=clock,
         default_broker=default_broker,
         default_result_backend=base.default.result_backend,
+        watched_app=WATCHED_APP if settings.watch else None,
         load=lambda: os.getloadavg()[0],
         hub_lag_s=lambda: cluster.driver.node.lag_s,
         memory_bytes=lambda: int(psutil.Process().memory_info().rss),
@@ -324,6 +339,9 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     applications, unmanaged = service.applications, service.unmanaged_workers
     run(PeriodicTask(applications.learn, period_s=LEARN_S, what="fetching application settings"))
     run(PeriodicTask(unmanaged.refresh, period_s=UNMANAGED_S, what="looking for unmanaged workers"))
+    if base.settings.watch:
+        step = service.watching.step
+        run(PeriodicTask(step, period_s=watching.PERIOD_S, is_due=True, what="watching workers"))
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))

@@ -25,6 +25,7 @@ import { toast } from "../../toast.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { adderForm, changeConsumer } from "../../instances/consumers.js";
+import { watchedWorkers } from "../instances/watched.js";
 
 const LOOK_MS = 5_000;
 
@@ -105,6 +106,10 @@ class QueueScreen {
     this.#drawFigures(this.context.live.queueUsage(this.app, this.name));
   }
 
+  get isWatched() {
+    return this.app === this.context.session.watches;
+  }
+
   get isPaused() {
     return Boolean(this.context.live.apps.get(this.app)?.paused_queues?.includes(this.name));
   }
@@ -125,8 +130,19 @@ class QueueScreen {
   }
 
   async #setPause(verb) {
-    await this.context.api.post(`${this.path}${verb}/`);
+    const { api } = this.context;
+    await api.post(`${this.path}${verb}/`);
     toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`);
+    const others = verb === "pause" ? await api.get(api.path("cluster", "unmanaged-workers")).catch(() => []) : [];
+    const nodes = others.filter((each) => this.#isConsumer(each)).map((each) => each.node);
+    if (nodes.length) {
+      const detail = "A pause reaches only workers that Cyme started.";
+      toast(`The pause does not reach ${nodes.join(", ")}`, { kind: "info", detail });
+    }
+  }
+
+  #isConsumer(worker) {
+    return worker.apps.includes(this.app) && worker.queues.includes(this.name);
   }
 
   #drawGone() {
@@ -155,6 +171,11 @@ class QueueScreen {
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.stepper = workerStepper(context, row, { isTimed: true });
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
+    const ofManaged = [
+      button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guard }),
+      button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
+      this.pause,
+    ];
     this.panels = {
       paused: h("div", { class: "trouble" }),
       trouble: h("div", { class: "trouble" }),
@@ -170,9 +191,7 @@ class QueueScreen {
         lead: h("span", {}, "A queue of ", link(this.app, context.href("apps", this.app))),
         actions: [
           button("Why is it stuck?", { icon: "search", run: () => this.#diagnose() }),
-          button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guard }),
-          button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
-          this.pause,
+          ...(this.isWatched ? [] : ofManaged),
           button("Purge", {
             icon: "drain",
             run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(),
@@ -194,15 +213,18 @@ class QueueScreen {
       this.panels.paused,
       this.panels.trouble,
       this.panels.diagnosis,
-      detailGrid(
-        [
-          panel(
-            { title: "Consumers", note: "Instances that consume from this queue.", actions: [this.stepper] },
-            this.panels.consumers,
+      // The record of a watched queue has neither instances nor the queue's real declaration.
+      this.isWatched
+        ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node
+        : detailGrid(
+            [
+              panel(
+                { title: "Consumers", note: "Instances that consume from this queue.", actions: [this.stepper] },
+                this.panels.consumers,
+              ),
+            ],
+            [panel({ title: "Declaration" }, this.panels.declaration)],
           ),
-        ],
-        [panel({ title: "Declaration" }, this.panels.declaration)],
-      ),
     );
   }
 
@@ -237,7 +259,7 @@ class QueueScreen {
         notice({
           kind: "warn",
           title: "Tasks are waiting, and the queue has no consumer",
-          body: "Add a consumer below, or start one that is stopped.",
+          body: this.isWatched ? "Start a worker for it." : "Add a consumer below, or start one that is stopped.",
           actions: [button("Why?", { small: true, run: () => this.#diagnose() })],
         })
       );
