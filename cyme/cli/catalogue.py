@@ -36,6 +36,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "limit": Entry("Limit a task over all workers: at a time, in a period, per tenant."),
     },
     "Run": {
+        "dev": Entry("Run the project in this directory, and reload it at each save."),
         "start": Entry("Start instances.", "run"),
         "stop": Entry("Stop instances; they stay stopped until they are started.", "run"),
         "restart": Entry("Restart the workers of instances, gracefully.", "run"),

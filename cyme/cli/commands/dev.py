@@ -1,0 +1,50 @@
+"""``cyme dev``: runs the Celery application of the current directory, for development."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import click
+
+from cyme.cli.exits import BadUsage
+from cyme.cli.options import command, option
+from cyme.cli.session import Session
+
+
+@command(
+    "dev",
+    """Run the Celery application of the current directory until Ctrl-C: a worker on all its queues,
+its periodic tasks, and the page.
+
+The command finds the application and its interpreter, and needs no branch. It starts an embedded
+broker if the application names none. It prints a line for each task, and reloads the worker when
+you save a file.""",
+    """
+    cyme dev
+    cyme dev -A shop.celery --port 9000
+    cyme dev --debug                            so that breakpoint() works in a task
+    """,
+)
+@option("-A, --celery-app NAME", "The application, as for Celery.  [default: the project's]")
+@option("--python FILE", "The interpreter.  [default: the active environment, or .venv]")
+@option(
+    "--port N",
+    "The port of the page; 0 picks any.  [default: the first free one from 8800]",
+    type=click.IntRange(0, 65535),
+)
+@option("-Q, --queues NAMES", "Further queues to consume from, with commas.", multiple=True)
+@option("--debug", "Run one task at a time, with this terminal as its input and output.")
+def dev(
+    session: Session,
+    celery_app: str | None,
+    python: str | None,
+    port: int | None,
+    queues: Sequence[str],
+    debug: bool,
+) -> None:
+    from cyme.cli.dev.foreground import run_dev  # noqa: PLC0415 - the help needs none of it
+
+    if session.given.app is not None:
+        raise BadUsage("-a names an app of a branch. Name the Celery application with -A.")
+    names = [name for each in ",".join(queues).split(",") if (name := each.strip())]
+    run_dev(session, celery_app=celery_app, python=python, port=port, queues=names, debug=debug)

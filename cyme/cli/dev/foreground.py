@@ -1,0 +1,127 @@
+"""The life of ``cyme dev`` in a terminal: its banner, its signals and its end."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import termios
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from cyme.branch import registry
+from cyme.cli import environment
+from cyme.cli.dev.branch import STOP_S, DevBranch
+from cyme.cli.dev.loop import INSTANCE, DevLoop
+from cyme.cli.dev.project import find_application, find_python
+from cyme.cli.dev.saves import Saves
+from cyme.cli.dev.transcript import Transcript
+from cyme.cli.exits import BadUsage
+from cyme.cli.session import Session
+from cyme.client.client import Client
+
+_ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+#: A stop that takes longer than this many seconds probably waits for a task.
+_QUICK_STOP_S: Final = 3.0
+
+
+def run_dev(
+    session: Session,
+    *,
+    celery_app: str | None,
+    python: str | None,
+    port: int | None,
+    queues: Sequence[str],
+    debug: bool,
+) -> None:
+    """Run the project in the current directory until a signal ends the command."""
+    environ, project = environment.whole(), Path.cwd()
+    terminal = _terminal() if debug else None
+    saves = Saves(project)
+    saves.look()
+    found = find_application(project, celery_app, environ)
+    python, why = find_python(project, python, environ)
+    branch = DevBranch(project, _state_dir(session), {**environ, **found.env})
+    transcript = Transcript(session, branch.directory / "workers" / INSTANCE / "worker.log")
+    with ExitStack() as stack:
+        stack.enter_context(branch.reserved())
+        stack.enter_context(_signals_interrupting())
+        if terminal:
+            stack.enter_context(_modes_restored())
+        stack.callback(_stop, branch, transcript, is_patient=not debug)
+        transcript.fact("application", f"{found.celery_app} (from {found.origin})")
+        transcript.fact("python", f"{python} ({why})")
+        branch.renew_file(terminal)
+        running = branch.start(port)
+        transcript.fact("page", f"{running.url}/admin/")
+        client = stack.enter_context(Client(str(running.url), token=running.token))
+        DevLoop(
+            calls=client.calls,
+            branch=branch,
+            transcript=transcript,
+            saves=saves,
+            found=found,
+            python=python,
+            queues=queues,
+            terminal=terminal,
+            shows_password=environment.is_terminal(sys.stdout),
+        ).run()
+
+
+def _terminal() -> str:
+    if not environment.is_terminal(sys.stdin):
+        raise BadUsage("--debug needs a terminal as standard input.")
+    return os.ttyname(sys.stdin.fileno())
+
+
+def _state_dir(session: Session) -> Path:
+    given = session.given.state_dir
+    state = Path(given).absolute() if given else registry.state_dir(environment.whole())
+    if state is None:
+        raise BadUsage("This user has no home directory. Name a directory with --state-dir.")
+    return state
+
+
+def _stop(branch: DevBranch, transcript: Transcript, *, is_patient: bool) -> None:
+    """Stop everything. Another signal ends the wait for tasks, and not the clearing up."""
+    signals: list[int] = []
+    for number in _ENDING:
+        signal.signal(number, lambda received, _frame: signals.append(received))
+    explain_at = [time.monotonic() + _QUICK_STOP_S]
+
+    def may_wait() -> bool:
+        with suppress(OSError):  # the terminal may be closed
+            transcript.follow()
+            if explain_at and time.monotonic() > explain_at[0]:
+                explain_at.clear()
+                transcript.note(f"Running tasks have {STOP_S:g} s to finish. Ctrl-C ends them now.")
+        return is_patient and not signals
+
+    branch.stop(may_wait)
+
+
+@contextmanager
+def _signals_interrupting() -> Iterator[None]:
+    before = {number: signal.getsignal(number) for number in _ENDING}
+    for number, handler in before.items():
+        if number != signal.SIGHUP or handler is not signal.SIG_IGN:  # nohup ignores it
+            signal.signal(number, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+@contextmanager
+def _modes_restored() -> Iterator[None]:
+    """Restore the terminal, whose echo a killed debugger leaves off."""
+    modes = termios.tcgetattr(sys.stdin)
+    try:
+        yield
+    finally:
+        with suppress(termios.error):
+            termios.tcsetattr(sys.stdin, termios.TCSANOW, modes)

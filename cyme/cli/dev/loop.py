@@ -1,0 +1,266 @@
+"""Keeps one worker running on the saved code of a project.
+
+Laws:
+
+* A save stops the worker at once, so no task begins on old code. Tasks wait in their queues while
+  the code does not load.
+* The old worker ends while the branch loads the new code, because each takes about a second.
+* A save interrupts every wait, and the worker's lines appear during every wait.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent import futures
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote
+
+from cyme.cli.dev.branch import DevBranch
+from cyme.cli.dev.project import Found
+from cyme.cli.dev.saves import Saves
+from cyme.cli.dev.transcript import Transcript
+from cyme.cli.exits import error_text
+from cyme.cli.text.paint import Paint
+from cyme.client.calls import Calls
+from cyme.client.errors import ClientError, ConnectionFailed
+from cyme.client.messages import path_of
+from cyme.models.command_lines import app_name, free_name
+from cyme.models.names import RESERVED_APP_NAMES
+from cyme.store.files import replace_file
+from cyme.text.urls import with_password
+from cyme.worker_protocol.dev import MODULE
+
+INSTANCE: Final = "dev"
+
+TICK_S: Final = 0.05
+#: The command asks for the worker's state this often while it starts, and afterwards, in seconds.
+STARTING_POLL_S: Final = 0.1
+RUNNING_POLL_S: Final = 1.0
+#: The command explains a wait for the worker that takes longer than this, in seconds.
+PATIENCE_S: Final = 3.0
+#: The time for an interrupted request to end, in seconds.
+INTERRUPTED_S: Final = 20.0
+
+#: The pool grows to this size unless the application sets one. A task may wait for another.
+PROCESSES_MAX: Final = 4
+
+_STILL_LOADING: Final = "is still loading"
+_FULL_OUTPUT: Final = re.compile(r" Cyme loaded .* The full output is in (.*)", re.DOTALL)
+_OUTPUT_LINES_MAX: Final = 100
+
+
+class _Saved(Exception):
+    """A file was saved; the message names it."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class DevLoop:
+    """Runs the worker of an application.
+
+    Attributes:
+        queues: Queues to consume from besides those of the application.
+        terminal: The path of the terminal in which tasks run; None without ``--debug``.
+        shows_password: Whether the output goes to a person, and not into a log.
+    """
+
+    calls: Calls
+    branch: DevBranch
+    transcript: Transcript
+    saves: Saves
+    found: Found
+    python: str
+    queues: Sequence[str]
+    terminal: str | None
+    shows_password: bool
+
+    _facts: dict[str, str] = field(default_factory=dict)
+    _request: futures.Future[Any] | None = None
+    _has_instance: bool = False
+    _is_expected: bool = False  # whether a worker should run
+    _is_running: bool = False
+    _pid: int | None = None  # of the latest worker that ran
+    _reason: str = ""
+    _began: float = 0.0
+    _poll_at: float = 0.0
+
+    @property
+    def app(self) -> str:
+        return free_name(app_name(self.found.celery_app), RESERVED_APP_NAMES)
+
+    def run(self) -> None:
+        """Run until an exception ends it, such as ``KeyboardInterrupt``."""
+        self._began = time.monotonic()
+        parameters = {
+            "celery_app": self.found.celery_app,
+            "workdir": str(self.found.workdir),
+            "python": self.python,
+            "show_arguments": True,
+            "arguments": f"--include={MODULE} --without-mingle -E",
+            # A debugger needs the terminal for itself, and the main thread.
+            **({"pool": "solo", "max_concurrency": 1} if self.terminal else {}),
+        }
+        self.calls.ask("PUT", path_of(self.app), members=parameters)
+        while True:
+            try:
+                self._start()
+                self._wait_until(lambda: False)
+            except _Saved as saved:
+                self.transcript.note(f"{saved} changed; reloading")
+                self._stop()
+
+    def _stop(self) -> None:
+        self._began, self._is_expected, self._is_running = time.monotonic(), False, False
+        if self._request is not None and not self._request.done():
+            self.branch.end_load()
+            futures.wait([self._request], INTERRUPTED_S)
+        if self._has_instance:
+            self._put_instance({"is_enabled": False})
+        self.branch.renew_file(self.terminal)
+
+    def _start(self) -> None:
+        application = self._load()
+        if application["error"]:
+            self._show_failure(application["error"])
+            return
+        settings = {each["name"]: each for each in application["settings"]}
+        self._show_broker(settings["broker_url"])
+        is_first = not self._has_instance
+        own = [each["name"] for each in application["queues"]]
+        try:
+            self._consume(own, [*self.found.queues, *self.queues], _limits(settings))
+        except ConnectionFailed:
+            raise
+        except ClientError as exc:
+            self.transcript.note(f"The worker cannot start: {error_text(exc)}", Paint.BAD)
+            return
+        self._is_expected = True
+        # This loads the application once more. After a save, the new worker goes first.
+        if not is_first or self._send_schedules(own):
+            self._wait_until(lambda: self._is_running)
+            if error := self._send_schedules(own):
+                self.transcript.note(f"Periodic tasks are not sent: {error}", Paint.BUSY)
+
+    def _load(self) -> Mapping[str, Any]:
+        """Return the application's settings. The branch ends a load that takes too long."""
+        while True:
+            application: Mapping[str, Any] = self._ask("GET", self.app, "application")
+            if _STILL_LOADING not in application["error"]:
+                return application
+            self.transcript.note("The application is still loading.", Paint.BUSY)
+
+    def _consume(
+        self, own: Sequence[str], others: Sequence[str], limits: Mapping[str, int | None]
+    ) -> None:
+        """Run the worker on the application's own queues and on others."""
+        queues = list(dict.fromkeys([*own, *others]))
+        for name in queues[len(own) :]:
+            self.calls.ask("PUT", path_of(self.app, "queues", name))
+        self._put_instance({"is_enabled": True, "queues": queues, **limits})
+        self._has_instance = True
+        self._show("queues", ", ".join(queues))
+
+    def _send_schedules(self, own: Sequence[str]) -> str:
+        """Let the branch send the entries of beat; return why it cannot, or nothing."""
+        try:
+            taken = self._ask("POST", self.app, "schedules", "take-over")
+            schedules = self._ask("GET", "cluster", "schedules", runs=False)
+            known = [*own, *self.found.queues, *self.queues]
+            named = {each["queue"] for each in schedules if each["queue"]}
+            if more := sorted(named.difference(known)):
+                self.queues = [*self.queues, *more]
+                self._consume(own, [*self.found.queues, *self.queues], {})
+        except ClientError as exc:
+            return error_text(exc)
+        if schedules or "schedules" in self._facts:
+            self._show("schedules", ", ".join(each["name"] for each in schedules) or "none")
+        for each in taken:
+            if each["done"] == "refused":
+                self.transcript.note(f"{each['entry']} is not sent: {each['why']}", Paint.BUSY)
+        return ""
+
+    def _put_instance(self, parameters: Mapping[str, object]) -> None:
+        self.calls.ask("PUT", path_of(self.app, "instances", INSTANCE), members=parameters)
+
+    # --- waiting ----------------------------------------------------------------------------------
+
+    def _ask(self, method: str, *segments: str, **query: object) -> Any:
+        """Make a request that may wait for a load of the application."""
+        request: futures.Future[Any] = futures.Future()
+
+        def ask() -> None:
+            try:
+                request.set_result(self.calls.value(method, path_of(*segments), query=query))
+            except Exception as exc:  # noqa: BLE001 - the top of a thread
+                request.set_exception(exc)
+
+        self._request = request
+        threading.Thread(target=ask, daemon=True).start()
+        self._wait_until(request.done)
+        return request.result()
+
+    def _wait_until(self, is_over: Callable[[], bool]) -> None:
+        while not is_over():
+            self.branch.check()
+            if self._is_expected and time.monotonic() >= self._poll_at:
+                self._observe()
+            self.transcript.follow()
+            if saved := self.saves.look():
+                raise _Saved(saved)
+            time.sleep(TICK_S)
+
+    def _observe(self) -> None:
+        """Report that the worker runs, or why it does not."""
+        worker = self.calls.value("GET", path_of(self.app, "instances", INSTANCE))
+        now, state = time.monotonic(), worker["state"]
+        pid = next(iter(worker["pids"]), None)
+        if state == "running" and (pid != self._pid or self._reason):
+            took = "again" if self._is_running else f"after {now - self._began:.1f} s"
+            self.transcript.note(f"The worker is ready {took}.")
+            self._pid, self._is_running, self._reason = pid, True, ""
+        elif state not in {"running", "starting"} and now - self._began > PATIENCE_S:
+            if worker["reason"] != self._reason:
+                self.transcript.note(f"The worker is {state}: {worker['reason']}", Paint.BUSY)
+            self._reason = worker["reason"]
+        is_starting = not self._is_running and not self._reason
+        self._poll_at = now + (STARTING_POLL_S if is_starting else RUNNING_POLL_S)
+
+    # --- output -----------------------------------------------------------------------------------
+
+    def _show(self, label: str, text: str) -> bool:
+        """Write a line of the banner if it is new, and return whether it is."""
+        is_new, self._facts[label] = self._facts.get(label) != text, text
+        if is_new:
+            self.transcript.fact(label, text)
+        return is_new
+
+    def _show_broker(self, setting: Mapping[str, str]) -> None:
+        if setting["origin"] != "default":
+            self._show("broker", f"{setting['value']} (the application's)")
+        elif self._show("broker", "embedded. Set it in the terminal of your web process:"):
+            broker = self.calls.value("GET", path_of(self.app))["broker"]
+            url = with_password(broker["url"], quote(broker["password"] or "", safe=""))
+            line, file = f"export CELERY_BROKER_URL={url}", self.branch.home / "broker.env"
+            replace_file(file, f"{line}\n")
+            self.transcript.fact("", line if self.shows_password else f". {shlex.quote(str(file))}")
+
+    def _show_failure(self, error: str) -> None:
+        if output := _FULL_OUTPUT.search(error):
+            with suppress(OSError):
+                lines = Path(output[1]).read_text(errors="replace").splitlines()
+                self.transcript.show(lines[-_OUTPUT_LINES_MAX:])
+        error = _FULL_OUTPUT.sub("", error).replace("set the parameter python", "set --python")
+        self.transcript.note(f"The application does not load: {error}", Paint.BAD)
+        self.transcript.note("Tasks wait in their queues. Save a file to try again.")
+
+
+def _limits(settings: Mapping[str, Mapping[str, str]]) -> Mapping[str, int | None]:
+    is_free = settings["worker_concurrency"]["origin"] == "default"
+    grows = is_free and settings["worker_pool"]["value"] != "solo"
+    return {"max_concurrency": PROCESSES_MAX if grows else None}

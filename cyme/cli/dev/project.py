@@ -1,0 +1,251 @@
+"""Finds the Celery application and the interpreter of a project. It runs none of its code."""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import shutil
+import sys
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+from cyme.cli.dev.saves import files_in
+from cyme.cli.exits import BadUsage
+from cyme.importing.files import services_in
+from cyme.importing.services import UNKNOWN, Sources, Unreadable, absolute
+from cyme.importing.workers import processes_of
+from cyme.models.command_lines import app_name
+
+#: An application's module is at most this many directories below the project's.
+DEPTH_MAX: Final = 3
+
+_SETTINGS: Final = "DJANGO_SETTINGS_MODULE"
+_SETTINGS_DEFAULT: Final = re.compile(rf"""{_SETTINGS}["']\]?\s*[,=]\s*["']([\w.]+)["']""")
+_PROCESS_FILES: Final = (
+    *("Procfile.dev", "Procfile"),
+    *("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"),
+)
+_NOT_THE_APPLICATION: Final = re.compile(r"tests?|docs?|examples?|migrations|test_.*|conftest\.py")
+#: Calls that return an application: the class, its subclasses, and the usual names of factories.
+_MAKER: Final = re.compile(
+    r"\w*Celery(App)?|(make|create|init|get|build)_celery(_app)?|celery_init_app"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Found:
+    """An application, and where it was found."""
+
+    celery_app: str
+    origin: str
+    workdir: Path
+    env: Mapping[str, str] = field(default_factory=dict, repr=False)
+    queues: Sequence[str] = ()
+
+
+def find_application(directory: Path, named: str | None, environ: Mapping[str, str]) -> Found:
+    """Return the application that ``-A`` names, or else the project's only one.
+
+    Raises:
+        BadUsage: The project has none, or several.
+    """
+    started = _in_process_files(directory, environ)
+    if named is None:
+        found = _only(started or _in_modules(directory, environ), directory)
+    else:
+        same = (each for each in started if each.celery_app == named)
+        given = next(same, None) or _located(named, directory, environ)
+        found = replace(given, origin="-A")
+    settings = _settings_of(found.workdir)
+    if settings and _SETTINGS not in {**environ, **found.env} and not _sets_settings(found):
+        return replace(found, env={**found.env, _SETTINGS: settings})
+    return found
+
+
+def find_python(directory: Path, named: str | None, environ: Mapping[str, str]) -> tuple[str, str]:
+    """Return the path of the interpreter, and why it is that one."""
+    if named is not None:
+        path = shutil.which(named, path=environ.get("PATH"))
+        if path is None:
+            raise BadUsage(f"--python: {named} is not a program.")
+        return absolute(path), "--python"
+    places = (
+        (environ.get("VIRTUAL_ENV"), "the active environment"),
+        *((directory / name, "the project's environment") for name in (".venv", "venv", "env")),
+        # Many shells activate conda's base environment, whatever the project uses.
+        (environ.get("CONDA_PREFIX"), "the active environment"),
+    )
+    for place, why in places:
+        if place and os.access(python := absolute("bin/python", place), os.X_OK):
+            return python, why
+    return sys.executable, "that of Cyme; no environment is active"
+
+
+def _only(found: Sequence[Found], directory: Path) -> Found:
+    if not found:
+        raise BadUsage(
+            f"Cyme finds no Celery application in {directory}. Change to the project's directory, "
+            "or name the application as for Celery: cyme dev -A shop"
+        )
+    if len(found) > 1:
+        choices = "; ".join(f"-A {each.celery_app} ({each.origin})" for each in found)
+        raise BadUsage(f"The project has {len(found)} Celery applications. Choose one: {choices}")
+    return found[0]
+
+
+# --- Procfiles and compose files -----------------------------------------------------------------
+
+
+def _in_process_files(directory: Path, environ: Mapping[str, str]) -> list[Found]:
+    """Return the applications of the first file that starts any."""
+    for name in _PROCESS_FILES:
+        found: dict[tuple[str, Path], Found] = {}
+        for each in _started_by(directory / name, environ):
+            key = app_name(each.celery_app), each.workdir  # beat often has another spelling
+            first = found.get(key, each)
+            found[key] = replace(first, queues=[*dict.fromkeys([*first.queues, *each.queues])])
+        if found:
+            return list(found.values())
+    return []
+
+
+def _started_by(path: Path, environ: Mapping[str, str]) -> Iterator[Found]:
+    sources = Sources(environ)
+    try:
+        services = services_in([path], sources) if path.is_file() else []
+    except Unreadable:  # the modules may still show the application
+        return
+    for service in services:
+        try:
+            processes = processes_of(service, sources, {})
+        except Unreadable:
+            continue
+        for parameters in (each.parameters for each in processes):
+            workdir = Path(parameters.get("workdir") or path.parent)
+            # The variables of a container name hosts and paths that exist only there.
+            env = parameters.get("env", {}) if service.mounts is None else {}
+            if not UNKNOWN.search(parameters["celery_app"]):
+                yield Found(
+                    celery_app=parameters["celery_app"],
+                    origin=path.name,
+                    workdir=workdir if workdir.is_dir() else path.parent,
+                    env={
+                        name: value
+                        for name, value in env.items()
+                        if name not in environ and not UNKNOWN.search(value)
+                    },
+                    queues=parameters.get("queues", ()),
+                )
+
+
+# --- modules -------------------------------------------------------------------------------------
+
+
+def _in_modules(directory: Path, environ: Mapping[str, str]) -> list[Found]:
+    found = []
+    for path in sorted(map(Path, files_in(directory, DEPTH_MAX))):
+        relative = path.relative_to(directory)
+        if path.suffix != ".py" or any(map(_NOT_THE_APPLICATION.fullmatch, relative.parts)):
+            continue
+        root = _import_root(path, directory)
+        module = ".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")
+        found += [
+            _below(root, f"{module}:{variable}", str(relative), directory, environ)
+            for variable in _applications_in(path)
+        ]
+    # Django's own application is in the package of its settings.
+    usual = [
+        each
+        for each in found
+        if app_name(each.celery_app) == _settings_of(each.workdir).partition(".")[0]
+    ]
+    return usual or found
+
+
+def _located(named: str, directory: Path, environ: Mapping[str, str]) -> Found:
+    """Return an application by its name, which may be that of a module in ``src``."""
+    top = re.split("[.:]", named)[0]
+    roots = (directory, directory / "src")
+    with_it = (each for each in roots if (each / top).is_dir() or (each / f"{top}.py").is_file())
+    return _below(next(with_it, directory), named, "", directory, environ)
+
+
+def _below(
+    root: Path, celery_app: str, origin: str, directory: Path, environ: Mapping[str, str]
+) -> Found:
+    if root == directory or (root / "manage.py").is_file():
+        return Found(celery_app=celery_app, origin=origin, workdir=root)
+    path = os.pathsep.join(filter(None, (str(root), environ.get("PYTHONPATH"))))
+    return Found(celery_app=celery_app, origin=origin, workdir=directory, env={"PYTHONPATH": path})
+
+
+def _import_root(path: Path, directory: Path) -> Path:
+    """Return the directory from which a module is imported."""
+    inner = [each for each in path.parents if directory in each.parents]
+    roots = (
+        each
+        for each in inner
+        if not (each / "__init__.py").exists()
+        and (each.name == "src" or (each / "manage.py").is_file() or not each.name.isidentifier())
+    )
+    if (root := next(roots, None)) is not None:
+        return root
+    packages = [each for each in inner if (each / "__init__.py").exists()]
+    return packages[-1].parent if packages else directory
+
+
+def _applications_in(path: Path) -> list[str]:
+    """Return the global variables of a module that get a Celery application."""
+    source = _text(path)
+    if "elery" not in source:
+        return []
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            statements = ast.parse(source).body
+    except (SyntaxError, ValueError, RecursionError):
+        # The user needs to see that error, so the module has to be found.
+        return re.findall(r"(?m)^(\w+) *= *Celery\(", source)[:1]
+    names = [
+        target.id
+        for each in statements
+        if isinstance(each, ast.Assign | ast.AnnAssign) and _is_application(each.value)
+        for target in (each.targets[:1] if isinstance(each, ast.Assign) else [each.target])
+        if isinstance(target, ast.Name)
+    ]
+    return list(dict.fromkeys(names))
+
+
+def _is_application(value: ast.expr | None) -> bool:
+    match value:
+        case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)):
+            return _MAKER.fullmatch(name) is not None
+        case ast.Subscript(value=ast.Attribute(attr="extensions"), slice=ast.Constant("celery")):
+            return True  # as in Flask's documentation
+    return False
+
+
+# --- Django --------------------------------------------------------------------------------------
+
+
+def _settings_of(workdir: Path) -> str:
+    """Return the module of settings that ``manage.py`` names; empty if there is none."""
+    named = _SETTINGS_DEFAULT.search(_text(workdir / "manage.py"))
+    return named[1] if named else ""
+
+
+def _sets_settings(found: Found) -> bool:
+    """Return whether the application chooses its settings, as it then does under Celery."""
+    module = found.workdir.joinpath(*found.celery_app.partition(":")[0].split("."))
+    files = (Path(f"{module}.py"), module / "__init__.py", module / "celery.py")
+    return any(_SETTINGS_DEFAULT.search(_text(each)) for each in files)
+
+
+def _text(path: Path) -> str:
+    try:
+        return Sources({}).text(path)
+    except Unreadable:
+        return ""

@@ -1,0 +1,91 @@
+"""The module that ``cyme dev`` includes in its worker.
+
+It writes one line for each task into the worker's log. Celery's own lines would not do, because an
+application may format them in any way or send them elsewhere.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from celery import signals
+from celery.utils.saferepr import saferepr
+
+from cyme.worker_protocol.dev import FILE_VARIABLE, WRITER
+
+ARGUMENTS_CHARS_MAX = 120
+RESULT_CHARS_MAX = 120
+
+#: The task's line replaces what these loggers report at the level INFO.
+_CHATTY = ("celery.app.trace", "celery.worker", "celery.pool")
+
+_began: dict[str, float] = {}
+
+
+def read_file() -> dict[str, Any]:
+    """Return the content of the command's file; nothing outside of ``cyme dev``."""
+    path = os.environ.get(FILE_VARIABLE)
+    return dict(json.loads(Path(path).read_bytes())) if path else {}
+
+
+def on_worker_init(sender: Any, **_: object) -> None:
+    sender.quiet = True  # the command prints its own banner
+    for name in _CHATTY:
+        logging.getLogger(name).setLevel(logging.WARNING)
+    if terminal := read_file().get("terminal"):
+        sender.redirect_stdouts = False  # a debugger's prompt must not go to the log
+        descriptor, targets = os.open(terminal, os.O_RDWR | os.O_NOCTTY), [0, 1, 2]
+    else:
+        # The branch copies direct output to the log only every few seconds.
+        descriptor, targets = _open_log(), [1, 2]
+    for target in targets:
+        os.dup2(descriptor, target)
+    os.close(descriptor)
+    sys.__stdout__.reconfigure(line_buffering=True)  # type: ignore[union-attr]
+
+
+def on_prerun(task_id: str, **_: object) -> None:
+    _began[task_id] = time.monotonic()
+
+
+def on_postrun(task_id: str, task: Any, retval: object, state: str | None, **_: object) -> None:
+    now = time.monotonic()
+    took_s = now - _began.pop(task_id, now)
+    result = "" if retval is None else f": {saferepr(retval, RESULT_CHARS_MAX)}"
+    call = f"{task.name}({_arguments(task.request)})"
+    text = " ".join(f"{state or 'ENDED'} {call} in {took_s:.3f} s{result}".splitlines())
+    line = f"[{time.strftime('%Y-%m-%d %H:%M:%S')},000: INFO/{WRITER}] {text}\n"
+    with os.fdopen(_open_log(), "wb") as log:
+        log.write(line.encode(errors="replace"))
+
+
+def _arguments(request: Any) -> str:
+    """Return the arguments as the sender describes them, because it may hide secrets there."""
+    args = str(request.get("argsrepr") or saferepr(request.args or ()))
+    kwargs = str(request.get("kwargsrepr") or saferepr(request.kwargs or {}))
+    if args[:1] + args[-1:] in ("()", "[]"):
+        args = args[1:-1].rstrip(",")
+    text = ", ".join(each for each in (args, "" if kwargs == "{}" else f"**{kwargs}") if each)
+    return text if len(text) <= ARGUMENTS_CHARS_MAX else f"{text[:ARGUMENTS_CHARS_MAX]}..."
+
+
+def _open_log() -> int:
+    path = Path(os.environ["CYME_WORKER"], "worker.log")
+    return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+
+
+# The branch loads an application again only after a change of a file that the load has read. The
+# command changes this file at each save, so that new modules count too.
+read_file()
+
+# The sender imports this module too, and may run tasks eagerly.
+if "CYME_WORKER" in os.environ:
+    signals.worker_init.connect(on_worker_init)
+    signals.task_prerun.connect(on_prerun)
+    signals.task_postrun.connect(on_postrun)

@@ -1,0 +1,101 @@
+"""``cyme dev`` finds a project's application and interpreter."""
+
+import sys
+
+import pytest
+
+from cyme.cli.dev.project import find_application, find_python
+from cyme.cli.exits import BadUsage, Exit
+from tests.cli.dev.projects import write
+
+APP = "app = Celery('shop')\n"
+MANAGE = "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n"
+PACKAGE = {"shop/__init__.py": "", "shop/celery.py": APP}
+COMPOSE = """\
+services:
+  worker:
+    build: .
+    command: celery -A shop worker -Q mails
+    environment: {CELERY_BROKER_URL: "redis://redis:6379"}
+"""
+
+
+@pytest.mark.parametrize(
+    ("files", "name"),
+    [
+        (PACKAGE, "shop.celery:app"),
+        ({"tasks.py": "queue: Celery = celery.Celery()"}, "tasks:queue"),
+        ({"shop/__init__.py": APP}, "shop:app"),
+        ({"shop/worker.py": APP}, "shop.worker:app"),
+        ({"web.py": "app = Flask('web')\njobs = celery_init_app(app)"}, "web:jobs"),
+        ({"make.py": "jobs = create_app().extensions['celery']"}, "make:jobs"),
+        ({"tasks.py": APP + "def broken(:\n"}, "tasks:app"),
+        ({**PACKAGE, "tests/app.py": APP, "e/pyvenv.cfg": "", "e/app.py": APP}, "shop.celery:app"),
+        ({**PACKAGE, "manage.py": MANAGE, "script.py": APP}, "shop.celery:app"),
+        ({**PACKAGE, "Procfile": "w: celery -A other worker\nb: celery -A other.x beat"}, "other"),
+        ({**PACKAGE, "Procfile": "web: gunicorn shop", "compose.yml": "]["}, "shop.celery:app"),
+    ],
+)
+def test_the_application_is_found(tmp_path, files, name):
+    found = find_application(write(tmp_path, files), None, {})
+    assert (found.celery_app, found.workdir) == (name, tmp_path)
+
+
+def test_several_applications_are_listed_and_one_can_be_named(tmp_path):
+    write(tmp_path, {**PACKAGE, "jobs.py": APP})
+    with pytest.raises(BadUsage, match=r"-A jobs:app \(jobs.py\); -A shop.celery:app"):
+        find_application(tmp_path, None, {})
+    assert find_application(tmp_path, "jobs", {}).celery_app == "jobs"
+
+
+@pytest.mark.parametrize("named", [None, "shop"])
+def test_a_package_in_src_is_imported_from_there(tmp_path, named):
+    found = find_application(write(tmp_path / "src", PACKAGE).parent, named, {})
+    assert (found.workdir, found.env) == (tmp_path, {"PYTHONPATH": str(tmp_path / "src")})
+
+
+def test_django_gets_the_settings_of_manage_py_unless_others_are_chosen(tmp_path):
+    backend = write(tmp_path / "backend", {**PACKAGE, "manage.py": MANAGE})
+    found = find_application(tmp_path, None, {})
+    assert (found.workdir, found.env) == (backend, {"DJANGO_SETTINGS_MODULE": "shop.settings"})
+    assert not find_application(tmp_path, None, {"DJANGO_SETTINGS_MODULE": "mine"}).env
+    write(backend, {"shop/celery.py": MANAGE + APP})
+    assert not find_application(tmp_path, None, {}).env
+
+
+def test_a_procfile_gives_queues_and_variables(tmp_path):
+    lines = "a: celery -A shop worker -Q mails\nb: celery -A shop worker -Q reports"
+    write(tmp_path, {"Procfile": lines, ".env": "COLOUR=red\nSIZE=1"})
+    found = find_application(tmp_path, None, {"SIZE": "2"})
+    assert (found.queues, found.env) == (["mails", "reports"], {"COLOUR": "red"})
+
+
+def test_the_variables_of_a_container_are_left_out(tmp_path):
+    found = find_application(write(tmp_path, {"compose.yaml": COMPOSE}), None, {})
+    assert (found.celery_app, found.queues, found.env) == ("shop", ["mails"], {})
+
+
+def test_the_active_environment_comes_first_and_conda_after_that_of_the_project(tmp_path):
+    def chosen(**environ):
+        return find_python(tmp_path, None, environ)[0]
+
+    assert chosen() == sys.executable
+    for name in ("active", ".venv", "conda"):
+        write(tmp_path, {f"{name}/bin/python": ""})
+        (tmp_path / name / "bin/python").chmod(0o755)
+    assert chosen(VIRTUAL_ENV=str(tmp_path / "active")) == f"{tmp_path}/active/bin/python"
+    assert chosen(CONDA_PREFIX=str(tmp_path / "conda")) == f"{tmp_path}/.venv/bin/python"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ((), "finds no Celery application"),
+        (("-A", "shop", "--python", "/no/python"), "/no/python is not a program"),
+        (("-a", "shop"), "with -A"),
+        (("--debug",), "needs a terminal"),
+    ],
+)
+def test_bad_input_starts_nothing(cli, tmp_path, monkeypatch, arguments, words):
+    monkeypatch.chdir(tmp_path)
+    assert words in cli("dev", *arguments, code=Exit.USAGE).err

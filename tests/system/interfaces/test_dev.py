@@ -1,0 +1,159 @@
+"""``cyme dev`` with a real branch, broker and worker."""
+
+import re
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+
+import psutil
+import pytest
+
+from tests.cli.dev.projects import write
+from tests.system.branches import clean_environment, lives
+from tests.system.command import Cyme
+from tests.system.terminal import Terminal, has_prompt
+from tests.waiting import eventually
+
+WAIT_S = 100.0
+pytestmark = pytest.mark.timeout(400)
+
+SHOP = """\
+import logging, subprocess, time
+from celery import Celery
+
+app = Celery("shop")
+app.conf.task_routes = {"shop.add": {"queue": "sums"}}
+
+@app.task
+def add(a, b):
+    logging.getLogger("shop").info("adding")
+    return a + b
+
+@app.task
+def late():
+    import lazy
+    return lazy.VALUE
+
+@app.task
+def hang():
+    subprocess.Popen(["sleep", "600"], start_new_session=True)
+    print("hanging")
+    time.sleep(600)
+
+@app.task
+def pause(word):
+    breakpoint()
+    return word
+"""
+BEAT = 'app.conf.beat_schedule = {"sum": {"task": "shop.add", "schedule": 1, "args": (2, 3)}}\n'
+
+
+class Dev:
+    """The command in a project, with its output in a file."""
+
+    def __init__(self, room):
+        self.room, self.project, self._read = room, room / "project", 0
+        self.state = ("--state-dir", str(room / "state"))
+        self.command = [sys.executable, "-m", "cyme.cli", "dev", "--port", "0", *self.state]
+        self.options = {"cwd": self.project, "env": clean_environment(room)}
+        self.options["env"] |= {"VIRTUAL_ENV": sys.prefix, "PYTHONDONTWRITEBYTECODE": "1"}
+
+    def start(self, files):
+        self.save(files)
+        with (self.room / "output").open("w") as output:
+            self.process = subprocess.Popen(
+                self.command, stdout=output, stderr=output, **self.options
+            )
+
+    def save(self, files):
+        write(self.project, files)
+
+    @property
+    def output(self):
+        return (self.room / "output").read_text()
+
+    def shows(self, pattern):
+        """Wait for a pattern after the previous one."""
+        try:
+            found = eventually(lambda: re.compile(pattern).search(self.output, self._read), WAIT_S)
+        except AssertionError:
+            pytest.fail(f"{pattern!r} is not in:\n{self.output}")
+        self._read = found.end()
+
+    def send(self, *words):
+        Cyme()(*self.state, "--timeout", str(WAIT_S), "send", "shop", *words)
+
+    def family(self):
+        return [each.pid for each in psutil.Process(self.process.pid).children(recursive=True)]
+
+    def interrupt(self):
+        family = self.family()
+        self.process.send_signal(signal.SIGINT)
+        assert self.process.wait(WAIT_S) == 130
+        eventually(lambda: not any(map(lives, family)))
+
+
+@pytest.fixture
+def dev(room):
+    made = Dev(room)
+    yield made
+    with suppress(AttributeError):
+        made.process.terminate()
+        made.process.wait(WAIT_S)
+
+
+def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
+    dev.start({"shop.py": SHOP + BEAT})
+    dev.shows(r"application +shop:app \(from shop.py\)")
+    dev.shows(r"info +adding\n(.*\n)*?.*SUCCESS +shop.add\(2, 3\) in [\d.]+ s: 5\n")
+    assert "redis://" not in dev.output  # a file is no place for the broker's password
+    dev.interrupt()
+    assert [each.name for each in dev.project.iterdir()] == ["shop.py"]
+
+
+@pytest.mark.rare
+def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
+    dev.start({"shop.py": SHOP + "import missing\n", "lazy.py": "VALUE = 'one'"})
+    dev.shows(r"import missing\n(.*\n)*.*does not load: ModuleNotFoundError")
+    dev.save({"missing.py": ""})
+    dev.shows("ready")
+    dev.send("shop.late")
+    dev.shows(r"shop.late\(\) .*'one'")
+    dev.save({"lazy.py": "VALUE = 1 / 0"})
+    dev.shows("lazy.py changed")
+    dev.send("shop.late")
+    dev.shows(r"VALUE = 1 / 0\n(.*\n)*.*FAILURE +shop.late")
+    dev.save({"missing.py": "import time; open('hangs', 'w'); time.sleep(600)"})
+    eventually((dev.project / "hangs").exists, WAIT_S)
+    dev.save({"missing.py": "", "shop.py": SHOP.replace("sums", "others") + BEAT})
+    dev.shows(r"queues .*others")
+    dev.shows(r"SUCCESS +shop.add")
+
+
+@pytest.mark.rare
+def test_a_second_command_is_refused_and_a_hanging_task_ends_with_the_first(dev):
+    dev.start({"shop.py": SHOP})
+    dev.shows("ready")
+    second = subprocess.run(
+        dev.command, capture_output=True, text=True, timeout=WAIT_S, check=False, **dev.options
+    )
+    assert "already runs in this project, with its page at http" in second.stderr
+    dev.send("shop.hang")
+    dev.shows("hanging")
+    dev.interrupt()
+
+
+@pytest.mark.rare
+def test_a_breakpoint_opens_the_debugger_in_the_terminal(dev):
+    dev.save({"shop.py": SHOP})
+    with Terminal(dev.room, columns=160, rows=50, variables={"VIRTUAL_ENV": sys.prefix}) as shell:
+        shell.type("cd project; cyme dev --debug --port 0", "Enter")
+        shell.wait_for("worker is ready", WAIT_S)
+        dev.send("shop.pause", "before")
+        shell.wait_for("(Pdb)")
+        shell.type("word = 'after'", "Enter")
+        shell.type("continue", "Enter")
+        shell.wait_for(re.compile(r"SUCCESS +shop.pause\('before'\) .*'after'"))
+        shell.type("", "C-c")
+        shell.wait_for(has_prompt)
