@@ -129,6 +129,9 @@ class DevBranch:
             lines = log.read_text(errors="replace").splitlines()[-_LOG_LINES:]
             raise CommandFailed(f"The branch has ended: {' '.join(lines)} (see {log})")
 
+    def log_of(self, instance: str) -> Path:
+        return self.directory / "workers" / instance / "worker.log"
+
     def end_load(self) -> None:
         """End a load of the application, which may hang in code that has changed since."""
         for each in self._marked():

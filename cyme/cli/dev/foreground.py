@@ -15,7 +15,7 @@ from typing import Final
 from cyme.branch import registry
 from cyme.cli import environment
 from cyme.cli.dev.branch import STOP_S, DevBranch
-from cyme.cli.dev.loop import INSTANCE, DevLoop
+from cyme.cli.dev.loop import DevLoop
 from cyme.cli.dev.project import find_application, find_python
 from cyme.cli.dev.saves import Saves
 from cyme.cli.dev.transcript import Transcript
@@ -24,6 +24,7 @@ from cyme.cli.session import Session
 from cyme.client.client import Client
 
 _ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+_WITHOUT_ROOT_WARNING: Final = "ignore:You're running the worker with superuser privileges"
 #: A stop that takes longer than this many seconds probably waits for a task.
 _QUICK_STOP_S: Final = 3.0
 
@@ -44,16 +45,22 @@ def run_dev(
     saves.look()
     found = find_application(project, celery_app, environ)
     python, why = find_python(project, python, environ)
-    branch = DevBranch(project, _state_dir(session), {**environ, **found.env})
-    transcript = Transcript(session, branch.directory / "workers" / INSTANCE / "worker.log")
+    variables, is_root = {**environ, **found.env}, os.geteuid() == 0
+    if is_root:  # the banner has this warning once, and Celery would repeat it at each save
+        filters = (variables.get("PYTHONWARNINGS"), _WITHOUT_ROOT_WARNING)
+        variables["PYTHONWARNINGS"] = ",".join(filter(None, filters))
+    branch, transcript = DevBranch(project, _state_dir(session), variables), Transcript(session)
     with ExitStack() as stack:
         stack.enter_context(branch.reserved())
+        stack.callback(transcript.close)
         stack.enter_context(_signals_interrupting())
         if terminal:
             stack.enter_context(_modes_restored())
         stack.callback(_stop, branch, transcript, is_patient=not debug)
         transcript.fact("application", f"{found.celery_app} (from {found.origin})")
         transcript.fact("python", f"{python} ({why})")
+        if is_root:
+            transcript.fact("mind", "tasks run as root, and every local user can send them")
         branch.renew_file(terminal)
         running = branch.start(port)
         transcript.fact("page", f"{running.url}/admin/")
@@ -97,7 +104,7 @@ def _stop(branch: DevBranch, transcript: Transcript, *, is_patient: bool) -> Non
             transcript.follow()
             if explain_at and time.monotonic() > explain_at[0]:
                 explain_at.clear()
-                transcript.note(f"Running tasks have {STOP_S:g} s to finish. Ctrl-C ends them now.")
+                transcript.note(f"The worker has {STOP_S:g} s to finish. Ctrl-C ends it now.")
         return is_patient and not signals
 
     branch.stop(may_wait)

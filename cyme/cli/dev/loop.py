@@ -2,9 +2,10 @@
 
 Laws:
 
-* A save stops the worker at once, so no task begins on old code. Tasks wait in their queues while
-  the code does not load.
-* The old worker ends while the branch loads the new code, because each takes about a second.
+* A save stops the worker before the new code is loaded, so old code does not run on unnoticed. Tasks
+  wait in their queues while the code does not load.
+* Celery needs over two seconds to end even an idle worker. So the next worker is a new instance and
+  does not wait for that, unless the app's restart order is ``stop-first``.
 * A save interrupts every wait, and the worker's lines appear during every wait.
 """
 
@@ -37,8 +38,6 @@ from cyme.store.files import replace_file
 from cyme.text.urls import with_password
 from cyme.worker_protocol.dev import MODULE
 
-INSTANCE: Final = "dev"
-
 TICK_S: Final = 0.05
 #: The command asks for the worker's state this often while it starts, and afterwards, in seconds.
 STARTING_POLL_S: Final = 0.1
@@ -51,6 +50,8 @@ INTERRUPTED_S: Final = 20.0
 #: The pool grows to this size unless the application sets one. A task may wait for another.
 PROCESSES_MAX: Final = 4
 
+#: Celery adds this periodic task by itself.
+_CLEANUP: Final = "celery.backend_cleanup"
 _STILL_LOADING: Final = "is still loading"
 _FULL_OUTPUT: Final = re.compile(r" Cyme loaded .* The full output is in (.*)", re.DOTALL)
 _OUTPUT_LINES_MAX: Final = 100
@@ -82,17 +83,23 @@ class DevLoop:
 
     _facts: dict[str, str] = field(default_factory=dict)
     _request: futures.Future[Any] | None = None
-    _has_instance: bool = False
+    _count: int = 0  # of instances so far
+    _exists: bool = False  # whether the latest of them does
     _is_expected: bool = False  # whether a worker should run
     _is_running: bool = False
     _pid: int | None = None  # of the latest worker that ran
     _reason: str = ""
     _began: float = 0.0
     _poll_at: float = 0.0
+    _explain_at: float = 0.0
 
     @property
     def app(self) -> str:
         return free_name(app_name(self.found.celery_app), RESERVED_APP_NAMES)
+
+    @property
+    def _instance(self) -> str:
+        return path_of(self.app, "instances", f"dev-{self._count}")
 
     def run(self) -> None:
         """Run until an exception ends it, such as ``KeyboardInterrupt``."""
@@ -120,7 +127,7 @@ class DevLoop:
         if self._request is not None and not self._request.done():
             self.branch.end_load()
             futures.wait([self._request], INTERRUPTED_S)
-        if self._has_instance:
+        if self._exists:
             self._put_instance({"is_enabled": False})
         self.branch.renew_file(self.terminal)
 
@@ -131,7 +138,9 @@ class DevLoop:
             return
         settings = {each["name"]: each for each in application["settings"]}
         self._show_broker(settings["broker_url"])
-        is_first = not self._has_instance
+        is_first = not self._count
+        if is_first or (self._exists and application["restart_order"] == "start-first"):
+            self._next_instance()
         own = [each["name"] for each in application["queues"]]
         try:
             self._consume(own, [*self.found.queues, *self.queues], _limits(settings))
@@ -140,12 +149,18 @@ class DevLoop:
         except ClientError as exc:
             self.transcript.note(f"The worker cannot start: {error_text(exc)}", Paint.BAD)
             return
-        self._is_expected = True
+        self._is_expected, self._explain_at = True, time.monotonic() + PATIENCE_S
         # This loads the application once more. After a save, the new worker goes first.
         if not is_first or self._send_schedules(own):
             self._wait_until(lambda: self._is_running)
             if error := self._send_schedules(own):
                 self.transcript.note(f"Periodic tasks are not sent: {error}", Paint.BUSY)
+
+    def _next_instance(self) -> None:
+        if self._exists:  # its worker still finishes its tasks
+            self.calls.ask("DELETE", self._instance, headers={"Prefer": "respond-async"})
+        self._count, self._exists = self._count + 1, False
+        self.transcript.add(self.branch.log_of(f"dev-{self._count}"))
 
     def _load(self) -> Mapping[str, Any]:
         """Return the application's settings. The branch ends a load that takes too long."""
@@ -163,7 +178,7 @@ class DevLoop:
         for name in queues[len(own) :]:
             self.calls.ask("PUT", path_of(self.app, "queues", name))
         self._put_instance({"is_enabled": True, "queues": queues, **limits})
-        self._has_instance = True
+        self._exists = True
         self._show("queues", ", ".join(queues))
 
     def _send_schedules(self, own: Sequence[str]) -> str:
@@ -178,15 +193,16 @@ class DevLoop:
                 self._consume(own, [*self.found.queues, *self.queues], {})
         except ClientError as exc:
             return error_text(exc)
-        if schedules or "schedules" in self._facts:
-            self._show("schedules", ", ".join(each["name"] for each in schedules) or "none")
+        names = [each["name"] for each in schedules if each["task"] != _CLEANUP]
+        if names or "schedules" in self._facts:
+            self._show("schedules", ", ".join(names) or "none")
         for each in taken:
             if each["done"] == "refused":
                 self.transcript.note(f"{each['entry']} is not sent: {each['why']}", Paint.BUSY)
         return ""
 
     def _put_instance(self, parameters: Mapping[str, object]) -> None:
-        self.calls.ask("PUT", path_of(self.app, "instances", INSTANCE), members=parameters)
+        self.calls.ask("PUT", self._instance, members=parameters)
 
     # --- waiting ----------------------------------------------------------------------------------
 
@@ -217,14 +233,14 @@ class DevLoop:
 
     def _observe(self) -> None:
         """Report that the worker runs, or why it does not."""
-        worker = self.calls.value("GET", path_of(self.app, "instances", INSTANCE))
+        worker = self.calls.value("GET", self._instance)
         now, state = time.monotonic(), worker["state"]
         pid = next(iter(worker["pids"]), None)
         if state == "running" and (pid != self._pid or self._reason):
             took = "again" if self._is_running else f"after {now - self._began:.1f} s"
             self.transcript.note(f"The worker is ready {took}.")
             self._pid, self._is_running, self._reason = pid, True, ""
-        elif state not in {"running", "starting"} and now - self._began > PATIENCE_S:
+        elif state not in {"running", "starting"} and now > self._explain_at:
             if worker["reason"] != self._reason:
                 self.transcript.note(f"The worker is {state}: {worker['reason']}", Paint.BUSY)
             self._reason = worker["reason"]

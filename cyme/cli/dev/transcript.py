@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from cyme.cli.session import Session
 from cyme.cli.text.clean import log_line
@@ -19,7 +20,9 @@ READ_BYTES_MAX: Final = 256 * 1024
 
 _RECORD: Final = re.compile(r"\[\d{4}-\d\d-\d\d [\d:,]+: (\w+)/([^\]]*)\] ?(.*)")
 _TASK_ID: Final = re.compile(r"\[[0-9a-f-]{36}\]")
-_LIFE_OF_WORKER: Final = re.compile(r"\S+@\S+ ready\.|worker: Warm shutdown \(MainProcess\)")
+_LIFE_OF_WORKER: Final = re.compile(
+    r"\S+@\S+ ready\.|worker: Warm shutdown \(MainProcess\)|Requeuing undeliverable message .*"
+)
 _FRAME: Final = re.compile(r' {2}File "([^"]*)"')
 _OF_MACHINERY: Final = re.compile(
     r"^<frozen |/importlib/|-packages/(celery|click|kombu)/|/cyme/inside/"
@@ -29,11 +32,12 @@ _LABEL_COLUMNS: Final = 8
 
 
 class Transcript:
-    """Writes lines to standard output, and follows the file ``log``."""
+    """Writes lines to standard output, and follows the logs of workers."""
 
-    def __init__(self, session: Session, log: Path) -> None:
-        self._session, self._log = session, log
-        self._offset = 0
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._awaited: set[Path] = set()
+        self._logs: list[BinaryIO] = []
         self._is_in_hidden_frame = False
 
     def fact(self, label: str, text: str) -> None:
@@ -44,16 +48,34 @@ class Transcript:
         """Write a line of the command itself."""
         self._stamped("cyme", paint, self._session.painted(log_line(text), paint))
 
+    def add(self, log: Path) -> None:
+        """Follow a log from its creation until its deletion."""
+        self._awaited.add(log)
+
+    def close(self) -> None:
+        for log in self._logs:
+            log.close()
+
     def follow(self) -> None:
-        """Write the lines that the worker has logged since the previous call."""
-        new = b""
-        with suppress(FileNotFoundError), self._log.open("rb") as log:
-            log.seek(self._offset)
-            new = log.read(READ_BYTES_MAX)
+        """Write the lines that workers have logged since the previous call."""
+        for path in list(self._awaited):
+            with suppress(FileNotFoundError):
+                self._logs.append(path.open("rb", buffering=0))
+                self._awaited.remove(path)
+        for log in list(self._logs):
+            is_deleted = not os.fstat(log.fileno()).st_nlink
+            if not self._read(log) and is_deleted:
+                self._logs.remove(log)
+                log.close()
+
+    def _read(self, log: BinaryIO) -> bool:
+        """Write the next whole lines of a log, and return whether it had any."""
+        new = log.read(READ_BYTES_MAX)
         whole = new.rfind(b"\n") + 1
         size = len(new) if not whole and len(new) == READ_BYTES_MAX else whole
-        self._offset += size
+        log.seek(size - len(new), os.SEEK_CUR)
         self.show(new[:size].decode(errors="replace").splitlines())
+        return size > 0
 
     def show(self, lines: Sequence[str]) -> None:
         """Write lines of a log, or of a traceback."""

@@ -14,7 +14,8 @@ ID = "[0b5c1a3e-8f0e-4b7a-9d55-3f1c2a7e6d10]"
 
 @pytest.fixture
 def logged(tmp_path, capsys):
-    transcript = Transcript(Session(Given()), tmp_path / "worker.log")
+    transcript = Transcript(Session(Given()))
+    transcript.add(tmp_path / "worker.log")
 
     def log(text):
         with (tmp_path / "worker.log").open("a") as file:
@@ -22,7 +23,8 @@ def logged(tmp_path, capsys):
         transcript.follow()
         return re.sub(r"(?m)^\d\d:\d\d:\d\d ", "", capsys.readouterr().out)
 
-    return log
+    yield log
+    transcript.close()
 
 
 def test_records_lose_their_dates_processes_and_ids(logged):

@@ -121,7 +121,7 @@ def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
     dev.send("shop.late")
     dev.shows(r"shop.late\(\) .*'one'")
     dev.save({"lazy.py": "VALUE = 1 / 0"})
-    dev.shows("lazy.py changed")
+    dev.shows(r"lazy.py changed(.*\n)*.*ready")
     dev.send("shop.late")
     dev.shows(r"VALUE = 1 / 0\n(.*\n)*.*FAILURE +shop.late")
     dev.save({"missing.py": "import time; open('hangs', 'w'); time.sleep(600)"})
