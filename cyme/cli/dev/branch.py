@@ -132,11 +132,11 @@ class DevBranch:
     def log_of(self, instance: str) -> Path:
         return self.directory / "workers" / instance / "worker.log"
 
-    def end_load(self) -> None:
-        """End a load of the application, which may hang in code that has changed since."""
+    def end_loads(self) -> None:
+        """End the programs that load the application. They may hang in code that has changed."""
         for each in self._marked():
             with suppress(psutil.Error):
-                if any(word.endswith(".programs.reader") for word in each.cmdline()):
+                if any(word.startswith("cyme.inside.programs.") for word in each.cmdline()):
                     each.kill()
 
     def stop(self, may_wait: Callable[[], bool]) -> None:

@@ -124,11 +124,14 @@ class DevLoop:
 
     def _stop(self) -> None:
         self._began, self._is_expected, self._is_running = time.monotonic(), False, False
-        if self._request is not None and not self._request.done():
-            self.branch.end_load()
-            futures.wait([self._request], INTERRUPTED_S)
-        if self._exists:
-            self._put_instance({"is_enabled": False})
+        if self._exists:  # the new code may lack its queues, and the branch would refuse them
+            self._put_instance({"is_enabled": False, "queues": []})
+        # The next request would share the load that this one waits for.
+        while self._request and not self._request.done():
+            self.branch.end_loads()
+            futures.wait([self._request], STARTING_POLL_S)
+            if time.monotonic() > self._began + INTERRUPTED_S:
+                break
         self.branch.renew_file(self.terminal)
 
     def _start(self) -> None:

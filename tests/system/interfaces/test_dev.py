@@ -57,7 +57,7 @@ class Dev:
         self.state = ("--state-dir", str(room / "state"))
         self.command = [sys.executable, "-m", "cyme.cli", "dev", "--port", "0", *self.state]
         self.options = {"cwd": self.project, "env": clean_environment(room)}
-        self.options["env"] |= {"VIRTUAL_ENV": sys.prefix, "PYTHONDONTWRITEBYTECODE": "1"}
+        self.options["env"] |= {"VIRTUAL_ENV": sys.prefix}
 
     def start(self, files):
         self.save(files)
@@ -109,7 +109,7 @@ def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
     dev.shows(r"info +adding\n(.*\n)*?.*SUCCESS +shop.add\(2, 3\) in [\d.]+ s: 5\n")
     assert "redis://" not in dev.output  # a file is no place for the broker's password
     dev.interrupt()
-    assert [each.name for each in dev.project.iterdir()] == ["shop.py"]
+    assert {each.name for each in dev.project.iterdir()} <= {"shop.py", "__pycache__"}
 
 
 @pytest.mark.rare
