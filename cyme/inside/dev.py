@@ -21,6 +21,7 @@ from cyme.worker_protocol.dev import FILE_VARIABLE, WRITER
 
 ARGUMENTS_CHARS_MAX = 120
 RESULT_CHARS_MAX = 120
+LOG_DELAY_S = 0.2
 
 #: The task's line replaces what these loggers report at the level INFO.
 _CHATTY = ("celery.app.trace", "celery.worker", "celery.pool")
@@ -40,6 +41,7 @@ def on_worker_init(sender: Any, **_: object) -> None:
         logging.getLogger(name).setLevel(logging.WARNING)
     if terminal := read_file().get("terminal"):
         sender.redirect_stdouts = False  # a debugger's prompt must not go to the log
+        sys.addaudithook(_await_log)
         descriptor, targets = os.open(terminal, os.O_RDWR | os.O_NOCTTY), [0, 1, 2]
     else:
         # The branch copies direct output to the log only every few seconds.
@@ -48,6 +50,14 @@ def on_worker_init(sender: Any, **_: object) -> None:
         os.dup2(descriptor, target)
     os.close(descriptor)
     sys.__stdout__.reconfigure(line_buffering=True)  # type: ignore[union-attr]
+    if sender.app.conf.task_always_eager:  # settings for development often have it
+        _log("WARNING", "cyme", "task_always_eager is set, so your program sends no task here.")
+
+
+def _await_log(event: str, _arguments: object) -> None:
+    """Let the command print the task's earlier lines before the debugger prints its prompt."""
+    if event == "pdb.Pdb":
+        time.sleep(LOG_DELAY_S)
 
 
 def on_prerun(task_id: str, **_: object) -> None:
@@ -57,10 +67,16 @@ def on_prerun(task_id: str, **_: object) -> None:
 def on_postrun(task_id: str, task: Any, retval: object, state: str | None, **_: object) -> None:
     now = time.monotonic()
     took_s = now - _began.pop(task_id, now)
-    result = "" if retval is None else f": {saferepr(retval, RESULT_CHARS_MAX)}"
+    shown = str(retval) if state == "RETRY" else saferepr(retval, RESULT_CHARS_MAX)
+    result = "" if retval is None else f": {shown}"
     call = f"{task.name}({_arguments(task.request)})"
-    text = " ".join(f"{state or 'ENDED'} {call} in {took_s:.3f} s{result}".splitlines())
-    line = f"[{time.strftime('%Y-%m-%d %H:%M:%S')},000: INFO/{WRITER}] {text}\n"
+    _log("INFO", WRITER, f"{state or 'ENDED'} {call} in {took_s:.3f} s{result}")
+
+
+def _log(level: str, writer: str, text: str) -> None:
+    """Append a line in Celery's usual format, whatever the application does with its loggers."""
+    moment = time.strftime("%Y-%m-%d %H:%M:%S,000")
+    line = f"[{moment}: {level}/{writer}] {' '.join(text.splitlines())}\n"
     with os.fdopen(_open_log(), "wb") as log:
         log.write(line.encode(errors="replace"))
 

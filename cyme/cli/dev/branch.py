@@ -97,7 +97,7 @@ class DevBranch:
     def start(self, port: int | None) -> registry.RunningBranch:
         """Start the branch, and return it when it is ready."""
         options = (
-            f"127.0.0.1:{_free_port() if port is None else port}",
+            f"127.0.0.1:{_free_port(port)}",
             *("--id", _ID, "--instance-dir", str(self.directory), "--stop-workers-at-exit"),
             *("--log-size", "0"),  # the command and the worker keep the log open
         )
@@ -187,8 +187,14 @@ class DevBranch:
             time.sleep(POLL_S)
 
 
-def _free_port() -> int:
-    for port in PORTS:
-        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+def _free_port(wanted: int | None) -> int:
+    for port in PORTS if wanted is None else [wanted]:
+        try:
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError as exc:
+            if wanted is not None:
+                why = os.strerror(exc.errno or 0)
+                raise CommandFailed(f"--port {port}: {why}. Choose another port.") from exc
+        else:
             return port
     return 0

@@ -130,5 +130,6 @@ def _modes_restored() -> Iterator[None]:
     try:
         yield
     finally:
-        with suppress(termios.error):
+        with suppress(termios.error, OSError):
             termios.tcsetattr(sys.stdin, termios.TCSANOW, modes)
+            sys.stdout.write("\n")  # after the debugger's prompt

@@ -2,8 +2,8 @@
 
 Laws:
 
-* A save stops the worker before the new code is loaded, so old code does not run on unnoticed. Tasks
-  wait in their queues while the code does not load.
+* A save stops the worker before the new code is loaded, so old code does not run on unnoticed.
+  Tasks wait in their queues while the code does not load.
 * Celery needs over two seconds to end even an idle worker. So the next worker is a new instance and
   does not wait for that, unless the app's restart order is ``stop-first``.
 * A save interrupts every wait, and the worker's lines appear during every wait.
@@ -24,7 +24,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from cyme.cli.dev.branch import DevBranch
-from cyme.cli.dev.project import Found
+from cyme.cli.dev.project import Found, check_embedded_client
 from cyme.cli.dev.saves import Saves
 from cyme.cli.dev.transcript import Transcript
 from cyme.cli.exits import error_text
@@ -52,6 +52,7 @@ PROCESSES_MAX: Final = 4
 
 #: Celery adds this periodic task by itself.
 _CLEANUP: Final = "celery.backend_cleanup"
+_EMBEDDED: Final = "embedded. Set it in the terminal of your web process:"
 _STILL_LOADING: Final = "is still loading"
 _FULL_OUTPUT: Final = re.compile(r" Cyme loaded .* The full output is in (.*)", re.DOTALL)
 _OUTPUT_LINES_MAX: Final = 100
@@ -95,7 +96,7 @@ class DevLoop:
 
     @property
     def app(self) -> str:
-        return free_name(app_name(self.found.celery_app), RESERVED_APP_NAMES)
+        return free_name(app_name(self.found.celery_app), [*RESERVED_APP_NAMES])
 
     @property
     def _instance(self) -> str:
@@ -200,7 +201,7 @@ class DevLoop:
         if names or "schedules" in self._facts:
             self._show("schedules", ", ".join(names) or "none")
         for each in taken:
-            if each["done"] == "refused":
+            if each["done"] == "refused" and each["entry"] != _CLEANUP:
                 self.transcript.note(f"{each['entry']} is not sent: {each['why']}", Paint.BUSY)
         return ""
 
@@ -244,8 +245,10 @@ class DevLoop:
             self.transcript.note(f"The worker is ready {took}.")
             self._pid, self._is_running, self._reason = pid, True, ""
         elif state not in {"running", "starting"} and now > self._explain_at:
+            if state == "backoff" and self._facts["broker"] == _EMBEDDED:
+                check_embedded_client(self.python)  # Kombu's own error does not name the package
             if worker["reason"] != self._reason:
-                self.transcript.note(f"The worker is {state}: {worker['reason']}", Paint.BUSY)
+                self.transcript.note(f"The worker is not ready: {worker['reason']}", Paint.BUSY)
             self._reason = worker["reason"]
         is_starting = not self._is_running and not self._reason
         self._poll_at = now + (STARTING_POLL_S if is_starting else RUNNING_POLL_S)
@@ -262,7 +265,7 @@ class DevLoop:
     def _show_broker(self, setting: Mapping[str, str]) -> None:
         if setting["origin"] != "default":
             self._show("broker", f"{setting['value']} (the application's)")
-        elif self._show("broker", "embedded. Set it in the terminal of your web process:"):
+        elif self._show("broker", _EMBEDDED):
             broker = self.calls.value("GET", path_of(self.app))["broker"]
             url = with_password(broker["url"], quote(broker["password"] or "", safe=""))
             line, file = f"export CELERY_BROKER_URL={url}", self.branch.home / "broker.env"

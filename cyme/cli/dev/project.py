@@ -1,4 +1,4 @@
-"""Finds the Celery application and the interpreter of a project. It runs none of its code."""
+"""Finds the Celery application and the interpreter of a project. It loads no application."""
 
 from __future__ import annotations
 
@@ -6,15 +6,17 @@ import ast
 import os
 import re
 import shutil
+import subprocess
 import sys
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
 from cyme.cli.dev.saves import files_in
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, CommandFailed
 from cyme.importing.files import services_in
 from cyme.importing.services import UNKNOWN, Sources, Unreadable, absolute
 from cyme.importing.workers import processes_of
@@ -22,6 +24,7 @@ from cyme.models.command_lines import app_name
 
 #: An application's module is at most this many directories below the project's.
 DEPTH_MAX: Final = 3
+IMPORT_S: Final = 30.0
 
 _SETTINGS: Final = "DJANGO_SETTINGS_MODULE"
 _SETTINGS_DEFAULT: Final = re.compile(rf"""{_SETTINGS}["']\]?\s*[,=]\s*["']([\w.]+)["']""")
@@ -83,6 +86,17 @@ def find_python(directory: Path, named: str | None, environ: Mapping[str, str]) 
         if place and os.access(python := absolute("bin/python", place), os.X_OK):
             return python, why
     return sys.executable, "that of Cyme; no environment is active"
+
+
+def check_embedded_client(python: str) -> None:
+    """Raise ``CommandFailed`` if an interpreter lacks the library for the embedded broker."""
+    with suppress(OSError, subprocess.TimeoutExpired):
+        command = [python, "-c", "import redis"]
+        if subprocess.run(command, capture_output=True, timeout=IMPORT_S, check=False).returncode:  # noqa: S603 - the user's interpreter
+            raise CommandFailed(
+                f"The embedded broker needs a package that {python} lacks. Install it there: "
+                "pip install 'celery[redis]'"
+            )
 
 
 def _only(found: Sequence[Found], directory: Path) -> Found:

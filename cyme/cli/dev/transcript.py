@@ -25,7 +25,7 @@ _LIFE_OF_WORKER: Final = re.compile(
 )
 _FRAME: Final = re.compile(r' {2}File "([^"]*)"')
 _OF_MACHINERY: Final = re.compile(
-    r"^<frozen |/importlib/|-packages/(celery|click|kombu)/|/cyme/inside/"
+    r"^<frozen |/importlib/|-packages/(celery|click|kombu)/|/cyme/(inside|tasks)/"
 )
 _LEVEL_PAINTS: Final = {"WARNING": Paint.BUSY, "ERROR": Paint.BAD, "CRITICAL": Paint.BAD}
 _LABEL_COLUMNS: Final = 8

@@ -145,6 +145,17 @@ def test_a_second_command_is_refused_and_a_hanging_task_ends_with_the_first(dev)
 
 
 @pytest.mark.rare
+def test_an_interpreter_without_the_client_of_the_embedded_broker_is_named(dev):
+    dev.options["env"]["VIRTUAL_ENV"] = str(dev.room)
+    script = f'#!/bin/sh\nPYTHONPATH={dev.room}/lib exec {sys.executable} "$@"\n'
+    write(dev.room, {"bin/python": script, "lib/redis.py": "raise ImportError"})
+    (dev.room / "bin/python").chmod(0o755)
+    dev.start({"shop.py": SHOP})
+    dev.shows(r"pip install 'celery\[redis\]'")
+    assert dev.process.wait(WAIT_S) == 1
+
+
+@pytest.mark.rare
 def test_a_breakpoint_opens_the_debugger_in_the_terminal(dev):
     dev.save({"shop.py": SHOP})
     with Terminal(dev.room, columns=160, rows=50, variables={"VIRTUAL_ENV": sys.prefix}) as shell:
