@@ -46,7 +46,13 @@ def test_every_kind_that_is_recorded_is_in_the_document_and_no_other():
 def documented(document):
     table = document.read_text().partition("  what happened\n")[2]
     rows = table.partition("\nErrors\n")[0].splitlines()
-    return {row.split("``")[1] for row in rows if row.startswith("``")}
+    # In a first cell such as ``app.created``, ``.changed``, the subject is written once.
+    cells = [re.findall("``(.+?)``", row.split("  ")[0]) for row in rows if row.startswith("``")]
+    return {
+        first.partition(".")[0] + kind if kind.startswith(".") else kind
+        for first, *others in cells
+        for kind in (first, *others)
+    }
 
 
 def _subjects(kinds):

@@ -15,6 +15,7 @@ from tests.house.transcripts import Stage, exchanges
 
 README = (ROOT / "README.rst").read_text()
 GETTING_STARTED = (ROOT / "docs" / "getting-started.rst").read_text()
+HTTP_API = (ROOT / "docs" / "http-api.rst").read_text()
 
 PAGES = [ROOT / "README.rst", *sorted((ROOT / "docs").glob("*.rst"))]
 #: These read the command lines of Celery and of other programs, so they name their options.
@@ -60,7 +61,7 @@ def stage(tmp_path):
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_first_transcript_runs_as_shown(stage):
-    shown = shown_in(GETTING_STARTED, "first-sight")
+    shown = shown_in(HTTP_API, "first-sight")
     assert sum(len(_lines(each)) for each in shown) <= 10
     for exchange in shown:
         stage.play(exchange)
@@ -70,7 +71,7 @@ def test_the_first_transcript_runs_as_shown(stage):
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_walk_through_runs_as_shown(stage):
-    shown = shown_in(GETTING_STARTED, "walk-through")
+    shown = shown_in(HTTP_API, "walk-through")
     assert len(shown) == 11
     for exchange in shown:
         stage.play(exchange)
