@@ -37,7 +37,8 @@ FOREIGN_FLAGS = {
     "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl
-    "--beat", "--loader", "--max-tasks-per-child", "--time-limit",
+    "--strict",  # of kubernetes-validate
+    "--beat", "--loader", "--max-tasks-per-child", "--time-limit", "--without-heartbeat",
     "--apply-to", "--autoscale", "--branches", "--cacert", "--concurrency", "--config",
     "--executable", "--fast", "--faults", "--heartbeat-interval", "--help", "--hostname",
     "--if-empty", "--if-unused", "--include", "--json", "--keep", "--limit", "--no-deps", "--once",
