@@ -6,6 +6,8 @@
 * Celery counts the id of an expired task as revoked. A plain worker forgets that at its end. Under
   Cyme, the state file (``--statedb``) would pass it on to the next worker. So workers also name
   the expired ids to each other, and leave them out of that file.
+* Celery lets every worker answer every start, so a deploy to 200 workers takes 40,000 answers.
+  Under Cyme, a worker that has the same ids as the starting one does not answer.
 """
 
 from __future__ import annotations
@@ -40,6 +42,7 @@ def install(hooks: Hooks) -> None:
 
     hooks.wrap(Mingle, "send_hello", partial(_send_hello, expired_ids))
     hooks.wrap_command("hello", partial(_answer_hello, expired_ids))
+    hooks.extend_control(_Neighbour)
     hooks.connect(signals.task_revoked, on_revoked)
     hooks.add_step("worker", ForgetExpiredTasks, ids=expired_ids)
 
@@ -81,6 +84,16 @@ def _answer_hello(expired_ids: Any, hello: Any, panel: Any, **arguments: Any) ->
     answer[EXPIRED] = list(expired_ids)
     expired_ids.update(theirs)
     return answer
+
+
+class _Neighbour:
+    """A mixin for ``kombu.pidbox.Node``, which would send even an empty answer."""
+
+    def dispatch(self, method: str, arguments: Any = None, *args: Any, **kwargs: Any) -> Any:
+        is_of_cyme = method == "hello" and EXPIRED in (arguments or ())
+        if is_of_cyme and set(arguments["revoked"]) == set(state.revoked):
+            return None
+        return super().dispatch(method, arguments, *args, **kwargs)  # type: ignore[misc]
 
 
 class ForgetExpiredTasks(bootsteps.StartStopStep):  # type: ignore[misc]

@@ -132,3 +132,17 @@ def test_a_command_of_another_application_is_no_failed_task(open_post):
     eventually(lambda: "Can't decode message body" in log.read_text(), 30)
     refused = post.send("mail", "pickled", serializer="pickle")
     assert [each["uuid"] for each in eventually(lambda: post.tasks("state=FAILURE"))] == [refused]
+
+
+@pytest.mark.rare
+def test_only_a_neighbour_with_other_revokes_answers_a_starting_worker(open_post):
+    post = open_post()
+
+    def log_of_new(name):
+        post.branch.put(f"/post/instances/{name}/")
+        post.branch.running("post", name)
+        return (post.branch.workers_directory / name / "worker.log").read_text()
+
+    assert "mingle: all alone" in log_of_new("w2")
+    post.app.control.revoke("gone", destination=["w1@branch1"], reply=True, timeout=10, limit=1)
+    assert "mingle: sync with 1 nodes" in log_of_new("w3")
