@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import operator
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import chain
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
@@ -38,6 +39,10 @@ HEARD_S = 60.0
 HEARD_MAX = 1024
 FAILURES_MAX = 1024
 
+#: The spec of unchanged records is reused for this many seconds. It depends on directories too.
+SPEC_KEPT_S = 10.0
+SPECS_MAX = 10_000
+
 #: Returns the spec that an instance, or an app alone, runs with: its own, but with its last
 #: good code while the present code has not loaded.
 SpecInUse = Callable[[Instance | None, App | None], WorkerSpec]
@@ -61,6 +66,12 @@ class LoadedApplications(Protocol):
 
     def break_off(self, source: ApplicationSource) -> None:
         """Give up a load that is under way; it fails for all callers that wait for it."""
+
+
+class _KeptSpec(NamedTuple):
+    spec: WorkerSpec
+    records: tuple[object, ...]  # that it was made of
+    until: float
 
 
 class KnownApplications:
@@ -88,6 +99,7 @@ class KnownApplications:
         self._code = LastGoodCode(self._source)
         self._failures: Latest[ApplicationSource, Failure] = Latest(FAILURES_MAX)
         self._heard_at: Latest[ApplicationSource, float] = Latest(HEARD_MAX)
+        self._specs: Latest[User, _KeptSpec] = Latest(SPECS_MAX)
         self._breaks = 0  # how many loads were given up
         self._saved: tuple[int, Mapping[ApplicationSource, Failure]] = (0, {})
 
@@ -134,7 +146,14 @@ class KnownApplications:
     def __call__(self, instance: Instance | None, app: App | None) -> Application | None:
         if not any(each is not None and each.spec.celery_app for each in (instance, app)):
             return None
-        return self.of_spec(self._declared(instance, app))
+        # Several duties ask for every instance of the cluster every few seconds.
+        user = app.name if app else "", instance.name if instance else ""
+        records, now = (instance, app, self._records.release(user[0])), self._clock.monotonic()
+        kept = self._specs.get(user)
+        if kept is None or now > kept.until or not all(map(operator.is_, records, kept.records)):
+            spec = self._declared(instance, app)
+            kept = self._specs[user] = _KeptSpec(spec, records, now + SPEC_KEPT_S)
+        return self.of_spec(kept.spec)
 
     def _declared(self, instance: Instance | None, app: App | None) -> WorkerSpec:
         """Return the spec that the records name, in the deployed directories."""
