@@ -1,25 +1,17 @@
-"""The alert targets of a branch: those of ``--alert-url``, and those that the cluster shares.
-
-A shared target is written to a private file before it takes effect. A branch that knows shared
-targets sends its list to every branch that lacks it, and merges the list that comes back.
-"""
+"""The alert targets of a branch: those of ``--alert-url``, and those that the cluster shares."""
 
 from __future__ import annotations
 
-import logging
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import gevent
-import msgspec
-from gevent.lock import RLock
 
-from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Unavailable
+from cyme.errors import Conflict, NotFound
 from cyme.features.alerts.formats import body_of, format_of
 from cyme.features.alerts.rules.targets import (
     TARGETS_MAX,
@@ -29,19 +21,14 @@ from cyme.features.alerts.rules.targets import (
     merged,
 )
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
-from cyme.models.records import BranchId
 from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken
 from cyme.monitoring.deliveries.outbox import Outbox
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
-from cyme.store.files import replace_file
-
-logger = logging.getLogger(__name__)
+from cyme.peers.shared_list import SHARE_S, SharedList
 
 SHARE_PERIOD_S: Final = 5.0
-SHARE_S: Final = 2.0
 
 #: A test times out after this many seconds.
 TEST_S: Final = 10.0
@@ -83,9 +70,7 @@ class AlertTargets(PeriodicTask):
         clock: Clock,
     ) -> None:
         super().__init__(self.share, period_s=SHARE_PERIOD_S, what="sharing the alert targets")
-        self._path = path
         self._sender_of = sender_of
-        self._peers = peers
         self._here = peers.here
         self._cluster = cluster
         self._clock = clock
@@ -93,22 +78,23 @@ class AlertTargets(PeriodicTask):
             AlertTarget(name=f"{FIXED_PREFIX}{number}", url=url)
             for number, url in enumerate(urls, 1)
         )
-        self._shared: tuple[AlertTarget, ...] = ()
+        self._shared = SharedList[AlertTarget](
+            what="alert targets",
+            path=path,
+            items_type=tuple[AlertTarget, ...],
+            merged=merged,
+            peers=peers,
+            exchange=lambda branches, ours: peers.ask_all(
+                branches, self.merge_alert_targets_here, targets=ours, timeout_s=SHARE_S
+            ),
+            changed=self._route,
+        )
         self._routes: dict[str, _Route] = {}
-        self._sent: dict[tuple[BranchId, int], tuple[AlertTarget, ...]] = {}
-        self._writing = RLock()
         peers.serve(self)
-        self._is_loaded = False
 
     def start(self) -> None:
         super().start()
-        self._load()
-
-    def _load(self) -> None:
-        with self._writing:
-            if not self._is_loaded:
-                self._shared, self._is_loaded = in_thread(self._read), True
-                self._route()
+        self._shared.load()
 
     def stop(self, timeout_s: float) -> None:
         """Stop; alerts that wait have ``timeout_s`` seconds to arrive."""
@@ -177,10 +163,10 @@ class AlertTargets(PeriodicTask):
 
     def put(self, name: str, url: str, form: str) -> bool:
         """Create or replace a shared target; return whether it is new."""
-        with self._writing:
+        with self._shared.writing:
             self._check_shared(name)
             is_new = name not in self._routes
-            if is_new and sum(bool(each.url) for each in self._shared) >= TARGETS_MAX:
+            if is_new and sum(bool(each.url) for each in self._shared.items) >= TARGETS_MAX:
                 raise Conflict(
                     f"A cluster has at most {TARGETS_MAX} alert targets. Delete one first."
                 )
@@ -188,21 +174,14 @@ class AlertTargets(PeriodicTask):
         return is_new
 
     def delete(self, name: str) -> None:
-        with self._writing:
+        with self._shared.writing:
             self._named(name)
             self._check_shared(name)
             self.merge([AlertTarget(name=name, changed_at=self._stamp())])
 
     def merge(self, targets: Iterable[AlertTarget]) -> tuple[AlertTarget, ...]:
         """Merge changes into the shared targets, and return all of them."""
-        with self._writing:
-            self._load()  # another branch may call before the start
-            after = merged(self._shared, targets)
-            if after != self._shared:
-                in_thread(lambda: self._write(after))
-                self._shared = after
-                self._route()
-            return after
+        return self._shared.merge(targets)
 
     @remote(writes=False)  # merging twice changes nothing
     def merge_alert_targets_here(self, targets: tuple[AlertTarget, ...]) -> tuple[AlertTarget, ...]:
@@ -210,24 +189,12 @@ class AlertTargets(PeriodicTask):
 
     def share(self) -> None:
         """Exchange the shared targets with the branches that have not had them."""
-        ours, others = self._shared, set(self._peers.others())
-        lives = {each.id: (each.id, each.boot) for each in self._peers.infos() if each.id in others}
-        self._sent = {life: self._sent.get(life, ()) for life in lives.values()}
-        lacking = [branch for (branch, _), sent in self._sent.items() if sent != ours]
-        answers = self._peers.ask_all(
-            lacking, self.merge_alert_targets_here, targets=ours, timeout_s=SHARE_S
-        )
-        for branch in answers.failed_with(NotSupported):
-            logger.warning("branch %s is too old to use the alert targets of the cluster", branch)
-            self._sent[lives[branch]] = ours
-        for branch, theirs in answers.items():
-            with suppress(CymeError):  # the file cannot be written; the next round tries again
-                self.merge(theirs)
-                self._sent[lives[branch]] = theirs
+        self._shared.share()
 
     def _stamp(self) -> float:
         """Return a time after all known changes, also if another branch's clock is ahead."""
-        return max([self._clock.wall(), *(each.changed_at + _TICK_S for each in self._shared)])
+        later = (each.changed_at + _TICK_S for each in self._shared.items)
+        return max([self._clock.wall(), *later])
 
     def _named(self, name: str) -> _Route:
         if name not in self._routes:
@@ -243,7 +210,7 @@ class AlertTargets(PeriodicTask):
 
     def _route(self) -> None:
         """Give each target an outbox. Alerts that wait for a replaced URL go to the new one."""
-        wanted = {each.name: each for each in (*self._shared, *self._fixed) if each.url}
+        wanted = {each.name: each for each in (*self._shared.items, *self._fixed) if each.url}
         before, routes = self._routes, {}
         for name, target in wanted.items():
             old = before.get(name)
@@ -258,23 +225,3 @@ class AlertTargets(PeriodicTask):
             new = routes.get(name)
             if new is not old:
                 old.outbox.hand_over(new.outbox if new and new.format == old.format else None)
-
-    # --- the file ---------------------------------------------------------------------------------
-
-    def _read(self) -> tuple[AlertTarget, ...]:
-        if self._path is None or not self._path.exists():
-            return ()
-        try:
-            return msgspec.json.decode(self._path.read_bytes(), type=tuple[AlertTarget, ...])
-        except (OSError, msgspec.DecodeError) as exc:
-            logger.warning(
-                "%s cannot be read, so its alert targets are missing: %s", self._path, exc
-            )
-            return ()
-
-    def _write(self, targets: Sequence[AlertTarget]) -> None:
-        try:
-            if self._path is not None:
-                replace_file(self._path, msgspec.json.encode(targets).decode())
-        except OSError as exc:
-            raise Unavailable(f"{self._path} cannot be written: {exc.strerror}.") from exc

@@ -1,0 +1,121 @@
+"""A short list that belongs to the whole cluster, and that each branch keeps in a private file.
+
+Laws:
+
+* a change is in the file before it takes effect;
+* a branch exchanges its list with every branch that it meets, and again after each change;
+* the merge does not depend on order or repetition, so all branches arrive at the same list.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Generic, TypeVar
+
+import msgspec
+from gevent.lock import RLock
+
+from cyme.errors import CymeError, NotSupported, Unavailable
+from cyme.greenlets.gather import Results
+from cyme.greenlets.threads import in_thread
+from cyme.models.records import BranchId
+from cyme.peers.peers import Peers
+from cyme.store.files import replace_file
+
+logger = logging.getLogger(__name__)
+
+#: Timeout for the other branches to merge a list, in seconds.
+SHARE_S: Final = 2.0
+
+T = TypeVar("T")
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class SharedList(Generic[T]):
+    """Keeps the items, and exchanges them with other branches.
+
+    Attributes:
+        what: The name of the items in messages.
+        path: The file; None keeps the items in memory.
+        exchange: Has branches merge the items, and returns the lists that result.
+        changed: Called after the items were read or changed.
+    """
+
+    what: str
+    path: Path | None
+    items_type: type[tuple[T, ...]]
+    merged: Callable[[Iterable[T], Iterable[T]], tuple[T, ...]]
+    peers: Peers
+    exchange: Callable[[list[BranchId], tuple[T, ...]], Results[BranchId, tuple[T, ...]]]
+    changed: Callable[[], None] = lambda: None
+
+    def __post_init__(self) -> None:
+        self.items: tuple[T, ...] = ()
+        #: Take it to check the items and change them in one step.
+        self.writing = RLock()
+        self._is_loaded = False
+        self._sent: dict[tuple[BranchId, int], tuple[T, ...] | None] = {}
+        self._too_old: set[tuple[BranchId, int]] = set()
+
+    def load(self) -> None:
+        """Read the file, unless that is done."""
+        if self._is_loaded:  # a reader must not wait for a write to a slow disk
+            return
+        with self.writing:
+            if not self._is_loaded:
+                self.items, self._is_loaded = in_thread(self._read), True
+                self.changed()
+
+    def merge(self, items: Iterable[T]) -> tuple[T, ...]:
+        """Merge changes into the items, and return all of them."""
+        with self.writing:
+            self.load()  # another branch may call before the start
+            after = self.merged(self.items, items)
+            if after != self.items:
+                in_thread(lambda: self._write(after))
+                self.items = after
+                self.changed()
+            return after
+
+    def share(self) -> list[BranchId]:
+        """Exchange the items with the branches that lack them; return those that are too old."""
+        ours, others = self.items, set(self.peers.others())
+        lives = {each.id: (each.id, each.boot) for each in self.peers.infos() if each.id in others}
+        self._sent = {life: self._sent.get(life) for life in lives.values()}
+        self._too_old &= self._sent.keys()
+        lacking = [branch for (branch, _), sent in self._sent.items() if sent != ours]
+        answers = self.exchange(lacking, ours)
+        for branch in answers.failed_with(NotSupported):
+            if ours:
+                logger.warning(
+                    "branch %s is too old to use the %s of the cluster", branch, self.what
+                )
+            self._sent[lives[branch]] = ours
+            self._too_old.add(lives[branch])
+        for branch, theirs in answers.items():
+            with suppress(CymeError):  # the file cannot be written; the next round tries again
+                self.merge(theirs)
+                self._sent[lives[branch]] = theirs
+        return sorted(branch for branch, _ in self._too_old)
+
+    def _read(self) -> tuple[T, ...]:
+        if self.path is None or not self.path.exists():
+            return ()
+        try:
+            return msgspec.json.decode(self.path.read_bytes(), type=self.items_type)
+        except (OSError, msgspec.DecodeError) as exc:
+            logger.warning(
+                "%s cannot be read, so its %s are missing: %s", self.path, self.what, exc
+            )
+            return ()
+
+    def _write(self, items: tuple[T, ...]) -> None:
+        try:
+            if self.path is not None:
+                replace_file(self.path, msgspec.json.encode(items).decode())
+        except OSError as exc:
+            raise Unavailable(f"{self.path} cannot be written: {exc.strerror}.") from exc
