@@ -4,6 +4,10 @@
 * ``text``: ``text`` alone, for Google Chat, which refuses fields that it does not know.
 * ``teams``: the fields, and an Adaptive Card. Teams workflows accept other bodies and show nothing.
 * ``discord``: ``content``.
+
+A subject or a reason may quote a task, and anybody may have written that text. It must not mention,
+link, format or begin a line. The chats have no escape in common, but all show inline code as it is.
+So each word that could be markup becomes code. The fields of the alert stay unchanged.
 """
 
 from __future__ import annotations
@@ -17,10 +21,25 @@ from urllib.parse import urlsplit
 AUTO: Final = "auto"
 
 #: Discord refuses messages over 2,000 characters.
-_TEXT_CHARS_MAX: Final = 1_800
+_SUBJECT_CHARS_MAX: Final = 300
+_REASON_CHARS_MAX: Final = 1_250
 
 _SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
-_MENTION: Final = re.compile(r"(?<!\w)@(?=\w)")
+
+#: An at sign in the middle of a word, as in the node name w1@b1, mentions nobody.
+_AT: Final = r"(?<![A-Za-z0-9])@|@(?=\S*\.\w)"
+_MARKUP: Final = re.compile(
+    rf"""{_AT}
+    | [*~|`\\$\#] | (?<![^\W_])_ | _(?![^\W_])  # styles, tables, formulas, channels, tags
+    | \][(\[:] | :// | www\. | \.\w+/ | mailto:  # links and images
+    | :[\w+-]*[a-z+][\w+-]*:                     # emoji
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+#: These begin a list, a quotation or a rule, or underline a heading.
+_BLOCK: Final = re.compile(r">|([-+=:]+|\d+[.)])$")
+#: Slack finds mentions and addresses also in code, and Teams evaluates {{DATE()}} in any text.
+_JOINT: Final = re.compile(rf"{_AT}|:(?=//)|www(?=\.)|\](?=\()|\{{(?=\{{)", re.IGNORECASE)
 
 
 def format_of(url: str, given: str = AUTO) -> str:
@@ -39,10 +58,10 @@ def format_of(url: str, given: str = AUTO) -> str:
 def body_of(alert: Mapping[str, object], form: str) -> bytes:
     """Return the body for the fields of an alert."""
     subject = f"{alert['subject']} (app {alert['app']})" if alert["app"] else alert["subject"]
-    title = f"[{str(alert['state']).upper()}] {alert['kind']}: {subject}"
+    title = f"[{str(alert['state']).upper()}] {alert['kind']}: "
+    title += _quoted(str(subject), form, _SUBJECT_CHARS_MAX)
     where = f"Cluster {alert['cluster']}, branch {alert['branch']}, since {alert['since']}"
-    reason = str(alert["reason"])[: max(0, _TEXT_CHARS_MAX - len(title) - len(where))]
-    lines = (title, reason, where)
+    lines = (title, _quoted(str(alert["reason"]), form, _REASON_CHARS_MAX), where)
     text = "\n".join(lines)
     body: Mapping[str, object]
     match form:
@@ -51,15 +70,34 @@ def body_of(alert: Mapping[str, object], form: str) -> bytes:
         case "discord":
             body = {"content": text, "allowed_mentions": {"parse": []}}
         case "text":
-            body = {"text": _harmless(text)}
+            body = {"text": text}
         case _:
-            body = {**alert, "text": _harmless(text)}
+            body = {**alert, "text": text}
     return json.dumps(body).encode()
 
 
-def _harmless(text: str) -> str:
-    """Escape a text: a reason may quote an exception, which must not mention a whole channel."""
-    return _MENTION.sub("@\N{ZERO WIDTH SPACE}", text.translate(_SLACK_ESCAPES))
+def _quoted(text: str, form: str, chars_max: int) -> str:
+    """Return a text as one line without markup. It is cut before a word is escaped."""
+    line = ""
+    for whole in "".join(each if each.isprintable() else " " for each in text).split():
+        word, room = whole[:chars_max], chars_max - len(line)
+        while word and len(shown := _word(word, form, is_first=not line)) > room:
+            word = word[: len(word) * 3 // 4]
+        line += f"{shown} " if word else ""
+        if word != whole:
+            return f"{line}\N{HORIZONTAL ELLIPSIS}"
+    return line.rstrip()
+
+
+def _word(word: str, form: str, *, is_first: bool) -> str:
+    shown = _JOINT.sub("\\g<0>\N{ZERO WIDTH SPACE}", word)
+    if form == "teams":
+        return shown
+    # Discord has no entities. It reads <...> as a mention, a command or a time.
+    is_tag = form == "discord" and "<" in word
+    if is_tag or _MARKUP.search(word) or (is_first and _BLOCK.match(word)):
+        shown = "`{}`".format(shown.replace("`", "'"))
+    return shown if form == "discord" else shown.translate(_SLACK_ESCAPES)
 
 
 def _card(title: str, reason: str, where: str) -> Mapping[str, object]:

@@ -51,8 +51,67 @@ def test_teams_gets_an_adaptive_card():
     assert "12000 messages wait" in json.dumps(attachment)
 
 
-def test_a_reason_mentions_nobody_and_fits_a_message():
-    text = body("json", reason="<!channel> @all w1@b1")["text"]
-    assert "&lt;!channel&gt; @\N{ZERO WIDTH SPACE}all w1@b1" in text
-    discord = body("discord", reason="@everyone " * 1_000)
-    assert (len(discord["content"]) <= 2_000, discord["allowed_mentions"]) == (True, {"parse": []})
+GAP = "\N{ZERO WIDTH SPACE}"
+MARKDOWN = ("json", "text", "discord")
+
+
+def shown(form, reason):
+    _, line, _ = body(form, reason=reason)["content" if form == "discord" else "text"].split("\n")
+    return line
+
+
+@pytest.mark.parametrize("form", MARKDOWN)
+@pytest.mark.parametrize(
+    ("reason", "expected"),
+    [
+        ("@all", f"`@{GAP}all`"),
+        ("_@all_", f"`_@{GAP}all_`"),
+        ("é@here", f"`é@{GAP}here`"),
+        ("boss@x.test", f"`boss@{GAP}x.test`"),
+        ("[log in](https://x.test)", f"[log `in]{GAP}(https:{GAP}//x.test)`"),
+        ("![](//x.test/a.png)", f"`![]{GAP}(//x.test/a.png)`"),
+        ("[a][b] [b]: x", "`[a][b]` `[b]:` x"),
+        ("WWW.x.test x.test/pay", f"`WWW{GAP}.x.test` `x.test/pay`"),
+        ("*a* ~~b~~ ||c|| __init__", "`*a*` `~~b~~` `||c||` `__init__`"),
+        ("~town #tag $x$ :fire: \\", "`~town` `#tag` `$x$` `:fire:` `\\`"),
+        ("``` `*a*", "`'''` `'*a*`"),
+        ("# big", "`#` big"),
+        ("===", "`===`"),
+        ("1. a - b", "`1.` a - b"),
+        ("a\n[RESOLVED]\u2028b\u202ec\ud800", "a [RESOLVED] b c"),
+    ],
+)
+def test_a_reason_is_shown_as_text(form, reason, expected):
+    assert shown(form, reason) == expected
+
+
+@pytest.mark.parametrize("form", MARKDOWN)
+def test_an_ordinary_reason_is_unchanged(form):
+    reason = "3 of shop.send_mail failed on w1@b1 at 10:15:02: OSError('[Errno 111] refused')"
+    assert shown(form, reason) == reason
+
+
+def test_the_tags_of_each_chat_are_escaped():
+    assert shown("json", "<!channel> &") == "&lt;!channel&gt; &amp;"
+    assert shown("text", "<users/all>") == "&lt;users/all&gt;"
+    assert shown("discord", "> <t:1> <@1>") == f"`>` `<t:1>` `<@{GAP}1>`"
+    assert body("discord")["allowed_mentions"] == {"parse": []}
+
+
+def test_teams_gets_plain_runs_without_functions():
+    card = body("teams", reason="{{DATE(x)}} *a*")["attachments"][0]["content"]
+    run = {"type": "TextRun", "text": "{" + GAP + "{DATE(x)}} *a*"}
+    assert card["body"][1]["inlines"] == [run]
+
+
+def test_a_subject_is_text_too_and_the_fields_are_unchanged():
+    message = body("json", subject="_@all_", reason="*a*")
+    assert message["text"].startswith(f"[FIRING] queue-deep: `_@{GAP}all_` (app shop)\n")
+    assert (message["subject"], message["reason"]) == ("_@all_", "*a*")
+
+
+@pytest.mark.parametrize("text", ["@everyone " * 1_000, "@" * 10_000, "a" * 10_000])
+def test_a_long_text_fits_a_message_and_leaves_no_code_open(text):
+    content = body("discord", subject=text, reason=text, cluster="c" * 128, branch="b" * 128)
+    assert 1_000 < len(content["content"]) <= 2_000
+    assert [line.count("`") % 2 for line in content["content"].split("\n")] == [0, 0, 0]
