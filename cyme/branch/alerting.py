@@ -13,7 +13,8 @@ from cyme.features.alerts.facts import Thresholds
 from cyme.features.schedules.unsent import UnsentSchedule
 from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.monitoring.deliveries.http_sender import HttpSender
-from cyme.settings import Settings, take_alert_secret
+from cyme.monitoring.deliveries.proxies import proxy_for
+from cyme.settings import Settings, proxy_variables, take_alert_secret
 from cyme.store.files import is_private
 from cyme.text.decoding import without_bom
 
@@ -43,7 +44,7 @@ def sender_of(url: str, *, secret: bytes | None) -> HttpSender:
             "alerts are sent without a signature; if your own receiver checks one, set "
             "--alert-secret-file or CYME_ALERT_SECRET"
         )
-    return HttpSender(url, secret=secret)
+    return HttpSender(url, secret=secret, proxy=proxy_for(url, proxy_variables()))
 
 
 def thresholds_of(settings: Settings) -> Thresholds:

@@ -5,6 +5,7 @@ Only the programs import this package. Other packages receive plain values.
 
 from cyme.settings.environment import (
     forget_secrets,
+    proxy_variables,
     read_settings,
     shared_dir,
     take_alert_secret,
@@ -28,6 +29,7 @@ __all__ = [
     "describe",
     "forget_secrets",
     "load",
+    "proxy_variables",
     "read_settings",
     "shared_dir",
     "take_alert_secret",

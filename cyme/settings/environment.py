@@ -33,6 +33,11 @@ def take_alert_secret() -> bytes | None:
     return secret.encode() if secret else None
 
 
+def proxy_variables() -> Mapping[str, str]:
+    """Return ``HTTPS_PROXY`` and the variables that go with it."""
+    return {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
+
+
 def worker_environment() -> Mapping[str, str]:
     """Return the environment that workers inherit from this process."""
     return dict(os.environ)

@@ -17,6 +17,7 @@ import re
 import ssl
 import time
 from collections.abc import Container
+from contextlib import suppress
 from datetime import UTC
 from email.utils import parsedate_to_datetime
 from functools import cached_property
@@ -75,11 +76,13 @@ class HttpSender:
         url: An http or https URL. A user and password in it are sent as Basic authentication.
         secret: The signing key. None omits the signature.
         retried: The status codes after which another attempt may succeed.
+        proxy: The URL of an HTTP proxy, if any. It gets only the host and port of an https URL.
     """
 
     def __init__(
-        self, url: str, *, secret: bytes | None, retried: Container[int] = RETRIED
+        self, url: str, *, secret: bytes | None, retried: Container[int] = RETRIED, proxy: str = ""
     ) -> None:
+        self._proxy_url = proxy
         self._retried = retried
         self._parts = urlsplit(url)
         self._secret = secret
@@ -88,6 +91,23 @@ class HttpSender:
     def _tls(self) -> ssl.SSLContext:
         """The context that verifies targets. It is cached because it is slow to create."""
         return ssl.create_default_context()
+
+    @cached_property
+    def _proxy(self) -> SplitResult | None:
+        """A proxy that cannot be used fails the delivery, and is not bypassed."""
+        if not self._proxy_url:
+            return None
+        with suppress(ValueError):
+            parts = urlsplit(self._proxy_url)
+            if parts.scheme == "http" and parts.hostname and parts.port != 0:
+                return parts
+        raise NotTaken(
+            f"{self._parts.scheme.upper()}_PROXY is not of the form http://host:port", is_final=True
+        )
+
+    @property
+    def _through(self) -> str:
+        return f" (through the proxy {_authority(self._proxy)})" if self._proxy else ""
 
     @property
     def name(self) -> str:
@@ -106,7 +126,7 @@ class HttpSender:
             raise NotTaken(f"it answers {status}, and redirects are not followed", is_final=True)
         if not answer.is_accepted:
             raise NotTaken(
-                f"it answers {status}",
+                f"it answers {status}{self._through}",
                 is_final=status not in self._retried,
                 retry_after_s=_seconds_in(answer.retry_after),
             )
@@ -116,7 +136,7 @@ class HttpSender:
         try:
             return self._post(body, delivery)
         except (OSError, http.client.HTTPException, ValueError) as exc:
-            raise NotTaken(f"{type(exc).__name__}: {_why(exc)}") from None
+            raise NotTaken(f"{type(exc).__name__}: {_why(exc)}{self._through}") from None
 
     def _excerpt(self, body: bytes) -> str:
         """Return the beginning of a body. Error pages often repeat the URL, which is a secret."""
@@ -134,7 +154,11 @@ class HttpSender:
         try:
             path = self._parts.path or "/"
             target = f"{path}?{self._parts.query}" if self._parts.query else path
-            connection.request("POST", target, body=body, headers=self._headers(body, delivery))
+            headers = self._headers(body, delivery)
+            if self._proxy and self._parts.scheme == "http":
+                target = f"{self.name}{target}"
+                headers |= _login("Proxy-Authorization", self._proxy)
+            connection.request("POST", target, body=body, headers=headers)
             answer = connection.getresponse()
             text = self._excerpt(answer.read(_ANSWER_BYTES_MAX))
             return Answer(answer.status, answer.getheader("Retry-After", "").strip(), text)
@@ -142,10 +166,14 @@ class HttpSender:
             connection.close()
 
     def _connection(self) -> http.client.HTTPConnection:
-        host, port = self._parts.hostname or "", self._parts.port
-        if self._parts.scheme == "https":
-            return http.client.HTTPSConnection(host, port, timeout=TIMEOUT_S, context=self._tls)
-        return http.client.HTTPConnection(host, port, timeout=TIMEOUT_S)
+        parts, proxy = self._parts, self._proxy
+        host, port = _address(proxy or parts)
+        if parts.scheme != "https":
+            return http.client.HTTPConnection(host, port, timeout=TIMEOUT_S)
+        connection = http.client.HTTPSConnection(host, port, timeout=TIMEOUT_S, context=self._tls)
+        if proxy:
+            connection.set_tunnel(*_address(parts), _login("Proxy-Authorization", proxy))
+        return connection
 
     def _headers(self, body: bytes, delivery: str) -> dict[str, str]:
         headers = {
@@ -155,11 +183,20 @@ class HttpSender:
         }
         if self._secret is not None:
             headers["X-Cyme-Signature"] = signature(self._secret, int(time.time()), body)
-        if self._parts.username is not None:
-            user, password = unquote(self._parts.username), unquote(self._parts.password or "")
-            login = base64.b64encode(f"{user}:{password}".encode()).decode("ascii")
-            headers["Authorization"] = f"Basic {login}"
-        return headers
+        return headers | _login("Authorization", self._parts)
+
+
+def _address(parts: SplitResult) -> tuple[str, int]:
+    usual = http.client.HTTPS_PORT if parts.scheme == "https" else http.client.HTTP_PORT
+    return parts.hostname or "", parts.port or usual
+
+
+def _login(header: str, parts: SplitResult) -> dict[str, str]:
+    """Return a header with the user and password of a URL, if it has any."""
+    if parts.username is None:
+        return {}
+    login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
+    return {header: f"Basic {base64.b64encode(login.encode()).decode('ascii')}"}
 
 
 def signature(secret: bytes, moment: int, body: bytes) -> str:
