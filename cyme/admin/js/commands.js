@@ -123,6 +123,14 @@ const MAKING = [
     href: href("queues", { create: 1 }),
     rank: 1,
   },
+  {
+    title: "Queue a URL",
+    group: "Create",
+    icon: "link",
+    keywords: "webhook",
+    href: href("tasks", { create: "url" }),
+    rank: 1,
+  },
 ];
 
 /** Returns the actions that each instance allows in its current state. */

@@ -1,8 +1,8 @@
-/* One queue: its figures, consumers and declaration. */
+/* One queue: its figures, charts, consumers and declaration. */
 
 import { diagnosisView } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
-import { count, oldestWait, rate, waitingText } from "../../format.js";
+import { count, oldestWait, plural, rate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
 import {
@@ -22,9 +22,10 @@ import {
 import { declareQueue, purgeQueue, removeQueue } from "../../tasks/queue-actions.js";
 import { scalingBadge, workerStepper } from "../../instances/scaling.js";
 import { toast } from "../../toast.js";
-import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { adderForm, changeConsumer } from "../../instances/consumers.js";
+import { queueCharts } from "./charts.js";
+import { otherConsumers } from "./other-consumers.js";
 import { watchedWorkers } from "../instances/watched.js";
 
 const LOOK_MS = 5_000;
@@ -62,6 +63,8 @@ class QueueScreen {
     this.path = context.api.path(app, "queues", name);
     const { live } = context;
     this.usage = null;
+    this.others = { instances: [], nodes: [], unknown: 0 };
+    this.charts = queueCharts(context, app, name);
     this.limited = limitedTasks(context, () => this.#drawFigures(this.usage));
     this.unsubscribe = [
       live.queues.subscribe(({ changed, gone }) => (changed.has(this.key) || gone.has(this.key)) && this.#draw()),
@@ -171,11 +174,7 @@ class QueueScreen {
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.stepper = workerStepper(context, row, { isTimed: true });
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
-    const ofManaged = [
-      button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guard }),
-      button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
-      this.pause,
-    ];
+    const ofManaged = [button("Change", { icon: "edit", run: () => this.#change(), ...guard }), this.pause];
     this.panels = {
       paused: h("div", { class: "trouble" }),
       trouble: h("div", { class: "trouble" }),
@@ -213,17 +212,21 @@ class QueueScreen {
       this.panels.paused,
       this.panels.trouble,
       this.panels.diagnosis,
+      this.charts,
       // The record of a watched queue has neither instances nor the queue's real declaration.
       this.isWatched
         ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node
         : detailGrid(
             [
               panel(
-                { title: "Consumers", note: "Instances that consume from this queue.", actions: [this.stepper] },
+                { title: "Consumers", note: "Workers that consume from this queue.", actions: [this.stepper] },
                 this.panels.consumers,
               ),
             ],
-            [panel({ title: "Declaration" }, this.panels.declaration)],
+            [
+              panel({ title: "Declaration" }, this.panels.declaration),
+              h("p", {}, button("Queue a URL", { small: true, run: () => this.#queueUrl(), ...guard })),
+            ],
           ),
     );
   }
@@ -250,6 +253,7 @@ class QueueScreen {
   #drawFigures(usage) {
     if (!usage || !this.panels) return;
     this.usage = usage;
+    void this.#findOthers();
     for (const { words, node } of this.figures) write(node, words(this.limited.added(usage)));
     const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;
     refill(this.panels.trouble, [usage.error, isStuck], () => {
@@ -266,55 +270,67 @@ class QueueScreen {
     });
   }
 
+  /** Looks again whenever the broker's count or an instance has changed. */
+  async #findOthers() {
+    const { live } = this.context;
+    const instances = live.instances.all().map((row) => [row.name, row.state, row.queues, row.is_enabled]);
+    const key = JSON.stringify([this.usage?.consumers, live.vitals.get()?.queues.length, instances]);
+    if (this.isWatched || key === this.othersKey) return;
+    this.othersKey = key;
+    const others = await otherConsumers(this.context, this.app, this.name, this.usage);
+    if (key !== this.othersKey || !this.panels) return;
+    this.others = others;
+    this.#drawConsumers();
+  }
+
   #drawConsumers() {
     const { live, session, href } = this.context;
     const refusal = roleRefusal(session);
     void this.stepper.refresh();
+    void this.#findOthers();
     const rows = live.instances.ofApp(this.app);
-    const [mine, others] = [
-      rows.filter((row) => row.queues.includes(this.name)),
-      rows.filter((row) => !row.queues.includes(this.name)),
+    const isOwn = (row) => row.app === this.app && row.queues.includes(this.name);
+    const { instances, nodes, unknown } = this.others;
+    const listed = [
+      ...rows.filter(isOwn),
+      ...instances.map((row) => live.instances.get(row.name)).filter((row) => row && !isOwn(row)),
     ];
-    const led = others.filter((row) => row.celery_app && !row.queues.length).map((row) => row.name);
+    const rest = rows.filter((row) => !listed.includes(row));
     const signature = [
-      led,
-      mine.map((row) => [row.name, row.state, row.reason, row.scaling]),
-      others.map((row) => row.name),
+      listed.map((row) => [row.name, row.state, row.reason, row.scaling, isOwn(row)]),
+      [rest.map((row) => row.name), nodes, unknown],
     ];
-    refill(this.panels.consumers, signature, () => [
-      mine.length
-        ? h(
-            "ul",
-            { class: "row-list" },
-            mine.map((row) =>
-              h(
-                "li",
-                {},
-                link(row.name, href("instances", row.name)),
-                stateBadge(row.state, row.reason),
-                scalingBadge(row),
-                h("span", { class: "row-note" }, row.state === "running" ? "" : row.reason),
-                refusal
-                  ? null
-                  : h(
-                      "span",
-                      { class: "row-end" },
-                      iconButton(`Remove ${row.name} from the consumers`, "close", () =>
-                        this.#consumer("delete", row.name),
-                      ),
-                    ),
-              ),
-            ),
-          )
-        : h(
-            "p",
-            { class: "quiet-note" },
-            led.length
-              ? `No instance names this queue. These consume from the application's queues: ${led.join(", ")}.`
-              : "No instance consumes from this queue.",
-          ),
-      this.#adder(others, refusal),
-    ]);
+    const note = (text) => h("span", { class: "row-note" }, text);
+    const origin = (row) => (row.app === this.app ? "by its application's settings" : `of the app ${row.app}`);
+    const remove = ({ name }) =>
+      iconButton(`Remove ${name} from the consumers`, "close", () => this.#consumer("delete", name));
+    const instanceRow = (row) => [
+      link(row.name, href("instances", row.name)),
+      stateBadge(row.state, row.reason),
+      scalingBadge(row),
+      note((row.state !== "running" && row.reason) || (!isOwn(row) && origin(row))),
+      !refusal && isOwn(row) && h("span", { class: "row-end" }, remove(row)),
+    ];
+    refill(this.panels.consumers, signature, () => {
+      const items = [
+        ...listed.map(instanceRow),
+        ...nodes.map((node) => [h("span", { class: "wrap-anywhere" }, node), note("Cyme did not start it")]),
+        unknown > 0 && [
+          plural(unknown, "other consumer"),
+          note("such as a worker that is being replaced, or another program"),
+        ],
+      ].filter(Boolean);
+      return [
+        items.length
+          ? h(
+              "ul",
+              { class: "row-list" },
+              items.map((item) => h("li", {}, item)),
+            )
+          : h("p", { class: "quiet-note" }, "No instance consumes from this queue."),
+        this.#adder(rest, refusal),
+      ];
+    });
   }
 
   #adder(others, refusal) {
@@ -337,6 +353,7 @@ class QueueScreen {
   }
 
   async #queueUrl() {
+    const { queueUrl } = await import("../../tasks/url-form.js");
     const task = await queueUrl(this.context, { app: this.app, queue: this.name });
     if (task) this.context.go(this.context.href("tasks", task.app, task.uuid));
   }

@@ -137,7 +137,13 @@ class TaskList {
       { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.pause] },
       this.trouble,
       this.table.node,
-      h("div", { class: "list-foot" }, this.older),
+      h(
+        "div",
+        { class: "list-foot" },
+        this.older,
+        " ",
+        button("Queue a URL", { small: true, run: () => this.#send(queueUrl), ...guard }),
+      ),
     );
     this.namesPeriod = h("span");
     this.chartPeriod = h("span");
@@ -159,10 +165,7 @@ class TaskList {
       screenHead({
         title: "Tasks",
         lead: "The tasks of the workers, and their outcomes.",
-        actions: [
-          button("Queue a URL", { icon: "link", run: () => this.#send(queueUrl), ...guard }),
-          button("Send a task", { kind: "primary", icon: "plus", run: () => this.#send(sendTask), ...guard }),
-        ],
+        actions: [button("Send a task", { kind: "primary", icon: "plus", run: () => this.#send(sendTask), ...guard })],
       }),
       h("div", { class: "toolbar" }, this.search, this.selects),
       this.privacy,
