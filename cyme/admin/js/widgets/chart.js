@@ -10,7 +10,8 @@
    chart.node
    const bars = shareBar({ label })   bars.update([{ name, value, tone, href, text }])   a stacked bar
 
-   Hovering or pressing the arrow keys shows the values of a point. */
+   Hovering or pressing the arrow keys shows the values of a point. Dragging or + zooms in, - zooms out, and
+   Escape, a double click or the button shows all again. */
 
 import { fill, h, refill, svg, write } from "../dom.js";
 import { clock, count, figure, shortly } from "../format.js";
@@ -20,6 +21,8 @@ const BOTTOM = 22;
 const TOP = 8;
 /** The label of an annotation needs this part of the width. */
 const LABEL_PART = 0.12;
+/** A shorter drag is a click. */
+const DRAG_PX = 6;
 
 export function seriesChart({ label, series, unit = "", height = 180, isPast = false }) {
   const drawing = svg("svg", {
@@ -32,6 +35,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
   const feet = h("div", { class: "chart-feet", aria: { hidden: "true" } });
   const tip = h("div", { class: "chart-tip", hidden: true });
   const flags = h("div", { class: "chart-flags" });
+  const band = h("div", { class: "chart-band", hidden: true });
   const words = h("p", { class: "hidden", role: "status" });
   const plot = h(
     "div",
@@ -39,6 +43,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
     drawing,
     axis,
     flags,
+    band,
     tip,
   );
   const legend = h(
@@ -46,15 +51,24 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
     { class: "legend" },
     series.map((each) => h("li", {}, h("span", { class: "swatch", dataset: { tone: each.tone } }), each.name)),
   );
+  const hint = h("span", {}, "Drag to zoom");
+  const back = h("button", { type: "button", hidden: true, onclick: () => (zoom(null), plot.focus()) }, "Show all");
+  legend.append(h("li", { class: "chart-zoom" }, hint, back));
   const node = h("figure", { class: "chart" }, plot, feet, words, legend);
   plot.style.setProperty("--chart-height", `${height}px`);
+  let all = [];
+  /** The first and the last time that are shown, so that a zoom stays while new points arrive. */
+  let range = null;
+  let dragX = null;
   let points = [];
   let moments = [];
   let at = null;
 
   /** An annotation in the unfinished step is drawn at the right edge. */
   const partOf = (moment) => Math.min(1, (moment.at - points[0][0]) / (points.at(-1)[0] - points[0][0]));
-  const visible = () => (points.length > 1 ? moments.filter((each) => partOf(each) >= 0) : []);
+  const isLatest = () => points.at(-1) === all.at(-1);
+  const isShown = (moment) => partOf(moment) >= 0 && (isLatest() || moment.at <= points.at(-1)[0]);
+  const visible = () => (points.length > 1 ? moments.filter(isShown) : []);
   const momentsAt = (index) => visible().filter((each) => Math.round(partOf(each) * (points.length - 1)) === index);
   const annotate = (fresh) => {
     moments = fresh;
@@ -101,22 +115,72 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
     if (aloud)
       write(words, `${clock(point[0])}: ${[...values, ...momentsAt(index).map((each) => each.text)].join(", ")}`);
   };
-  plot.addEventListener("pointermove", (event) => {
+  /** Shows `steps` steps from an index of all points; null shows all. The cursor stays at its time. */
+  const zoom = (first, steps = all.length) => {
+    const cursor = points[at];
+    const from = Math.max(0, Math.min(first, all.length - 1 - steps));
+    range = steps < all.length ? [all[from][0], all[from + steps][0]] : null;
+    update(all);
+    showTip(points.includes(cursor) ? points.indexOf(cursor) : null, false);
+    write(words, range ? `Zoomed to ${clock(range[0])} to ${clock(range[1])}. Escape shows all.` : "All is shown.");
+  };
+  const partAt = (x) => {
     const box = plot.getBoundingClientRect();
-    const part = (event.clientX - box.left) / box.width;
-    showTip(Math.max(0, Math.min(points.length - 1, Math.round(part * (points.length - 1)))), false);
+    return Math.max(0, Math.min(1, (x - box.left) / box.width));
+  };
+  const dragged = (event) => [partAt(dragX), partAt(event.clientX)].sort((one, other) => one - other);
+  const endDrag = () => {
+    dragX = null;
+    band.hidden = true;
+  };
+  plot.addEventListener("pointerdown", (event) => {
+    if (event.button || points.length < 2) return;
+    dragX = event.clientX;
+    plot.setPointerCapture(event.pointerId);
   });
+  plot.addEventListener("pointermove", (event) => {
+    showTip(Math.round(partAt(event.clientX) * (points.length - 1)), false);
+    if (dragX === null) return;
+    const [from, to] = dragged(event);
+    band.hidden = Math.abs(event.clientX - dragX) < DRAG_PX;
+    band.style.inset = `0 ${100 - 100 * to}% ${BOTTOM}px ${100 * from}%`;
+  });
+  plot.addEventListener("pointerup", (event) => {
+    if (!band.hidden) {
+      const [from, to] = dragged(event).map((part) => Math.round(part * (points.length - 1)));
+      zoom(all.indexOf(points[from]), Math.max(1, to - from));
+    }
+    endDrag();
+  });
+  plot.addEventListener("pointercancel", endDrag);
+  plot.addEventListener("dblclick", () => zoom(null));
   plot.addEventListener("pointerleave", () => showTip(null, false));
   plot.addEventListener("blur", () => showTip(null, false));
   plot.addEventListener("keydown", (event) => {
+    // With a modifier, + and - zoom the whole page.
+    if (!points.length || event.ctrlKey || event.metaKey) return;
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
-    if (!step || !points.length) return;
+    const factor = { "+": 0.5, "=": 0.5, "-": 2 }[event.key];
+    const [first, steps] = [all.indexOf(points[0]), points.length - 1];
+    const cursor = first + (at ?? steps);
+    if (step) {
+      const next = all[Math.max(0, Math.min(all.length - 1, cursor + step))];
+      if (!points.includes(next)) zoom(first + step, steps);
+      showTip(points.indexOf(next), true);
+    } else if (factor) {
+      const wanted = Math.ceil(steps * factor);
+      zoom(cursor - Math.floor(wanted / 2), wanted);
+    } else if (event.key === "Escape" && range) zoom(null);
+    else return;
     event.preventDefault();
-    showTip(Math.max(0, Math.min(points.length - 1, (at ?? points.length - 1) + step)), true);
   });
 
   const update = (fresh) => {
-    points = fresh;
+    all = fresh;
+    points = all.filter(([time]) => !range || (time >= range[0] && time <= range[1]));
+    if (points.length < 2 || points.length === all.length) [points, range] = [all, null];
+    back.hidden = !range;
+    hint.hidden = Boolean(range);
     const sums = points.map((point) => series.reduce((sum, _, nth) => sum + (point[nth + 1] ?? 0), 0));
     const most = niceCeiling(Math.max(0, ...sums));
     const room = height - TOP - BOTTOM;
@@ -147,20 +211,29 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
         h("span", { style: { "--top": `${y(most * part)}px` } }, `${figure(most * part)}${part === 1 ? unit : ""}`),
       ),
     );
-    const ticks =
-      points.length > 1 ? [0, 0.25, 0.5, 0.75, 1].map((part) => points[Math.round(part * (points.length - 1))][0]) : [];
+    const parts = points.length > 4 ? [0, 0.25, 0.5, 0.75, 1] : points.map((_, index) => index / (points.length - 1));
+    const ticks = points.length > 1 ? parts.map((part) => points[Math.round(part * (points.length - 1))][0]) : [];
     fill(
       feet,
       ticks.map((each, index) =>
-        h("span", {}, isPast ? shortly(each) : index === ticks.length - 1 ? "now" : clock(each).slice(0, 5)),
+        h(
+          "span",
+          {},
+          isPast
+            ? shortly(each)
+            : index === ticks.length - 1 && isLatest()
+              ? "now"
+              : clock(each).slice(0, ticks[1] - ticks[0] < 60 && ticks.some((it) => it % 60) ? 8 : 5),
+        ),
       ),
     );
     const totals = series.map(
-      (each, nth) => `${each.name} ${figure(points.at(-1)?.[nth + 1] ?? 0)}${unit} ${isPast ? "at the end" : "now"}`,
+      (each, nth) =>
+        `${each.name} ${figure(points.at(-1)?.[nth + 1] ?? 0)}${unit} ${isPast || !isLatest() ? "at the end" : "now"}`,
     );
     plot.setAttribute(
       "aria-label",
-      `${label}: ${totals.join(", ")}. Use the arrow keys to move through the last ${points.length} points.`,
+      `${label}: ${totals.join(", ")}. Use the arrow keys to move through ${points.length} points, + and - to zoom.`,
     );
     if (at !== null) showTip(Math.min(at, points.length - 1), false);
   };
