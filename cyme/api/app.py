@@ -29,6 +29,7 @@ from cyme.api.login import LoginResource
 from cyme.api.logs import LogsResource
 from cyme.api.metering.collector import MetricsCollector
 from cyme.api.metrics import Meter, MetricsResource
+from cyme.api.mutes import MutesResource
 from cyme.api.openapi import DescriptionResource
 from cyme.api.operations import ASYNC_SEGMENT, SLASH_IN_NAME, ApiRequest, Route, routes_of
 from cyme.api.page_files import ROOT, PageResource, is_page, is_visit
@@ -89,6 +90,7 @@ _RESOURCES = (
     BranchesResource,
     TokensResource,
     AlertTargetsResource,
+    MutesResource,
     VitalsResource,
     DiagnosisResource,
     UnmanagedWorkersResource,

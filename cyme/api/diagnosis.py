@@ -8,8 +8,10 @@ from datetime import datetime
 import msgspec
 
 from cyme.api.inputs import Name, Text
+from cyme.api.mutes import MuteReply
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, reply
+from cyme.features.mutes.rules import mutes_of, subjects_of
 from cyme.models.access import Role
 
 
@@ -65,6 +67,8 @@ class FindingReply(msgspec.Struct, frozen=True, kw_only=True):
     instances: Sequence[str]
     tasks: Sequence[str]
     is_certain: bool
+    subjects: Sequence[str]
+    mutes: Sequence[MuteReply]
 
 
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -72,12 +76,14 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
 
     ``is_whole`` is false where a broker or a branch could not be checked. ``waiting`` counts the
     tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
+    A finding that a mute covers is in ``muted``, and not in ``findings``.
     """
 
     stuck: bool
     is_whole: bool
     summary: str
     findings: Sequence[FindingReply]
+    muted: Sequence[FindingReply]
     ruled_out: Sequence[str]
     unknown: Sequence[str]
     waiting: int
@@ -142,7 +148,16 @@ class DiagnosisResource(Resource):
     def show_why(self, req: ApiRequest) -> DiagnosisReply:
         """Find out within three seconds why tasks are not done, and how to fix that."""
         found = self._service.diagnoses.why(req.given.get("subject") or "", req.given.get("app"))
-        return reply(DiagnosisReply, found, as_of=self._service.parts.clock.wall())
+        mutes, now = self._service.mutes.lasting(), self._service.parts.clock.wall()
+        found, accepted = self._service.mutes.apart(found)
+        findings, muted = (
+            [
+                reply(FindingReply, it, subjects=subjects_of(it), mutes=mutes_of(it, mutes))
+                for it in part
+            ]
+            for part in (found.findings, accepted)
+        )
+        return reply(DiagnosisReply, found, findings=findings, muted=muted, as_of=now)
 
     @operation("List the tasks that run now", "GET /cluster/tasks/running", takes=RunningParameters)
     def list_running(self, req: ApiRequest) -> Sequence[WorkerTasksReply]:

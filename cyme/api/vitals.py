@@ -82,6 +82,7 @@ class AlertReply(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
     since: datetime
     holds: bool
+    is_muted: bool
 
 
 class ClusterVitalsReply(msgspec.Struct, frozen=True, kw_only=True):

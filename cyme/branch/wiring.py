@@ -31,6 +31,7 @@ from cyme.branch.directory import (
     ALERT_TARGETS_FILE,
     CANCELLED_TASKS_FILE,
     LIMITS_DIR,
+    MUTES_FILE,
     TASKS_FILE,
     WORKERS_DIR,
 )
@@ -59,6 +60,7 @@ from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.diagnosis.duty import DiagnosisWatch
 from cyme.features.limits.duty import LimitFiles
+from cyme.features.mutes.shared import SharedMutes
 from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_watch import RunWatch
@@ -214,6 +216,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         cluster=settings.cluster,
         clock=clock,
     )
+    mutes = SharedMutes(base.directory / MUTES_FILE, peers=cluster.peers, clock=clock)
     history = None
     if settings.task_history_days and settings.task_history_bytes:
         history = HistoryWriter(
@@ -241,6 +244,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         token_store=base.tokens,
         alerts=lambda: alerts.firing(),  # noqa: PLW0108 - as above
         alert_targets=alert_targets,
+        mutes=mutes,
         machine=LocalMachine(),
         event_listeners=partial(CeleryEventListener, branch_id, TimeSlices()),
         cancelled=cancelled_tasks,
@@ -300,10 +304,12 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             clock_fault=cluster.driver.clock_fault,
             load_failures=known.failures,
             diagnosed=diagnoses.conditions,
+            findings=diagnoses.findings,
         ),
         cluster=settings.cluster,
         journal=base.journal,
         targets=alert_targets,
+        mutes=mutes,
     )
     cluster.driver.serve(cluster.peers.perform)
     return _Parts(brokers, supervisor, queues, alerts, service, diagnoses, runs, scheduler)

@@ -19,6 +19,8 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "describe": Entry("Show the details of an object."),
         "status": Entry("Show the health of the cluster and its problems."),
         "why": Entry("Find out why a queue is stuck, and how to fix it."),
+        "mute": Entry("Accept a finding or an alert for a time."),
+        "unmute": Entry("End a mute.", "mute"),
         "stack": Entry("Show where in its code a running task is.", "why"),
         "top": Entry("Watch branches, instances and queues, live."),
         "logs": Entry("Show the logs of workers, from all branches."),

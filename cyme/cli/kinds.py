@@ -120,6 +120,10 @@ def _runner(task: Row) -> str:
     return text_of(task.get("instance") or (task.get("worker") if is_received else None))
 
 
+def _alert_reason(alert: Row) -> str:
+    return ("(muted) " if alert.get("is_muted") else "") + text_of(alert.get("reason"))
+
+
 def _count(name: str) -> Column:
     return Column(name.upper(), lambda row: str(len(row.get(name) or ())), right=True)
 
@@ -326,7 +330,15 @@ ALERTS = ResourceKind("alerts", "alert", ("al",), "subject", (
     column("subject", flexible=True),
     column("app", flexible=True),
     age("since"),
-    column("reason", flexible=True, folds=True),
+    Column("REASON", _alert_reason, flexible=True, folds=True),
+))  # fmt: skip
+MUTES = ResourceKind("mutes", "mute", (), "id", (
+    column("cause"),
+    Column("SUBJECT", lambda row: row["subject"] or "(all)", flexible=True),
+    column("app", flexible=True),
+    number("until", "ENDS IN", figures.time_left),
+    column("by", flexible=True),
+    column("note", flexible=True, folds=True),
 ))  # fmt: skip
 FAILURES = ResourceKind("failures", "failure", ("f",), "id", (
     column("id"),
@@ -422,6 +434,7 @@ KINDS = (
     EARLIER_WORKERS,
     FAILURES,
     LIMITS,
+    MUTES,
     RELEASES,
     UNMANAGED_WORKERS,
     ADOPTIONS,

@@ -294,6 +294,12 @@ def _alerts(session: Session, wanted: Wanted) -> list[Row]:
     return [row for row in rows if not wanted.names or row.get("subject") in wanted.names]
 
 
+def _mutes(session: Session, wanted: Wanted) -> list[Row]:
+    rows: list[Row] = session.get("cluster", "mutes")
+    named = [row for row in rows if not wanted.names or row["cause"] in wanted.names]
+    return [row for row in named if not row["app"] or session.given.app in {None, row["app"]}]
+
+
 def _earlier_workers(session: Session, wanted: Wanted) -> list[Row]:
     rows: list[Row] = session.get("cluster", "earlier-workers", app=session.given.app)
     return [row for row in rows if not wanted.names or row["instance"] in wanted.names]
@@ -424,6 +430,7 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.EVENTS: _events,
     kinds.TOKENS: _tokens,
     kinds.ALERTS: _alerts,
+    kinds.MUTES: _mutes,
     kinds.EARLIER_WORKERS: _earlier_workers,
     kinds.RELEASES: _releases,
     kinds.ADOPTIONS: _adoptions,

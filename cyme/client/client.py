@@ -19,6 +19,7 @@ from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limit
 from cyme.client.messages import Reply, Transport, path_of
+from cyme.client.mutes import Mutes
 from cyme.client.queues import Queue, Queues
 from cyme.client.schedules import Schedule
 from cyme.client.streams import HEARTBEAT_S, RECONNECTS_MAX, EventStream
@@ -152,6 +153,11 @@ class Client(Apps):
     def alert_targets(self) -> AlertTargets:
         """The chats and other URLs that alerts are sent to."""
         return AlertTargets(self._calls)
+
+    @property
+    def mutes(self) -> Mutes:
+        """The findings and alerts that an operator accepts for a time."""
+        return Mutes(self._calls)
 
     def rebalance(self, *, dry_run: bool = False) -> list[Move]:
         """Move instances until all branches are about equally full; return the moves."""

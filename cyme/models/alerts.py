@@ -93,6 +93,7 @@ class Alert:
         id: The same in all notices of this alert, and never reused.
         since: When it began, in seconds since 1970 UTC.
         holds: False while the problem is gone and the alert waits to be resolved.
+        is_muted: Whether a mute covers it, so that its branch does not send it.
     """
 
     id: str
@@ -102,6 +103,7 @@ class Alert:
     reason: str
     since: float
     holds: bool = True
+    is_muted: bool = False
 
     @property
     def is_shared(self) -> bool:

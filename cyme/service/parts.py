@@ -16,6 +16,7 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.mutes.shared import SharedMutes
 from cyme.models.alerts import Alert
 from cyme.models.branches import BranchInfo
 from cyme.models.clock import Clock
@@ -66,6 +67,7 @@ class Parts:
     cancelled: CancelledTasks
     adoption_file: AdoptionFile
     alert_targets: AlertTargets
+    mutes: SharedMutes
     task_history: HistoryWriter | None  # None if the settings ask for no history
     alerts: Callable[[], tuple[Alert, ...]]
     #: Called on every branch when the task of a schedule was sent by request.

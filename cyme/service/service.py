@@ -37,6 +37,7 @@ from cyme.features.diagnosis.facts.queues import QueueFactFinder
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.mutes.use_cases import Mutes
 from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.duty import ReleaseDriver
 from cyme.features.releases.facts import ReleaseChecks
@@ -317,6 +318,7 @@ class Service:
             reports,
         )
         self.alerting = Alerting(context, parts.alert_targets)
+        self.mutes = Mutes(context, parts.mutes)
 
     def stop(self, timeout_s: float) -> None:
         """Stop background work, and wait up to ``timeout_s`` for asynchronous writes."""

@@ -13,6 +13,7 @@ from cyme.events.log import Journal
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.mutes.shared import SharedMutes
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
@@ -158,7 +159,9 @@ class House:
         )
         self.known.follow_records()
         self.alert_targets = AlertTargets(None, peers=self.peers, cluster="test", clock=self.clock)
+        self.mutes = SharedMutes(None, peers=self.peers, clock=self.clock)
         parts = idle_parts(
+            mutes=self.mutes,
             alert_targets=self.alert_targets,
             records=self.records,
             supervisor=self.supervisor,

@@ -209,6 +209,7 @@ def _served(
         cancelled=cancelled_tasks,
         adoption_file=AdoptionFile(),
         alert_targets=unsupported("sends alerts"),
+        mutes=unsupported("mutes findings and alerts"),
         task_history=None,
         alerts=tuple,
         on_run_by_hand=lambda *_: None,

@@ -58,8 +58,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @command(
     "get",
     "List the objects of a type: apps, instances, queues, schedules, limits, consumers, branches, "
-    "tasks, failures, events, alerts, tokens, earlier-workers or unmanaged-workers. Give the type "
-    "as its singular, plural or short name (a, i, q, s, c, b, t, e).",
+    "tasks, failures, events, alerts, mutes, tokens, earlier-workers or unmanaged-workers. Give "
+    "the type as its singular, plural or short name (a, i, q, s, c, b, t, e).",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width

@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from cyme.cli import kinds
-from cyme.cli.commands.why import finding_lines
+from cyme.cli.commands.why import finding_lines, muted_lines
 from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
 from cyme.cli.printing import print_result, table
@@ -96,6 +96,7 @@ def _cluster(session: Session) -> dict[str, Any]:
         **{name: diagnosis.get(name) for name in ("waiting", "depth", "reserved")},
         "limited": for_limits,
         "findings": list(findings),
+        "muted": list(diagnosis.get("muted", ())),
         "unknown": [] if diagnosis.get("is_whole", True) else list(diagnosis["unknown"]),
         "not_well": {"instances": bad, "branches": lost},
         "alerts": list(alerts),
@@ -132,13 +133,16 @@ def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
     yield f"instances  {_counted(session, found['instances'])}"
     yield from _waiting_lines(found)
     if found["ok"]:
-        yield session.painted("All is well.", Paint.GOOD)
+        well = "All is well, apart from what is muted." if found["muted"] else "All is well."
+        yield session.painted(well, Paint.GOOD)
+        yield from muted_lines(found["muted"])
         return
     if findings := found["findings"]:
         yield ""
         yield from finding_lines(session, findings[:_FINDINGS_MAX])
     if len(findings) > _FINDINGS_MAX:
         yield f"... and {len(findings) - _FINDINGS_MAX} more: 'cyme why' lists all."
+    yield from muted_lines(found["muted"])
     if found["not_heard"]:
         branches = ", ".join(found["not_heard"])
         yield (

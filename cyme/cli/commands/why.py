@@ -49,6 +49,7 @@ def _diagnosis(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
         paint = Paint.GOOD if found["is_whole"] else Paint.BUSY
         yield session.painted(one_line(found["summary"]), paint)
     yield from finding_lines(session, found["findings"])
+    yield from muted_lines(found.get("muted", ()))
     for title, texts in (("Ruled out", found["ruled_out"]), ("Not known", found["unknown"])):
         if texts:
             yield ""
@@ -73,6 +74,16 @@ def finding_lines(session: Session, findings: Sequence[Mapping[str, Any]]) -> It
             yield f"  -> {session.painted(one_line(finding['command']), Paint.BOLD)}"
         if finding["advice"]:
             yield f"  {one_line(finding['advice'])}"
+
+
+def muted_lines(findings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield each muted finding in a line, and below it the mute that ends last."""
+    for finding in findings:
+        yield ""
+        yield f"Muted: {one_line(finding['reason'])}"
+        for mute in sorted(finding["mutes"], key=lambda each: each["until"])[-1:]:
+            note = f": {mute['note']}" if mute["note"] else ""
+            yield f"  for {figures.time_left(mute['until'])} more, by {one_line(mute['by'] + note)}"
 
 
 @command(

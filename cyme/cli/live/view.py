@@ -221,6 +221,7 @@ class _Page:
 
 def _alert_text(alert: Row) -> str:
     kind, subject, reason = (str(alert.get(name)) for name in ("kind", "subject", "reason"))
+    kind = f"(muted) {kind}" if alert.get("is_muted") else kind
     return f"{kind}: {reason}" if subject in reason else f"{kind} {subject}: {reason}"
 
 

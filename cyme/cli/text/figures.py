@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime, tzinfo
 
 _MINUTE_S = 60
@@ -35,6 +36,12 @@ def age_since(moment: object, now: datetime) -> str:
     """Return the age of a branch's timestamp, or ``-`` if it is not a timestamp."""
     at = parsed(moment)
     return age((now - at).total_seconds()) if at is not None else NOTHING
+
+
+def time_left(moment: object) -> str:
+    """Return the time until a moment of the API, in the form of an age."""
+    then = parsed(moment)
+    return "" if then is None else age(max(0.0, then.timestamp() - time.time()))
 
 
 def parsed(moment: object) -> datetime | None:

@@ -36,9 +36,9 @@ GIVE_S: Final = 2.0
 #: A branch from one start to the next.
 _Life = tuple[BranchId, int]
 
-#: The ids of open alerts, and their branch's incarnation. The incarnation grows whenever others
-#: have declared the branch failed, after a partition or a stall.
-_Given = tuple[frozenset[str], int]
+#: The id and ``is_muted`` of open alerts, and their branch's incarnation. The incarnation grows
+#: whenever others have declared the branch failed, after a partition or a stall.
+_Given = tuple[frozenset[tuple[str, bool]], int]
 
 
 class AlertCopies:
@@ -62,9 +62,9 @@ class AlertCopies:
         )
         me = self._peers.info(self._here)
         incarnation = me.incarnation if me is not None else 0
-        given = frozenset(alert.id for alert in copied), incarnation
+        given = frozenset((alert.id, alert.is_muted) for alert in copied), incarnation
         others = {life for life in self._present() if life[0] != self._here}
-        nothing = frozenset[str](), incarnation
+        nothing = frozenset[tuple[str, bool]](), incarnation
         self._given = {life: self._given.get(life, nothing) for life in others}
         lacking = [life for life, before in self._given.items() if before != given]
         ask = partial(self._peers.ask_all, branch=self._here, timeout_s=GIVE_S)

@@ -1,8 +1,13 @@
-"""Checks this branch's alert conditions every few seconds, and sends the alerts."""
+"""Checks this branch's alert conditions every few seconds, and sends the alerts.
+
+A muted alert fires and is resolved as usual, but is not sent. It is sent if it outlasts its mute.
+A target that got an alert also gets its end, or the incident would stay open there.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -12,6 +17,8 @@ from cyme.features.alerts.copies import AlertCopies
 from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, Observed
 from cyme.features.alerts.rules.firing import ALERTS_MAX, AlertBook, AlertState, Notice
 from cyme.features.alerts.targets import AlertTargets
+from cyme.features.mutes.rules import marked
+from cyme.features.mutes.shared import SharedMutes
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.alerts import Alert, AlertKey, AlertKind, Condition
 from cyme.timers import timer_s
@@ -23,13 +30,21 @@ class AlertMonitor(PeriodicTask):
     """Checks the conditions, and fires and resolves alerts."""
 
     def __init__(
-        self, sources: AlertSources, *, cluster: str, journal: Journal, targets: AlertTargets
+        self,
+        sources: AlertSources,
+        *,
+        cluster: str,
+        journal: Journal,
+        targets: AlertTargets,
+        mutes: SharedMutes,
     ) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="checking the conditions of alerts")
         self._sources = sources
         self._cluster = cluster
         self._journal = journal
         self._targets = targets
+        self._mutes = mutes
+        self._sent: set[str] = set()  # the ids of the open alerts that the targets have got
         self._me = sources.records.branch_id
         self._book = AlertBook(cluster, self._me)
         self._copies = AlertCopies(sources.peers, self._resolved)
@@ -53,6 +68,8 @@ class AlertMonitor(PeriodicTask):
             if event.kind == f"alert.{AlertState.RESOLVED}":
                 open_alerts.pop(alert_id, None)
             elif kind in tuple(AlertKind):  # a later version may have more kinds
+                if not event.data.get("muted"):
+                    self._sent.add(alert_id)
                 open_alerts[alert_id] = Alert(
                     id=alert_id,
                     kind=AlertKind(str(kind)),
@@ -65,7 +82,10 @@ class AlertMonitor(PeriodicTask):
 
     def firing(self) -> tuple[Alert, ...]:
         """Return this branch's open alerts, the most severe first."""
-        return self._book.firing()
+        return self._marked(self._book.firing())
+
+    def _marked(self, alerts: Iterable[Alert]) -> tuple[Alert, ...]:
+        return marked(alerts, self._sources.findings(), self._mutes.lasting())
 
     def _resolved(self) -> set[object]:
         resolved = EventFilter(kinds=(f"alert.{AlertState.RESOLVED}",))
@@ -73,13 +93,19 @@ class AlertMonitor(PeriodicTask):
 
     def poll(self) -> None:
         self._share()  # first, so that alerts resolved during an absence are not sent again
+        self._mutes.share()  # a branch that has just joined must know them before it sends
         clock = self._sources.clock
         observed = Observed(self._sources, self._book.is_open)
         conditions = [*observed.conditions(), *self._undelivered()]
         self._notify(
             self._book.see(conditions, observed.unseen, now=clock.monotonic(), wall=clock.wall())
         )
-        self._notify((AlertState.RESOLVED, alert) for alert in self._copies.left_behind())
+        unsent = (each for each in self.firing() if each.holds and each.id not in self._sent)
+        self._notify((AlertState.FIRING, alert) for alert in unsent if not alert.is_muted)
+        left = list(self._copies.left_behind())
+        self._sent |= {alert.id for alert in left if not alert.is_muted}
+        self._notify((AlertState.RESOLVED, alert) for alert in left)
+        self._sent &= {alert.id for alert in self._book.firing()}
         self._share()
 
     def _undelivered(self) -> Iterator[Condition]:
@@ -88,10 +114,17 @@ class AlertMonitor(PeriodicTask):
 
     def _share(self) -> None:
         """Copy the open alerts to other branches, and resolve those that they have resolved."""
-        self._notify(self._book.end(self._copies.give(self._book.firing())))
+        self._notify(self._book.end(self._copies.give(self._copied())))
+
+    def _copied(self) -> list[Alert]:
+        """In a copy, ``is_muted`` means that no target got the alert, and none expects its end."""
+        return [replace(it, is_muted=it.id not in self._sent) for it in self._book.firing()]
 
     def _notify(self, notices: Iterable[Notice]) -> None:
-        for state, alert in notices:
+        due = list(notices)
+        for (state, _), alert in zip(due, self._marked(each for _, each in due), strict=True):
+            is_firing = state is AlertState.FIRING
+            is_sent = not alert.is_muted if is_firing else alert.id in self._sent
             is_instance = alert.kind in OF_INSTANCES.values()
             self._journal.record(
                 f"alert.{state}",
@@ -102,7 +135,11 @@ class AlertMonitor(PeriodicTask):
                 subject=alert.subject,
                 id=alert.id,
                 since=_moment(alert.since),
+                **({} if is_sent else {"muted": True}),
             )
+            if not is_sent:
+                continue
+            self._sent.add(alert.id)
             payload = {
                 "id": alert.id,
                 "kind": alert.kind,

@@ -15,6 +15,7 @@ from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.features.alerts.rules.firing import Unseen
 from cyme.features.diagnosis.rules.alerting import DIAGNOSED
+from cyme.features.diagnosis.rules.findings import Finding
 from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
@@ -71,6 +72,7 @@ class AlertSources:
         memory_growth_of: Describes a worker's memory growth; empty unless the growth is steady.
         clock_fault: Describes how this branch's clock differs from others; empty if it does not.
         diagnosed: Returns the conditions of the latest diagnosis; None before the first.
+        findings: Returns the findings of that diagnosis.
     """
 
     records: RecordStore
@@ -90,6 +92,7 @@ class AlertSources:
     clock_fault: Callable[[], str] = str
     load_failures: Callable[[], Iterable[LoadFailure]] = tuple
     diagnosed: Callable[[], Iterable[Condition] | None] = tuple
+    findings: Callable[[], Iterable[Finding]] = tuple
 
 
 class Observed:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.findings import Finding
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.alerts import AlertKey, Condition
@@ -33,11 +34,16 @@ class DiagnosisWatch(PeriodicTask):
         self._clock = clock
         self._conditions: list[Condition] | None = None
         self._by_broker: dict[object, dict[AlertKey, Condition]] = {}
+        self._findings: dict[object, dict[object, Finding]] = {}
         self._thorough_at = 0.0
 
     def conditions(self) -> list[Condition] | None:
         """Return the active conditions; None before the first diagnosis."""
         return self._conditions
+
+    def findings(self) -> list[Finding]:
+        """Return the findings behind the conditions. Their mutes cover the alerts."""
+        return [each for part in self._findings.values() for each in part.values()]
 
     def look(self) -> None:
         """Diagnose the brokers if it is time."""
@@ -49,11 +55,15 @@ class DiagnosisWatch(PeriodicTask):
             return
         found = self._diagnoses.of_brokers_led(is_thorough=is_thorough)
         before, self._by_broker = self._by_broker, {}
+        earlier, self._findings = self._findings, {}
         for broker, diagnosis in found.items():
             # An incomplete diagnosis resolves no alert of its broker.
             kept = {} if diagnosis.is_whole else before.get(broker, {})
             self._by_broker[broker] = kept | {
                 each.key: each for each in conditions_of(diagnosis.findings)
+            }
+            self._findings[broker] = ({} if diagnosis.is_whole else earlier.get(broker, {})) | {
+                (it.cause, it.app, it.queue, it.name, it.instances): it for it in diagnosis.findings
             }
         latest = {key: each for part in self._by_broker.values() for key, each in part.items()}
         self._conditions = list(latest.values())

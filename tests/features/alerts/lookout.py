@@ -42,6 +42,7 @@ class Lookout:
         self.schedules = []
         self.load_failures = []
         self.diagnosed = []
+        self.findings = []
         self.is_schedule_known = True
         self.clock_fault = ""
         self.growth = ""
@@ -66,6 +67,7 @@ class Lookout:
             schedules=lambda: self.schedules,
             load_failures=lambda: self.load_failures,
             diagnosed=lambda: self.diagnosed,
+            findings=lambda: self.findings,
             is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
             clock_fault=lambda: self.clock_fault,
             memory_growth_of=lambda _instance: self.growth,
@@ -74,7 +76,9 @@ class Lookout:
             None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
             peers=house.peers, clock=house.clock,
         )  # fmt: skip
-        return AlertMonitor(sources, cluster="test", journal=house.journal, targets=self.targets)
+        return AlertMonitor(
+            sources, cluster="test", journal=house.journal, targets=self.targets, mutes=house.mutes
+        )
 
     def status(self, state, reason=""):
         self.house.supervisor.statuses["w1"] = InstanceStatus(

@@ -280,6 +280,7 @@ def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
     assert [(each.key.kind, each.key.subject) for each in watch.conditions()] == [
         (AlertKind.QUEUE_UNCONSUMED, "lonely")
     ]
+    assert [each.queue for each in watch.findings()] == ["lonely"]
     leader.watching.depths = {}
     for _ in range(3):
         watch.look()

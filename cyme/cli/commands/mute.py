@@ -1,0 +1,113 @@
+"""``cyme mute`` and ``cyme unmute``: accept a finding or an alert for a time."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import click
+
+from cyme.cli import kinds
+from cyme.cli.exits import CommandFailed, Exit
+from cyme.cli.options import OUTPUT, command, option
+from cyme.cli.printing import print_result, table
+from cyme.cli.reading import vitals
+from cyme.cli.session import Session
+from cyme.cli.text.clean import one_line
+from cyme.cli.text.tables import Row
+from cyme.client.durations import duration_text
+from cyme.client.errors import ClientError
+
+_PROBLEMS = (
+    kinds.column("cause"),
+    kinds.column("subject"),
+    kinds.column("app", flexible=True),
+    kinds.column("reason", flexible=True, folds=True),
+)
+
+
+@command(
+    "mute",
+    "Mute a finding or an alert on all branches. It stays listed, sends no alert, and does not "
+    "fail 'cyme status'. CAUSE is the cause of a finding or the kind of an alert. Without SUBJECT, "
+    "the mute covers all subjects.",
+    """
+    cyme mute                                   list what can be muted now
+    cyme mute queue-paused orders --for 2h --note 'database upgrade'
+    cyme mute tasks-failing -a shop             all tasks of one app, for an hour
+    cyme get mutes
+    """,
+)
+@click.argument("cause", required=False)
+@click.argument("subject", default="")
+@option("--for SECONDS", "How long, up to 30d.  [default: 1h]", name="for_s", default=3600.0)
+@option("--note TEXT", "Why it is muted. Other operators see it.", default="")
+@OUTPUT
+def mute(session: Session, cause: str | None, subject: str, for_s: float, note: str) -> None:
+    if cause is None:
+        rows = [each for each in _problems(session) if not each["is_muted"]]
+        print_result(session, {"items": rows}, table(session, _PROBLEMS, rows) if rows else [])
+        session.info("'cyme mute CAUSE SUBJECT' mutes one." if rows else "Nothing needs a mute.")
+        return
+    made = session.client.mutes.add(cause, subject, app=session.given.app, for_s=for_s, note=note)
+    print_result(session, dict(made), [f"{_named(made)} is muted for {duration_text(for_s)}."])
+    if too_old := made["ignored_by"]:
+        session.warn(f"These branches are too old, and still send alerts: {', '.join(too_old)}.")
+    with suppress(ClientError):  # the mute is stored, and this only helps to notice a misspelling
+        if not any(_is_covered(each, made) for each in _problems(session)):
+            session.info("No finding or alert has this name now. 'cyme mute' lists them.")
+
+
+@command(
+    "unmute",
+    "End a mute. Without SUBJECT, end all mutes of the cause. An alert that still fires is sent.",
+    """
+    cyme unmute queue-paused orders
+    cyme unmute tasks-failing -a shop
+    """,
+)
+@click.argument("cause")
+@click.argument("subject", required=False)
+def unmute(session: Session, cause: str, subject: str | None) -> None:
+    mutes = session.client.mutes
+    found = [
+        each
+        for each in mutes.all()
+        if each["cause"] == cause
+        and subject in {None, each["subject"]}
+        and session.given.app in {None, each["app"]}
+    ]
+    if not found:
+        raise CommandFailed("There is no such mute. 'cyme get mutes' lists them.", Exit.NOT_FOUND)
+    for each in found:
+        mutes.delete(each["id"])
+        session.info(f"{_named(each)} is no longer muted.")
+
+
+def _problems(session: Session) -> Sequence[Row]:
+    """Return a row for each subject of each finding, and for the other alerts."""
+    found = session.get("cluster", "why")
+    rows = [
+        {name: each[name] for name in ("cause", "app", "reason")}
+        | {"subject": subject, "is_muted": bool(each["mutes"])}
+        for each in (*found["findings"], *found.get("muted", ()))
+        for subject in each.get("subjects", ())
+    ]
+    named = {(each["cause"], each["subject"]) for each in rows}
+    return rows + [
+        {name: each[name] for name in ("subject", "app", "reason")}
+        | {"cause": each["kind"], "is_muted": each.get("is_muted", False)}
+        for each in vitals(session).get("alerts", ())
+        if (each["kind"], each["subject"]) not in named
+    ]
+
+
+def _is_covered(problem: Row, made: Row) -> bool:
+    is_named = made["cause"] == problem["cause"] and made["subject"] in {"", problem["subject"]}
+    is_in_app = not problem["app"] or made["app"] in {"", problem["app"]}
+    return is_named and is_in_app
+
+
+def _named(made: Row) -> str:
+    subject = f" of {made['subject']}" if made["subject"] else ""
+    return one_line(made["cause"] + subject + (f" in the app {made['app']}" if made["app"] else ""))

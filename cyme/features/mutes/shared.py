@@ -1,0 +1,74 @@
+"""The mutes of the cluster, as one branch knows them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from cyme.errors import Conflict, NotFound
+from cyme.features.mutes.rules import MUTES_MAX, Mute, merged
+from cyme.models.clock import Clock
+from cyme.models.records import BranchId
+from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
+from cyme.peers.shared_list import SHARE_S, SharedList
+
+_TICK_S: Final = 0.001
+
+
+class SharedMutes:
+    """Keeps the mutes in a file, or in memory if ``path`` is None."""
+
+    def __init__(self, path: Path | None, *, peers: Peers, clock: Clock) -> None:
+        self._clock = clock
+        self._shared = SharedList[Mute](
+            what="mutes",
+            path=path,
+            items_type=tuple[Mute, ...],
+            merged=lambda ours, theirs: merged(ours, theirs, now=clock.wall()),
+            peers=peers,
+            exchange=lambda branches, ours: peers.ask_all(
+                branches, self.merge_mutes_here, mutes=ours, timeout_s=SHARE_S
+            ),
+        )
+        peers.serve(self)
+
+    def lasting(self) -> list[Mute]:
+        """Return the mutes that have not ended."""
+        self._shared.load()
+        now = self._clock.wall()
+        return [each for each in self._shared.items if each.until > now]
+
+    def put(self, mute: Mute) -> Mute:
+        """Create a mute, or replace the one with the same cause, subject and app."""
+        with self._shared.writing:
+            if sum(each.id != mute.id for each in self.lasting()) >= MUTES_MAX:
+                raise Conflict(
+                    f"A cluster has at most {MUTES_MAX} mutes. End one, or mute a cause without a "
+                    "subject."
+                )
+            return self._change(mute)
+
+    def end(self, mute_id: str) -> Mute:
+        with self._shared.writing:
+            for each in self.lasting():
+                if each.id == mute_id:
+                    return self._change(replace(each, until=0.0, note=""))
+        raise NotFound.of("mute", mute_id, "It may have ended. GET /cluster/mutes/ lists them.")
+
+    def share(self) -> list[BranchId]:
+        """Exchange the mutes with the branches that lack them; return those that are too old."""
+        self._shared.load()
+        return self._shared.share()
+
+    @remote(writes=False)  # merging twice changes nothing
+    def merge_mutes_here(self, mutes: tuple[Mute, ...]) -> tuple[Mute, ...]:
+        return self._shared.merge(mutes)
+
+    def _change(self, mute: Mute) -> Mute:
+        # The change must win, also if the clock of the last writer is ahead.
+        later = (each.changed_at + _TICK_S for each in self._shared.items if each.id == mute.id)
+        changed = replace(mute, changed_at=max([self._clock.wall(), *later]))
+        self._shared.merge([changed])
+        return changed
