@@ -6,7 +6,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from cyme.api.diagnosis import DiagnosisReply
+from cyme.api.diagnosis import DiagnosisReply, FindingReply
 from cyme.api.replies import encode, reply
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
 from cyme.features.diagnosis.rules.findings import Diagnosis
@@ -85,7 +85,9 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     facts = ClusterFacts(
         now=0.0, alerts=tuple(Alert(**each | {"id": "", "since": 0.0}) for each in (alert, late))
     )
-    diagnosis = reply(DiagnosisReply, with_cluster(Diagnosis(), facts), as_of=0.0)
+    found = with_cluster(Diagnosis(), facts)
+    findings = [reply(FindingReply, each, subjects=(), mutes=()) for each in found.findings]
+    diagnosis = reply(DiagnosisReply, found, findings=findings, muted=(), as_of=0.0)
     page = open_page(cluster[0], "/admin/about")
     page.route("**/cluster/why/*", lambda route: route.fulfill(json=json.loads(encode(diagnosis))))
     page.evaluate(
@@ -116,6 +118,8 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     page.keyboard.press("ArrowLeft")
     expect(page.locator(".chart-tip")).to_contain_text("Succeeded 10/s")
     expect(page.locator(".chart-tip")).to_contain_text("Failed 5.8/s")
+    needs.get_by_text("mailer is not healthy").click()
+    needs.get_by_text("nightly is late").click()
     expect(needs.get_by_role("link", name="Open the schedule")).to_have_attribute(
         "href", "/admin/schedules/shop/nightly"
     )

@@ -226,9 +226,10 @@ def test_are_we_fine(begin, shop, branch, cluster, open_page):
     expect(job.main.get_by_text("All is well.")).to_be_hidden()
     job.took(0)
 
+    job.click(findings.locator("summary", has_text=shop.worker))
     job.press(f"Start {shop.worker}")
     shop.has(1, "SUCCESS", "version")
-    job.took(1)
+    job.took(2)
 
 
 def test_an_order_from_an_hour_ago_by_its_number(begin):

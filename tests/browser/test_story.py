@@ -64,6 +64,7 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     expect(needs).to_contain_text("The branch branch2 has failed", timeout=FAILED_MS)
     found["an alert"] = barriers(page, axe)
 
+    needs.get_by_text("The branch branch2 has failed").click()
     needs.get_by_role("link", name="Open the branch").click()
     expect(page.get_by_text("This branch has failed")).to_be_visible()
     expect(page.get_by_text(re.compile("^Memory of its workers\u2013$"))).to_be_visible()

@@ -368,7 +368,7 @@ export class Shell {
   }
 
   #showAlerts(vitals) {
-    const number = vitals?.alerts?.filter((alert) => alert.holds !== false).length ?? 0;
+    const number = vitals?.alerts?.filter((alert) => alert.holds !== false && !alert.is_muted).length ?? 0;
     this.alerts.hidden = number === 0;
     write(this.alerts, number);
     this.alerts.setAttribute("title", plural(number, "alert"));

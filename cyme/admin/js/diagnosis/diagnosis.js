@@ -22,7 +22,7 @@ export function diagnosisView(context) {
       const diagnosis = await api.get("/cluster/why/", { query: { subject }, signal });
       fill(
         node,
-        renderDiagnosis(diagnosis, context, () => askSoon(subject)),
+        renderDiagnosis(diagnosis, context, (ms = EFFECT_MS) => askSoon(subject, ms)),
       );
     } catch (error) {
       if (error.name !== "AbortError")
@@ -32,9 +32,9 @@ export function diagnosisView(context) {
         );
     }
   };
-  const askSoon = (subject) => {
+  const askSoon = (subject, ms) => {
     fill(node, waiting());
-    setTimeout(() => node.isConnected && ask(subject), EFFECT_MS);
+    setTimeout(() => node.isConnected && ask(subject), ms);
   };
   return { node, ask };
 }
@@ -54,9 +54,11 @@ export function openDiagnosis(context, subject) {
   return opened.done;
 }
 
-function renderDiagnosis({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, context, done) {
+function renderDiagnosis(diagnosis, context, done) {
+  const { findings, muted = [], is_whole: isWhole, summary, ruled_out: ruledOut, unknown } = diagnosis;
   return [
     findings.length ? findingList(findings, context, done) : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
+    muted.length > 0 && findingList(muted, context, done),
     textList("Could not be checked", unknown, true),
     textList("Ruled out", ruledOut, false),
   ];

@@ -9,7 +9,7 @@ import { guarded } from "../instances/instance-actions.js";
 import { button, link } from "../parts.js";
 import { toast } from "../toast.js";
 
-// Overview shows remedies, and must stay small: the code behind a button loads when it is pressed.
+// A finding must open quickly, so the code behind a button loads when it is pressed.
 const doTo = async (...given) => (await import("../instances/action-dialogs.js")).doTo.apply(null, given);
 const confirm = async (question) => (await import("../widgets/dialog.js")).confirm(question);
 const copyInstance = async (context, model) => (await import("../instances/scaling.js")).copyInstance(context, model);

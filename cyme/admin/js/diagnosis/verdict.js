@@ -2,7 +2,7 @@
 
    const verdict = verdictPanel(context);   verdict.node   verdict.update()   verdict.destroy() */
 
-import { h, refill } from "../dom.js";
+import { h, refill, write } from "../dom.js";
 import { notice, panel } from "../parts.js";
 
 /** A diagnosis asks every worker, so it repeats rarely, and sooner only after a change. */
@@ -11,11 +11,11 @@ const SOON_MS = 3_000;
 
 export function verdictPanel(context) {
   const { api, live, signal } = context;
-  const findings = h("div", { class: "diagnosis" });
-  const attention = panel({ title: "Needs attention" }, findings);
-  attention.classList.add("alerts");
+  const findings = h("div");
+  const attention = panel({ title: "Needs attention", flush: true }, findings);
   attention.hidden = true;
   const summary = h("div", { role: "status" });
+  let lines = null;
   let timer = 0;
   let dueAt = Infinity;
   let isOver = false;
@@ -36,15 +36,22 @@ export function verdictPanel(context) {
     }
     askIn(document.hidden ? SOON_MS : PERIOD_MS);
   };
-  const show = async ({ findings: found, is_whole: isWhole, unknown }) => {
-    // A calm Overview does not load the code of findings and remedies.
-    const { findingList = () => null } = found.length ? await import("./findings.js") : {};
-    attention.hidden = found.length === 0;
+  const show = async ({ findings: found, muted = [], is_whole: isWhole, unknown }) => {
+    const all = [...found, ...muted];
+    // A calm Overview does not load the code of findings.
+    if (all.length) {
+      const { findingLines } = await import("./finding-lines.js");
+      lines ??= findingLines(context, (ms = SOON_MS) => askIn(ms));
+      if (!findings.firstChild) findings.append(lines.node);
+    }
+    lines?.show(all);
+    attention.hidden = all.length === 0;
+    attention.classList.toggle("alerts", found.length > 0);
+    write(attention.querySelector("h2"), found.length ? "Needs attention" : "Muted");
     summary.hidden = found.length > 0 && isWhole;
-    refill(findings, found, () => findingList(found, context, () => askIn(SOON_MS)));
-    refill(summary, [isWhole, isWhole || unknown], () =>
+    refill(summary, [isWhole, isWhole || unknown, muted.length], () =>
       isWhole
-        ? notice({ kind: "ok", title: "All is well." })
+        ? notice({ kind: "ok", title: muted.length ? "All is well, apart from what is muted." : "All is well." })
         : notice({ kind: "warn", title: "Not everything could be checked", body: unknown.join("; ") }),
     );
   };
@@ -57,7 +64,7 @@ export function verdictPanel(context) {
     isOver = true;
     clearTimeout(timer);
   };
-  return { node: h("div", { class: "stack" }, attention, summary), update, destroy };
+  return { node: h("div", { class: "stack" }, summary, attention), update, destroy };
 }
 
 /** Returns a text that changes when the stream reports something that may change the diagnosis. */
@@ -66,7 +73,7 @@ function changes(live) {
     rows.filter((row) => row.state !== well).map((row) => [row.name ?? row.id, row.state]);
   const vitals = live.vitals.get();
   return JSON.stringify([
-    (vitals?.alerts ?? []).map((alert) => [alert.kind, alert.subject, alert.holds]),
+    (vitals?.alerts ?? []).map((alert) => [alert.kind, alert.subject, alert.holds, alert.is_muted]),
     (vitals?.queues ?? []).filter((row) => row.depth && row.consumers === 0).map((row) => row.name),
     notWell(live.instances.all(), "running"),
     notWell(live.branches.all(), "alive"),

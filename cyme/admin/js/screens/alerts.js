@@ -1,7 +1,8 @@
-/* The alerts that are firing, and the chats and other URLs that they are sent to. */
+/* The alerts that are firing, their mutes, and the chats and other URLs that they are sent to. */
 
 import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { fill, h, refill } from "../dom.js";
+import { MUTES, muteButton, muteNote, unmuteButton } from "../diagnosis/mutes.js";
 import { plural } from "../format.js";
 import { guarded } from "../instances/instance-actions.js";
 import { badge, button, empty, failed, link, notice, panel, screenHead, time } from "../parts.js";
@@ -25,6 +26,7 @@ export function mount(root, context) {
 class AlertsScreen {
   #context;
   #firing = h("div");
+  #mutes = h("div");
   #targets = h("div");
   #answers = h("div", { class: "target-answers", role: "status" });
 
@@ -42,6 +44,7 @@ class AlertsScreen {
         { title: "Firing", actions: [link("Causes and remedies", href(), { class: "button small" }), history] },
         this.#firing,
       ),
+      panel({ title: "Mutes", note: "Muted findings and alerts stay listed, and are not sent." }, this.#mutes),
     );
     this.update();
   }
@@ -51,11 +54,35 @@ class AlertsScreen {
     if (alerts) {
       refill(this.#firing, alerts, () =>
         alerts.length
-          ? h("ul", { class: "split-list" }, alerts.map(alertRow))
+          ? h(
+              "ul",
+              { class: "split-list" },
+              alerts.map((alert) => alertRow(alert, this.#muteButton(alert))),
+            )
           : h("p", { class: "quiet" }, "No alert is firing."),
       );
     }
-    if (!document.hidden) void this.#load();
+    if (!document.hidden) void Promise.all([this.#load(), this.#loadMutes()]);
+  }
+
+  #muteButton({ kind, subject, app, is_muted: isMuted }) {
+    return !isMuted && muteButton(this.#context, { cause: kind, subjects: [subject], app }, () => this.#loadMutes());
+  }
+
+  async #loadMutes() {
+    const { api, signal } = this.#context;
+    const again = () => this.#loadMutes();
+    const row = (mute) => muteRow(mute, unmuteButton(this.#context, [mute], again));
+    try {
+      const mutes = await api.get(MUTES, { signal });
+      refill(this.#mutes, mutes, () =>
+        mutes.length
+          ? h("ul", { class: "split-list" }, mutes.map(row))
+          : h("p", { class: "quiet" }, "Nothing is muted."),
+      );
+    } catch (error) {
+      if (!signal.aborted) refill(this.#mutes, error.message, () => failed(error, again));
+    }
   }
 
   async #load() {
@@ -182,16 +209,23 @@ class AlertsScreen {
   }
 }
 
-function alertRow({ kind, subject, app, reason, since, holds }) {
+function muteRow(mute, unmute) {
+  const { cause, subject, app } = mute;
+  const name = h("p", {}, badge(cause), " ", h("strong", {}, subject || "every subject"), app && ` of ${app}`);
+  return h("li", {}, h("div", { class: "split-text" }, name, muteNote(mute)), unmute);
+}
+
+function alertRow({ kind, subject, app, reason, since, holds, is_muted: isMuted }, mute) {
   return h(
     "li",
     {},
     h(
       "div",
       { class: "split-text" },
-      h("p", {}, badge(kind, holds ? "bad" : "idle"), " ", h("strong", {}, subject), app && ` of ${app}`),
+      h("p", {}, badge(kind, holds && !isMuted ? "bad" : "idle"), " ", h("strong", {}, subject), app && ` of ${app}`),
       h("p", { class: "quiet" }, reason, !holds && " (the cause is gone, and the alert resolves shortly)"),
     ),
     h("span", { class: "quiet" }, time(since)),
+    isMuted ? badge("muted") : mute,
   );
 }

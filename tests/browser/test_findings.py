@@ -1,0 +1,64 @@
+"""A finding is one line of the Overview that opens, and an operator can mute it."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.browser.actions import GO, WORKER_MS, dialog, press, queue_urls
+from tests.browser.chromium import barriers
+
+TASK = "0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa"
+HANGS = {
+    "cause": "task-hangs", "app": "shop", "queue": "emails", "subjects": ["shop.mail"], "mutes": [],
+    "reason": f"shop.mail ({TASK}) runs much longer than usual on mailer. " * 4,
+    "evidence": [{"text": f"it has run for 12 min ({TASK})", "age_s": 0}],
+    "command": f"cyme stack {TASK}", "advice": f"'cyme cancel {TASK} --terminate' ends it.",
+    "remedy": None, "instances": ["mailer"], "tasks": [TASK], "is_certain": True,
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("phone", [False, True])
+def test_a_finding_is_one_line_that_opens_and_has_an_id_once(cluster, open_page, axe, phone):
+    page = open_page(cluster[0], "/admin/about", phone=phone)
+    why = {"findings": [HANGS], "is_whole": True, "unknown": []}
+    page.route("**/cluster/why/", lambda route: route.fulfill(json=why))
+    page.evaluate(GO, "/admin/")
+    line = page.locator(".finding-lines > li")
+    expect(line).to_contain_text("shop.mail (0199c5a5…) runs")
+    assert line.bounding_box()["height"] < 50
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+    line.locator("summary").press("Enter")
+    expect(line).to_contain_text("'cyme cancel ID --terminate' ends it.")
+    assert line.inner_text().count(TASK) == 1
+    assert barriers(page, axe) == []
+
+
+@pytest.mark.rare
+@pytest.mark.timeout(180)
+def test_a_finding_is_muted_on_the_overview_and_unmuted_among_the_alerts(
+    start_branch, open_page, axe
+):
+    branch = start_branch()
+    branch.put("/shop/")
+    branch.put("/shop/queues/orders/")
+    queue_urls(branch, "shop", "orders", 1)
+    page = open_page(branch)
+    line = page.locator(".finding-lines > li")
+    line.locator("summary").click(timeout=WORKER_MS)
+    press(line, "Mute")
+    form = dialog(page, "Mute")
+    form.get_by_label("Note").fill("<b>moving</b>")
+    press(form, "Mute")
+    expect(page.get_by_text("All is well, apart from what is muted.")).to_be_visible()
+    expect(line.locator("summary")).to_contain_text("muted")
+    expect(line.get_by_text(re.compile("Muted by .*: <b>moving</b>"))).to_be_visible()
+    assert barriers(page, axe) == []
+
+    page.evaluate(GO, "/admin/alerts")
+    mutes = page.get_by_role("region", name="Mutes")
+    expect(mutes).to_contain_text("no-consumer orders of shop")
+    assert barriers(page, axe) == []
+    press(mutes, "Unmute")
+    expect(mutes).to_contain_text("Nothing is muted.")
+    assert branch.member("/cluster/why/", "stuck")
