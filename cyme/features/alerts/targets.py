@@ -11,6 +11,7 @@ from typing import Final
 
 import gevent
 
+from cyme.controller.shared_list import SHARE_S, SharedList
 from cyme.errors import Conflict, NotFound
 from cyme.features.alerts.formats import body_of, format_of
 from cyme.features.alerts.rules.targets import (
@@ -26,7 +27,6 @@ from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken
 from cyme.monitoring.deliveries.outbox import Outbox
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
-from cyme.peers.shared_list import SHARE_S, SharedList
 
 SHARE_PERIOD_S: Final = 5.0
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+from cyme.controller.shared_list import SHARE_S
 from cyme.controller.use_cases import UseCases
 from cyme.features.alerts.rules.targets import TargetAnswer, TargetStatus
 from cyme.features.alerts.targets import AlertTargets
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import check_name
 from cyme.peers.remote import remote
-from cyme.peers.shared_list import SHARE_S
 
 _ACTION = "change alert targets"
 

@@ -6,13 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from cyme.controller.shared_list import SHARE_S, SharedList
 from cyme.errors import Conflict, NotFound
 from cyme.features.mutes.rules import MUTES_MAX, Mute, merged
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
-from cyme.peers.shared_list import SHARE_S, SharedList
 
 _TICK_S: Final = 0.001
 
