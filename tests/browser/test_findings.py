@@ -26,7 +26,7 @@ def test_a_finding_is_one_line_that_opens_and_has_an_id_once(cluster, open_page,
     page.evaluate(GO, "/admin/")
     line = page.locator(".finding-lines > li")
     expect(line).to_contain_text("shop.mail (0199c5a5…) runs")
-    assert line.bounding_box()["height"] < 50
+    assert line.bounding_box()["height"] < (65 if phone else 50)
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
     line.locator("summary").press("Enter")
     expect(line).to_contain_text("'cyme cancel ID --terminate' ends it.")

@@ -52,7 +52,12 @@ async function ask({ api }, { cause, subjects, app }) {
   };
   const save = async () => {
     // The API refuses empty parameters.
-    const given = { cause, app: app || undefined, until: fields.until.value(), note: fields.note.value().trim() || undefined };
+    const given = {
+      cause,
+      app: app || undefined,
+      until: fields.until.value(),
+      note: fields.note.value().trim() || undefined,
+    };
     let made;
     for (const subject of subjects) made = await api.post(MUTES, { body: { ...given, subject: subject || undefined } });
     const old = made.ignored_by.join(", ");

@@ -44,7 +44,7 @@ class AlertsScreen {
         { title: "Firing", actions: [link("Causes and remedies", href(), { class: "button small" }), history] },
         this.#firing,
       ),
-      panel({ title: "Mutes", note: "Muted findings and alerts stay listed, and are not sent." }, this.#mutes),
+      panel({ title: "Mutes", note: "What they cover is not sent." }, this.#mutes),
     );
     this.update();
   }
