@@ -87,6 +87,12 @@ def test_the_mute_of_a_cause_covers_its_effect_and_not_the_reverse():
     assert mutes_of(DOWN, [mute("queue-unconsumed")]) == ()
 
 
+def test_an_effect_waits_for_the_first_diagnosis_after_a_restart():
+    stopped = mute("instance-not-running", "w1")
+    assert (is_muted(UNCONSUMED, None, stopped), is_muted(UNCONSUMED, [], stopped)) == (True, False)
+    assert not is_muted(UNCONSUMED, None, mute("queue-deep"))
+
+
 def test_an_alert_of_two_findings_is_sent_for_the_one_that_is_not_muted():
     stuck, hang = alert("queue-stuck", "orders"), mute("task-hangs", "shop.mail")
     assert marked([stuck], [HANGS, STALLED], []) == (stuck,)

@@ -45,6 +45,7 @@ class AlertMonitor(PeriodicTask):
         self._targets = targets
         self._mutes = mutes
         self._sent: set[str] = set()  # the ids of the open alerts that the targets have got
+        self._kept_back: set[str] = set()  # the ids of those that wait for the end of a mute
         self._me = sources.records.branch_id
         self._book = AlertBook(cluster, self._me)
         self._copies = AlertCopies(sources.peers, self._resolved)
@@ -85,7 +86,8 @@ class AlertMonitor(PeriodicTask):
         return self._marked(self._book.firing())
 
     def _marked(self, alerts: Iterable[Alert]) -> tuple[Alert, ...]:
-        return marked(alerts, self._sources.findings(), self._mutes.lasting())
+        findings = None if self._sources.diagnosed() is None else self._sources.findings()
+        return marked(alerts, findings, self._mutes.lasting())
 
     def _resolved(self) -> set[object]:
         resolved = EventFilter(kinds=(f"alert.{AlertState.RESOLVED}",))
@@ -100,12 +102,14 @@ class AlertMonitor(PeriodicTask):
         self._notify(
             self._book.see(conditions, observed.unseen, now=clock.monotonic(), wall=clock.wall())
         )
-        unsent = (each for each in self.firing() if each.holds and each.id not in self._sent)
+        unsent = (each for each in self.firing() if each.holds and each.id in self._kept_back)
         self._notify((AlertState.FIRING, alert) for alert in unsent if not alert.is_muted)
         left = list(self._copies.left_behind())
         self._sent |= {alert.id for alert in left if not alert.is_muted}
         self._notify((AlertState.RESOLVED, alert) for alert in left)
-        self._sent &= {alert.id for alert in self._book.firing()}
+        open_ids = {alert.id for alert in self._book.firing()}
+        self._sent &= open_ids
+        self._kept_back &= open_ids
         self._share()
 
     def _undelivered(self) -> Iterator[Condition]:
@@ -138,7 +142,9 @@ class AlertMonitor(PeriodicTask):
                 **({} if is_sent else {"muted": True}),
             )
             if not is_sent:
+                self._kept_back.add(alert.id)
                 continue
+            self._kept_back.discard(alert.id)
             self._sent.add(alert.id)
             payload = {
                 "id": alert.id,

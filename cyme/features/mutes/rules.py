@@ -129,13 +129,19 @@ def without_muted(
 
 
 def marked(
-    alerts: Iterable[Alert], findings: Iterable[Finding], mutes: Sequence[Mute]
+    alerts: Iterable[Alert], findings: Iterable[Finding] | None, mutes: Sequence[Mute]
 ) -> tuple[Alert, ...]:
-    """Return alerts with ``is_muted``. ``findings`` are those of the brokers that raised them."""
+    """Return alerts with ``is_muted``.
+
+    ``findings`` are those of the brokers that raised them, or None before the first diagnosis.
+    """
     if not mutes:
         return tuple(alerts)
+    if findings is None:  # a muted instance may be why a queue has no consumer, so that alert waits
+        down = (each for each in mutes if each.cause == _INSTANCE_DOWN)
+        mutes = [*mutes, *(Mute(cause=AlertKind.QUEUE_UNCONSUMED, app=each.app) for each in down)]
     behind: dict[_Name, list[Finding]] = {}
-    for each in findings:
+    for each in findings or ():
         names = {name for subject in subjects_of(each) for name in _alerts_of(each, subject)}
         if each.cause == _INSTANCE_DOWN:  # an effect: its mute does not cover the finding
             names.add((AlertKind.QUEUE_UNCONSUMED, each.queue))

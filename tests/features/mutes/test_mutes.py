@@ -174,3 +174,15 @@ def test_the_end_of_a_lost_branchs_alert_is_sent_only_if_the_alert_was(
     monkeypatch.setattr(AlertCopies, "left_behind", lambda _: copies["alerts"])
     lookout.watch.poll()
     assert sent(lookout) == states
+
+
+def test_a_restart_sends_an_alert_again_once_its_mute_has_ended(lookout):
+    lookout.status(InstanceState.DISABLED)
+    lookout.wait()
+    mute(lookout.house, for_s=50)
+    lookout.targets.stop(1.0)
+    lookout.watch = lookout.of(Thresholds())
+    lookout.targets.start()
+    lookout.watch.resume()
+    lookout.wait()
+    assert sent(lookout) == ["firing", "firing"], "the first may not have been delivered"
