@@ -81,7 +81,7 @@ def test_a_failed_task_is_explained_and_runs_again(workshop, open_page, tmp_path
     page.goto("/admin/queues?app=bank")
     page.get_by_role("link", name="payments", exact=True).click()
     expect(page.locator(".detail-side")).to_contain_text("its application")
-    expect(page.locator(".detail-main")).to_contain_text("application's queues: teller")
+    expect(page.locator(".detail-main")).to_contain_text(re.compile("teller.*application's"))
     press(page, "Change")
     dialog(page, "Change payments").get_by_label("Routing key").fill("money")
     page.keyboard.press("Enter")
