@@ -123,8 +123,8 @@ def consumption_of(
 ) -> Mapping[str, Consumption]:
     """Return the consumers of queues and how many tasks they took, according to their events.
 
-    Events show the queue of a task only if its sender reported it. The queue is also known if the
-    worker consumes from only one queue besides its direct queue.
+    A worker that lacks the addition ``event-details`` does not report the queue of a task. The
+    queue is then known if the sender reported it, or if the worker has only one shared queue.
 
     Args:
         consumers: The queues of each worker, by its node name.

@@ -73,7 +73,7 @@ class TaskCount:
         name: The tasks' name; ``unknown`` if no event reported it, ``other`` beyond the limit.
         worker: Celery's node name of the worker. For ``sent`` events it is the sender, or only the
             host if the sender is not a worker, because its name contains its pid.
-        queue: The queue; empty if the sender does not report it.
+        queue: The queue; empty if no event reports it.
         count: The number since the ledger began. It never decreases.
     """
 
@@ -158,8 +158,8 @@ class TaskLedger:
         self.runtimes: Durations = {}
         self.waits: Durations = {}
         self._series = TaskSeries()
-        #: Tasks whose queue is not reported yet, and when they began to wait for it. The sender
-        #: reports the queue, but an idle worker's ``received`` event often arrives first.
+        #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
+        #: worker only the sender reports it, and the worker's ``received`` often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
         self._rows: dict[_RowKey, int] = {}
         self._workers: dict[str, _Worker] = {}

@@ -13,7 +13,7 @@ ADDITIONS = {
     "cancel": "a cancelled task may still run",
     "control": "an application that sends no JSON cannot be supervised",
     "event-batches": "task events cost more, and a solo worker reports a task only after its end",
-    "event-details": "events name no group, and no later task of a workflow",
+    "event-details": "events name no queue, no group, and no later task of a workflow",
     "failed-tasks": "failed tasks cannot be retried",
     "fresh-memory": "max_memory may overestimate a fresh worker",
     "handover": "a successor starts only after the last task of this worker",

@@ -88,7 +88,11 @@ ALL = (
             {"celery.concurrency.asynpool": "outbound_buffer"},
         ),
     ),
-    Addition("event-details", events.install, (_ON_EVENT,)),
+    Addition(
+        "event-details",
+        events.install,
+        (_ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, {_CONSUMER: "update_strategies"}),
+    ),
     Addition(
         "event-batches",
         event_batches.install,

@@ -1,7 +1,7 @@
 """Makes a worker's task events more complete.
 
-Celery's events name no group, so the progress of a group that a web server sent would be unknown.
-Nor do they name the rest of a chain or the callback of a chord, which a failure leaves unsent.
+Celery's workers name no queue and no group, so both would be unknown for a task that a web server
+sent. Nor do they name the rest of a chain or a chord's callback, which a failure leaves unsent.
 """
 
 from __future__ import annotations
@@ -11,13 +11,19 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any
 
-from cyme.inside.worker.deliveries import workflow_of
+from cyme.inside.worker.deliveries import queue_of, workflow_of
 from cyme.inside.worker.hooks import Hooks
 
 FOLLOWERS_MAX = 50
 
 
 def install(hooks: Hooks) -> None:
+    def add_queue(request: Any, fields: dict[str, Any]) -> None:
+        name = queue_of(hooks.worker.consumer, request.message)
+        # A broadcast has a queue with a new name in every worker, and one alias.
+        fields["queue"] = getattr(hooks.app.amqp.queues.get(name), "alias", None) or name
+
+    hooks.on_event(["task-received"], add_queue)
     hooks.on_event(["task-started"], _add_group)
     hooks.on_event(["task-failed", "task-revoked"], _add_followers)
 

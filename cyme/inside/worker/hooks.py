@@ -8,7 +8,8 @@ point               when its subscribers run
 ==================  ===============================================================================
 message received    the consumer has a message, and Celery has not looked at it
 before start        the pool is about to start a task (``gate``)
-event sent          a request sends an event, also in a worker that has events turned off
+event sent          a request sends an event, also in a worker that has events turned off;
+                    ``task-received`` only if they are on
 task failed         a request has an exception, also for a retry
 ==================  ===============================================================================
 """
@@ -18,13 +19,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial, wraps
 from typing import Any
+from weakref import ref
 
+from celery import signals
 from celery.concurrency import get_implementation
 from celery.utils.imports import symbol_by_name
 from celery.worker.control import Panel, inspect_command
 from celery.worker.request import Request
 
 from cyme.inside.worker.gate import Gate, GatedPool
+
+_RECEIVED = "task-received"
 
 
 class Points:
@@ -130,6 +135,10 @@ class Hooks:
         if not self.points.events:
             _wrap(Request, "send_event", partial(_send_event, self.points))
         for each in types:
+            if each == _RECEIVED and each not in self.points.events:
+                receipts = _Receipts(self.points)
+                signals.task_received.connect(receipts.on_received, weak=False)
+                _extend(self.worker, "consumer_cls", _Announcing, receipts=receipts)
             self.points.events.setdefault(each, []).append(subscriber)
 
     def _subscribe_to_failures(self, subscriber: Any) -> None:
@@ -170,6 +179,43 @@ class _Receiving:
             return handle(message)
 
         return on_message
+
+
+class _Receipts:
+    """Pairs the event ``task-received`` with its request, which Celery's signal has just before."""
+
+    def __init__(self, points: Points) -> None:
+        self._points = points
+        self._request: Callable[[], Any] = lambda: None
+
+    def on_received(self, request: Any, **_: object) -> None:
+        self._request = ref(request)  # no event may follow, and the message may be large
+
+    def send(self, send: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's name
+        request = self._request()
+        if type == _RECEIVED and request is not None and request.id == fields.get("uuid"):
+            for subscriber in self._points.events[type]:
+                if subscriber(request, fields) is False:
+                    return None
+        return send(type, **fields)
+
+
+class _Announcing:
+    """A mixin for Celery's ``Consumer``. A task's strategy sends ``task-received`` by itself."""
+
+    receipts: _Receipts
+    event_dispatcher: Any
+
+    def update_strategies(self) -> None:
+        # A strategy keeps the ``send`` that it finds now, so other events take no detour.
+        dispatcher = self.event_dispatcher
+        if dispatcher:
+            dispatcher.send = partial(self.receipts.send, dispatcher.send)
+        try:
+            super().update_strategies()  # type: ignore[misc]
+        finally:
+            if dispatcher:
+                del dispatcher.send
 
 
 def _send_event(points: Points, send: Any, request: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's name

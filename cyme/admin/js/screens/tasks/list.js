@@ -48,8 +48,6 @@ const STEPS_MIN = { 1: 1, 6: 5, 24: 15 };
 const FILTERS = ["q", "state", "app", "queue", "name", "instance", "failure"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
-const QUEUE_NOTE = "The queue filter finds a task only if its sender sets task_send_sent_event.";
-
 const hoursText = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
 
 export async function mount(root, context) {
@@ -193,9 +191,8 @@ class TaskList {
       });
     const isSearch = Boolean(this.filters.q) && !TASK_ID.test(this.filters.q);
     const hidden = privateApps(live, this.filters.app);
-    refill(this.privacy, [isSearch, hidden, this.filters.queue], () => [
+    refill(this.privacy, [isSearch, hidden], () => [
       isSearch && privateArguments(this.context, hidden),
-      Boolean(this.filters.queue) && h("p", { class: "quiet-note" }, QUEUE_NOTE),
     ]);
     // With a filter the list comes first. Move the figures, so that the list keeps the focus.
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
