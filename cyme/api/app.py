@@ -47,6 +47,7 @@ from cyme.api.tokens import TokensResource
 from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
 from cyme.api.watched import WatchedAppGuard
+from cyme.api.workflows import WorkflowsResource
 from cyme.errors import CymeError, NotSupported
 from cyme.http.problems import (
     CHALLENGE_OF_BROWSERS,
@@ -86,6 +87,7 @@ _RESOURCES = (
     TaskFailuresResource,
     TasksResource,
     TaskActionsResource,
+    WorkflowsResource,
     BranchesResource,
     TokensResource,
     AlertTargetsResource,

@@ -19,6 +19,9 @@ from cyme.features.retrying.use_cases import RATE_DEFAULT
 from cyme.reports.tasks import SELECTED_MAX
 
 Count = Annotated[int, whole(1, SELECTED_MAX)]
+Rate = Annotated[
+    float, Meta(gt=0, le=10_000, description="a number of tasks a second over 0, up to 10000")
+]
 Seconds = Annotated[float, Meta(gt=0, le=31_622_400, description="a number of seconds over 0")]
 
 
@@ -39,9 +42,7 @@ class RetryParameters(SeenTaskParameters, kw_only=True):
     """The failed tasks to run again, and how many to send per second."""
 
     limit: Count = SELECTED_MAX
-    rate: Annotated[
-        float, Meta(gt=0, le=10_000, description="a number of tasks a second over 0, up to 10000")
-    ] = RATE_DEFAULT
+    rate: Rate = RATE_DEFAULT
     dry_run: Flag = False
 
 
@@ -208,7 +209,7 @@ class TaskActionsResource(Resource):
     @operation("Run a failed task again", "POST /cluster/tasks/{task}/retry", statuses=(202,))
     def retry(self, req: ApiRequest, task: str) -> RetriedReply:
         """Run a failed task again, or the failed tasks of the group with that id."""
-        retries = self._service.task_retries.retry(task, **req.call)
+        retries = self._service.workflows.retry(task, **req.call)
         return RetriedReply(task, [reply(TaskRetryReply, each) for each in retries])
 
     @operation(

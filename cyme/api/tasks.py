@@ -128,6 +128,12 @@ class ProgressReply(msgspec.Struct, frozen=True, kw_only=True):
     failed: int
 
 
+class WorkflowProgressReply(ProgressReply, frozen=True, kw_only=True):
+    """The progress of a workflow or a part of it. ``not_sent`` tasks wait for a failed one."""
+
+    not_sent: int
+
+
 class ChildReply(msgspec.Struct, frozen=True, kw_only=True):
     """A task that another one sent, or that follows it in a chain."""
 
@@ -140,8 +146,9 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     """All known details of a task.
 
     ``siblings`` are the members of its group, or the tasks with the same parent. ``workflow`` are
-    the tasks with the same root. Viewers see neither the traceback nor the arguments. The arguments
-    are null unless the app's settings allow showing them.
+    all tasks of its workflow. Both cover about 1,000 tasks, unless ``is_workflow_whole``. Viewers
+    see neither the traceback nor the arguments. The arguments are null unless the app's settings
+    allow showing them.
     """
 
     waited_s: float | None
@@ -149,7 +156,8 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     parent: str | None
     children: Sequence[ChildReply]
     siblings: ProgressReply | None
-    workflow: ProgressReply
+    workflow: WorkflowProgressReply
+    is_workflow_whole: bool
     traceback: str | None
     args: str | None
     kwargs: str | None
@@ -211,7 +219,7 @@ class TasksResource(Resource):
     @operation("Show a recent task", "GET /cluster/tasks/{task}")
     def show_seen(self, req: ApiRequest, task: str) -> TaskDetailsReply:
         seen = self._service.task_reports.find(task)
-        relatives = self._service.task_reports.relatives(seen)
+        relatives = self._service.workflows.relatives(seen)
         hidden = {} if req.caller.role >= Role.OPERATOR else dict.fromkeys(_FOR_OPERATORS)
         return reply(
             TaskDetailsReply,
@@ -220,6 +228,7 @@ class TasksResource(Resource):
             children=relatives.children,
             siblings=relatives.siblings,
             workflow=relatives.workflow,
+            is_workflow_whole=relatives.is_whole,
             **hidden,
         )
 

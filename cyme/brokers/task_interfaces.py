@@ -20,7 +20,15 @@ from cyme.models.prepared_tasks import (
 )
 from cyme.models.records import Broker, Queue
 from cyme.models.task_events import TaskEvent, WorkerEvent
-from cyme.models.tasks import SendOptions, TaskOutcome, TaskRequest, WebhookRequest
+from cyme.models.tasks import (
+    ChordRefusal,
+    KeptChord,
+    KeptDetails,
+    SendOptions,
+    TaskOutcome,
+    TaskRequest,
+    WebhookRequest,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,17 +44,6 @@ class FailedTask:
     id: str
     failed_at: float
     message: object = field(repr=False)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class KeptDetails:
-    """Details from the kept message of a failed task. A field is empty if the message lacks it."""
-
-    name: str = ""
-    queue: str = ""  # empty if an exchange routed the task
-    group: str = ""
-    worker: str = ""
-    is_in_chord: bool = False  # whether a chord waited for it, and has failed with it
 
 
 class FailedTasks(Protocol):
@@ -138,6 +135,17 @@ class TaskGateway(Protocol):
 
     def late_tasks(self, source: ApplicationSource, names: Collection[str]) -> Collection[str]:
         """Return which tasks of an application are acknowledged only when they are done."""
+
+    def reopen_chords(
+        self,
+        source: ApplicationSource,
+        chords: Sequence[KeptChord],
+        again: Sequence[str],
+        *,
+        is_dry_run: bool,
+        timeout_s: float,
+    ) -> ChordRefusal | None:
+        """Make failed chords wait for the tasks ``again``, or change nothing and return why."""
 
     def send_task(
         self,

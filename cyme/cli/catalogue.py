@@ -63,6 +63,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "run": Entry("Run a schedule now, in addition to its regular runs.", "tasks"),
         "take-over": Entry("Take over an app's periodic tasks from Celery beat.", "tasks"),
         "retry": Entry("Run failed tasks again, as they were sent.", "tasks"),
+        "continue": Entry("Continue a chain, a group or a chord after a failure.", "tasks"),
         "cancel": Entry("Cancel tasks that have not finished.", "tasks"),
         "queue": Entry("Queue a URL for a worker to request."),
         "pause": Entry("Pause a queue or a schedule.", "queue"),

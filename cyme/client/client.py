@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 #: A cancel reads queues and waits for tasks to end, which may take this long, in seconds.
 CANCEL_S = 100.0
+#: A continue loads the application and reads stored results, which may take this long.
+CONTINUE_S = 110.0
 
 
 class Client(Apps):
@@ -221,6 +223,26 @@ class Client(Apps):
         """
         query = {"rate": rate, "dry_run": dry_run, **filters}
         return self._calls.infos("POST", "/cluster/tasks/retry/", query=query, is_idempotent=False)
+
+    def workflow(self, uuid: str, *, members: int | None = None) -> Info:
+        """Return the workflow of a task or a group, with at most ``members`` of each group."""
+        path = path_of("cluster", "workflows", uuid)
+        return self._calls.info("GET", path, query={"members": members})
+
+    def continue_workflow(
+        self, uuid: str, *, rate: float | None = None, dry_run: bool = False
+    ) -> Info:
+        """Run the failed tasks of a workflow again, so that the rest follows, or only check that.
+
+        Raises ``Conflict``, and sends nothing, if a chord's callback could not run afterwards.
+        """
+        return self._calls.info(
+            "POST",
+            path_of("cluster", "workflows", uuid, "continue"),
+            query={"rate": rate, "dry_run": dry_run},
+            is_idempotent=False,
+            timeout_s=max(CONTINUE_S, self._calls.timeout_s),
+        )
 
     def task_retries(self) -> list[Info]:
         """Return the progress of retries of failed tasks, the latest first."""

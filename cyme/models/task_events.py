@@ -24,6 +24,7 @@ EXCEPTION_CHARS_MAX = 200
 URL_CHARS_MAX = 500
 TRACEBACK_CHARS_MAX = 4_000
 ARGUMENTS_CHARS_MAX = 500
+PLAN_CHARS_MAX = 8_000
 
 #: An event whose timestamp is more than this many seconds from now gets the current time instead.
 SKEW_S_MAX = 3600.0
@@ -82,6 +83,10 @@ STATES: Final[Mapping[TaskEventKind, str]] = {
 }
 
 
+#: An earlier try of a task: when it was received, started and ended, and its state then.
+Try = tuple[float, float, float, str]
+
+
 class Follower(Struct, frozen=True, gc=False):
     """A task that is sent once another has succeeded: later in its chain, or a chord's callback."""
 
@@ -120,6 +125,8 @@ class TaskEvent(Struct, frozen=True, gc=False):
     pid: int | None = None  # the worker's process, if the event reports it
     has_eta: bool = False  # of a task that was received: whether it has an ETA or a countdown
     followers: tuple[Follower, ...] = ()  # of a failed task: those that will not be sent
+    plan: str = ""  # its place in its workflow, as ``cyme.worker_protocol.workflows`` describes
+    outer_group: str = ""  # the outermost group that waits for it
 
 
 @dataclass(frozen=True, slots=True)

@@ -106,3 +106,45 @@ class TaskOutcome:
 
 
 PENDING = TaskOutcome(state=TaskState.PENDING)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptChord:
+    """A chord that waits for a failed task.
+
+    Attributes:
+        callback: The ids under which Celery may have stored the failure of its callback.
+        is_group: Whether the callback is a group.
+        members: The ids of its members, if the message is that of the task that polls it.
+        succeeded: The members that have succeeded, as events report.
+        is_polled: Whether a task still polls it, as events report.
+    """
+
+    group: str
+    callback: tuple[str, ...] = ()
+    is_group: bool = False
+    members: tuple[str, ...] = ()
+    succeeded: tuple[str, ...] = ()
+    is_polled: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChordRefusal:
+    """Why the callback of a chord could not run, and whether that may change by itself."""
+
+    group: str
+    why: str
+    may_pass: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptDetails:
+    """Details from the kept message of a failed task. A field is empty if the message lacks it."""
+
+    name: str = ""
+    queue: str = ""  # empty if an exchange routed the task
+    group: str = ""
+    worker: str = ""
+    is_in_chord: bool = False  # whether a chord waited for it, and has failed with it
+    chords: tuple[KeptChord, ...] = ()  # those that wait for it, the innermost first
+    later: tuple[str, ...] = ()  # the ids of the tasks that follow it, if it is in a chord

@@ -26,6 +26,7 @@ from cyme.models.task_events import (
     Follower,
     TaskEvent,
     TaskEventKind,
+    Try,
     location_in,
 )
 from cyme.monitoring.vitals import TaskSighting
@@ -33,6 +34,9 @@ from cyme.monitoring.vitals import TaskSighting
 #: Maximum numbers of unfinished and of finished tasks. The least recently updated task is evicted.
 OPEN_MAX: Final = 5_000
 ENDED_MAX: Final = 5_000
+
+#: A task remembers its first try and its latest ones, this many in all.
+TRIES_MAX: Final = 10
 
 #: If two events have the same timestamp, the later kind in this order sets the state.
 _RANKS: Final = {kind: rank for rank, kind in enumerate(TaskEventKind)}
@@ -109,6 +113,9 @@ class SeenTask:
     uncounted: tuple[TaskEvent, ...] = ()
     has_eta: bool = False
     followers: tuple[Follower, ...] = ()
+    plan: str = ""
+    outer_group: str = ""
+    tries: tuple[Try, ...] = ()
 
     @property
     def state(self) -> str:
@@ -141,8 +148,7 @@ class SeenTask:
                 setattr(self, field, value)
         kind, retries = event.kind, event.retries or 0
         if kind is TaskEventKind.RECEIVED:
-            self.deliveries = 1 if retries > self.retries else self.deliveries + 1
-            self.has_eta = event.has_eta
+            self._take_receipt(event, retries)
         self.deliveries -= kind is TaskEventKind.PARKED  # its next receipt is no redelivery
         self.followers = event.followers or self.followers
         self.retries = max(self.retries, retries)
@@ -170,6 +176,24 @@ class SeenTask:
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
+
+    def _take_receipt(self, event: TaskEvent, retries: int) -> None:
+        self.deliveries = 1 if retries > self.retries else self.deliveries + 1
+        self.has_eta = event.has_eta
+        self.plan, self.outer_group = event.plan, event.outer_group
+        if self.started_at is not None and self.started_at < event.at:
+            self.tries = self.tries_with_last(event.at, is_retry=retries > self.retries)
+
+    def tries_with_last(self, until: float, *, is_retry: bool = False) -> tuple[Try, ...]:
+        """Return its earlier tries, and the one that has ended by a moment."""
+        started_at, tries = self.started_at, self.tries
+        if started_at is None or (tries and tries[-1][1] == started_at):
+            return tries
+        ends = (self.ended_at, self.retried_at, until)
+        ended_at = min((each for each in ends if each and each >= started_at), default=started_at)
+        state = STATES[TaskEventKind.RETRIED if is_retry else self.kind]
+        last = (self.received_at or started_at, started_at, ended_at, state)
+        return (*tries[:1], *tries[1:][2 - TRIES_MAX :], last)
 
     def sighting(self, *, app: str | None = None, instance: str | None = None) -> TaskSighting:
         """Return the task as a ``TaskSighting``, without its arguments."""

@@ -27,7 +27,7 @@ BYTES_MAX: Final = 600_000
 #: The fields that only the first events of a task contain.
 _REPORTED_FIRST: Final = (
     *("name", "queue", "app", "instance", "sent_at", "received_at", "started_at"),
-    *("url", "root", "parent", "group", "args", "kwargs"),
+    *("url", "root", "parent", "group", "args", "kwargs", "plan", "outer_group", "tries"),
 )
 
 _encode = msgspec.msgpack.Encoder().encode

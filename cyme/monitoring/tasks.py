@@ -6,8 +6,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
-from heapq import nlargest
+from heapq import nlargest, nsmallest
 from itertools import chain
+from operator import itemgetter
 from typing import Final
 
 from cyme.brokers.keys import broker_key
@@ -30,6 +31,7 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
@@ -210,6 +212,25 @@ class TaskMonitor:
         latest = sum(map(matcher(wanted, self.locate), known.values()))
         written = self.history.count(wanted, list(known), timeout_s=timeout_s)
         return replace(written, count=written.count + latest)
+
+    def tied(
+        self, ties: Ties, cursor: int, limit: int, *, timeout_s: float
+    ) -> tuple[list[WorkflowTask], int | None]:
+        """Return the tasks of some ties after a position, and the last position if more follow.
+
+        A task may come twice: as it was written, and then as it is now.
+        """
+        latest = filter(ties.matcher(), self._newer_than_written().values())
+        placed = ((_position(task), task) for task in latest)
+        first = nsmallest(limit, (each for each in placed if each[0] > cursor), itemgetter(0))
+        known = [(position, self._in_workflow(task)) for position, task in first]
+        written = self.history.tied(ties, cursor, limit, timeout_s=timeout_s)
+        page = sorted([*written, *known], key=itemgetter(0))[:limit]
+        return [task for _, task in page], page[-1][0] if len(page) == limit else None
+
+    def _in_workflow(self, task: SeenTask) -> WorkflowTask:
+        where = self.locate(task.worker)
+        return workflow_task(task, where.app, where.instance)
 
     def _newer_than_written(self) -> dict[str, SeenTask]:
         ledgers = self.collecting.ledgers().values()

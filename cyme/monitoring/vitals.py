@@ -146,7 +146,7 @@ class TaskSighting:
             unmanaged worker did.
         worker: Celery's node name of the worker that has it, or had it last; empty if none took
             it yet.
-        queue: The queue that it was sent to; None if the sender did not report it.
+        queue: The queue that it was sent to; None if no event has reported it.
         state: Celery's name for its state (``PENDING``, ``RECEIVED``, ``STARTED``, ``SUCCESS``,
             ``FAILURE``, ``RETRY``, ``REVOKED`` or ``REJECTED``), or ``LOST``.
         at: The time of its latest event. All times are seconds since 1970 UTC.
@@ -160,6 +160,8 @@ class TaskSighting:
         traceback: Where it failed. This and the arguments are set only in a lookup by id.
         args: Its positional arguments, truncated as in Celery's events. None unless its app's
             settings allow showing them.
+        plan: As in ``TaskEvent``, like ``outer_group``. These and the earlier ``tries`` are set
+            only in a lookup by id.
     """
 
     uuid: str
@@ -187,6 +189,9 @@ class TaskSighting:
     args: str | None = None
     kwargs: str | None = None
     place: str | None = None
+    plan: str | None = None
+    outer_group: str | None = None
+    tries: tuple[tuple[float, float, float, str], ...] = ()
 
     @property
     def waited_s(self) -> float | None:

@@ -1,67 +1,103 @@
-"""The relatives of a task: the tasks that it sent, and the progress of its group.
+"""A task as part of a workflow, and the ids that tie such tasks together.
 
-Events name a task's parent and the first task of its workflow, the root. Events of workers that
-Cyme started also name its group. Tasks that are sent together have the same parent, so the parent
-is used if no group is known.
+A Celery workflow has no id. The tasks of a chain share a root, but each member of a group that a
+web server sends is its own root. So a workflow is every task that a shared root or group leads to.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
+from cyme.models.task_events import Try
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import TaskSighting
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Progress:
-    """The progress of several tasks.
+class WorkflowTask(NamedTuple):
+    """A task, with the attributes of ``TaskSighting``; empty where those are None.
 
-    Attributes:
-        failed: How many have ended without success.
+    It is a tuple because a workflow may have tens of thousands.
     """
 
-    total: int = 0
-    succeeded: int = 0
-    failed: int = 0
+    uuid: str
+    name: str = ""
+    state: str = "PENDING"
+    at: float = 0.0
+    app: str = ""
+    instance: str = ""
+    root: str = ""
+    parent: str = ""
+    group: str = ""
+    outer_group: str = ""
+    plan: str = ""
+    sent_at: float | None = None
+    received_at: float | None = None
+    started_at: float | None = None
+    ended_at: float | None = None
+    retries: int = 0
+    exception: str = ""
+    tries: tuple[Try, ...] = ()
+
+    @property
+    def began_at(self) -> float:
+        """The earliest known time of the task."""
+        first = self.tries[0][0] if self.tries else self.received_at or self.started_at or self.at
+        return min(first, self.sent_at or first)
+
+    def completed(self, earlier: WorkflowTask) -> WorkflowTask:
+        """Fill in what only the first events report, which another branch may have collected."""
+        if self.name:
+            return self if self.tries or not earlier.tries else self._replace(tries=earlier.tries)
+        return WorkflowTask(*(own or other for own, other in zip(self, earlier, strict=True)))  # type: ignore[arg-type]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Relatives:
-    """The tasks that are related to a task.
+class Ties:
+    """Selects the tasks that have one of these ids, roots or groups."""
 
-    Attributes:
-        children: The tasks that it sent, or that follow it in a chain, the oldest first.
-        siblings: The progress of its group, or of the tasks with the same parent, including itself.
-            None if it has neither a group nor a parent.
-        workflow: The progress of all tasks with the same root.
-    """
+    uuids: tuple[str, ...] = ()
+    roots: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
 
-    children: tuple[TaskSighting, ...]
-    siblings: Progress | None
-    workflow: Progress
+    def matcher(self) -> Callable[[SeenTask], bool]:
+        uuids, roots, groups = set(self.uuids), set(self.roots), set(self.groups)
+        return lambda task: (
+            task.uuid in uuids
+            or task.root in roots
+            or task.group in groups
+            or task.outer_group in groups
+        )
 
 
-def relatives_of(
-    task: TaskSighting, workflow: Iterable[TaskSighting], group: Collection[TaskSighting] = ()
-) -> Relatives:
-    """Return the relatives of a task."""
-    every = tuple(workflow)[::-1]
-    siblings = group or [each for each in every if each.parent == task.parent]
-    return Relatives(
-        children=tuple(each for each in every if each.parent == task.uuid),
-        siblings=_progress(siblings) if group or task.parent else None,
-        workflow=_progress(every),
+def workflow_task(
+    task: SeenTask | TaskSighting, app: str | None, instance: str | None
+) -> WorkflowTask:
+    """Return a task from memory, or one that a branch of an earlier release has listed."""
+    found = WorkflowTask(
+        task.uuid,
+        task.name,
+        task.state,
+        task.at,
+        task.app or app or "",
+        instance or "",
+        task.root or "",
+        task.parent or "",
+        task.group or "",
+        task.outer_group or "",
+        task.plan or "",
+        task.sent_at,
+        task.received_at,
+        task.started_at,
+        task.ended_at,
+        task.retries,
+        task.exception or "",
+        task.tries,
     )
-
-
-def _progress(tasks: Iterable[TaskSighting]) -> Progress:
-    states = [task.state for task in tasks]
-    return Progress(
-        total=len(states),
-        succeeded=states.count("SUCCESS"),
-        failed=sum(state in _FAILED for state in states),
+    if not (isinstance(task, SeenTask) and task.waits_again):
+        return found
+    tries = task.tries_with_last(task.ended_at or task.at)
+    return found._replace(
+        received_at=None, started_at=None, ended_at=None, exception="", tries=tries
     )
-
-
-_FAILED = frozenset({"FAILURE", "REVOKED", "REJECTED", "LOST"})

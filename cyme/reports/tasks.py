@@ -40,7 +40,6 @@ from cyme.monitoring.task_lists import (
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
-from cyme.monitoring.workflows import Relatives, relatives_of
 from cyme.peers.remote import remote
 
 #: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
@@ -239,14 +238,6 @@ class TaskReports(UseCases):
         self, since: Mapping[str, float], *, timeout_s: float
     ) -> tuple[str, ...]:
         return tuple(self._telemetry.history.without_news(since, timeout_s=timeout_s))
-
-    def relatives(self, task: TaskSighting) -> Relatives:
-        """Return the tasks that belong to the same workflow or group as a task."""
-        workflow = self.recent(TaskFilter(root=task.root or task.uuid, limit=LIMIT_MAX))
-        if task.group is None:
-            return relatives_of(task, workflow)
-        group = self.recent(TaskFilter(group=task.group, limit=LIMIT_MAX))
-        return relatives_of(task, workflow, group)
 
     def usual_s(self, tasks: Sequence[SeenTask], names: Collection[str]) -> Mapping[str, float]:
         """Return the usual runtime of tasks with some names, in seconds.

@@ -60,6 +60,8 @@ from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
 from cyme.features.watching.duty import Watching
+from cyme.features.workflows.facts import WorkflowFacts
+from cyme.features.workflows.use_cases import Workflows
 from cyme.greenlets.background_pool import BackgroundPool
 from cyme.greenlets.deadlines import Deadlines
 from cyme.models.access import Caller
@@ -210,6 +212,10 @@ class Service:
         )
         self.task_retries = TaskRetries(
             context, reports, telemetry, gateway, cancelled, parts.watched_app
+        )
+        facts = WorkflowFacts(context, reports, telemetry)
+        self.workflows = Workflows(
+            context, facts, self.task_retries, applications, gateway, cancelled
         )
         self.application_runs = runs = ApplicationRuns(
             context, applications, gateway, parts.machine

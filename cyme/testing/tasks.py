@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from uuid import uuid4
 
 from cyme.brokers.connection.serializers import Serialized
-from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.brokers.task_interfaces import FailedTask
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.application import ApplicationSource
 from cyme.models.prepared_tasks import (
@@ -24,7 +24,16 @@ from cyme.models.prepared_tasks import (
     Sending,
 )
 from cyme.models.records import Broker, Queue
-from cyme.models.tasks import PENDING, SendOptions, TaskOutcome, TaskRequest, WebhookRequest
+from cyme.models.tasks import (
+    PENDING,
+    ChordRefusal,
+    KeptChord,
+    KeptDetails,
+    SendOptions,
+    TaskOutcome,
+    TaskRequest,
+    WebhookRequest,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,6 +77,8 @@ class FakeTaskGateway:
         self.prepared: list[PreparedTask] = []
         self.failed: dict[str, FakeFailedTasks] = {}
         self.late: set[str] = set()
+        self.chord_refusal: ChordRefusal | None = None
+        self.reopened: list[KeptChord] = []
         self.routing_key = "celery"
         self.runs: list[RunRequest] = []
         self.loaded: list[str] = []
@@ -134,6 +145,22 @@ class FakeTaskGateway:
         self._raise_failure()
         self.sources.append(source)
         return self.late.intersection(names)
+
+    def reopen_chords(
+        self,
+        source: ApplicationSource,
+        chords: Sequence[KeptChord],
+        again: Sequence[str],
+        *,
+        is_dry_run: bool,
+        timeout_s: float,
+    ) -> ChordRefusal | None:
+        """Return ``chord_refusal``, or record the chords in ``reopened``."""
+        self._raise_failure()
+        self.sources.append(source)
+        if self.chord_refusal is None and not is_dry_run:
+            self.reopened += chords
+        return self.chord_refusal
 
     def send_task(
         self,

@@ -26,6 +26,7 @@ ADDITIONS = {
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "slots": "the pool may stay below max_concurrency",
     "stacks": "cyme why shows no stack of a task in a greenlet",
+    "task-logs": "a task's screen shows only the lines of Celery's task logger",
 }
 
 

@@ -185,7 +185,7 @@ def test_a_task_shows_those_that_it_sent_and_viewers_no_traceback(branch, seen):
     )
     parent = branch.client.get("/cluster/tasks/u0/").json
     assert parent["children"] == [{"uuid": "c", "name": "add", "state": "FAILURE"}]
-    assert parent["workflow"] == {"total": 2, "succeeded": 1, "failed": 1}
+    assert parent["workflow"] == {"total": 2, "succeeded": 1, "failed": 1, "not_sent": 0}
     for headers in (VIEWER, OPERATOR):
         child = branch.closed.get("/cluster/tasks/c/", headers=headers).json
         assert (child["root"], child["parent"], child["args"]) == ("u0", "u0", None)

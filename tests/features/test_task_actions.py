@@ -7,7 +7,6 @@ from uuid import uuid4
 import gevent
 import pytest
 
-from cyme.brokers.task_interfaces import KeptDetails
 from cyme.errors import Conflict, DeadlineExceeded, InvalidRequest, NotFound
 from cyme.features.cancelling.file import KEPT_S
 from cyme.features.retrying import use_cases as task_retries
@@ -16,7 +15,7 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.models.tasks import TaskOutcome, TaskState
+from cyme.models.tasks import KeptDetails, TaskOutcome, TaskState
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
@@ -95,7 +94,7 @@ def test_the_group_of_a_task_is_reported_though_a_branch_is_silent(town):
 
     here.members.answer = silent
     task = TaskSighting(uuid="a", state="STARTED", group="g")
-    assert here.service.task_reports.relatives(task).children == ()
+    assert here.service.workflows.relatives(task).siblings.total == 1
 
 
 # --- sent ----------------------------------------------------------------------------------------

@@ -193,7 +193,7 @@ def test_a_task_is_shown_with_those_around_it(town):
     listening.service.telemetry.history.write()
     reports = other.service.task_reports
     assert reports.find("a").traceback == "  in f"
-    relatives = reports.relatives(reports.find("r"))
-    assert [task.uuid for task in relatives.children] == ["b", "a"]
-    siblings = reports.relatives(reports.find("b")).siblings
+    relatives = other.service.workflows.relatives(reports.find("r"))
+    assert [task.uuid for task in relatives.children] == ["a", "b"]
+    siblings = other.service.workflows.relatives(reports.find("b")).siblings
     assert (siblings.total, siblings.failed) == (2, 1)

@@ -24,6 +24,7 @@ from cyme.models.task_events import (
     EXPIRED,
     NAME_CHARS_MAX,
     NODE_CHARS_MAX,
+    PLAN_CHARS_MAX,
     QUEUE_CHARS_MAX,
     QUEUED_URL_TASK,
     UUID_CHARS_MAX,
@@ -83,6 +84,8 @@ class RawEvent(msgspec.Struct, gc=False):
     eta: Any = None
     expired: Any = None
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
+    cyme_plan: str = ""
+    cyme_outer_group: str = ""
 
 
 class _Properties(msgspec.Struct):
@@ -234,6 +237,8 @@ def _named(
         parent=(raw.parent_id or "")[:UUID_CHARS_MAX],
         args=args,
         kwargs=kwargs,
+        plan=raw.cyme_plan if len(raw.cyme_plan) <= PLAN_CHARS_MAX else "",
+        outer_group=raw.cyme_outer_group[:UUID_CHARS_MAX],
     )
 
 

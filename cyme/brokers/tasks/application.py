@@ -43,7 +43,7 @@ from cyme.models.prepared_tasks import (
     Sending,
     beat_schedule_of,
 )
-from cyme.models.tasks import TaskRequest
+from cyme.models.tasks import ChordRefusal, KeptChord, TaskRequest
 from cyme.text.masking import masked_text, secrets_of
 
 _PROGRAM = ("--program", "cyme.inside.programs.sender.main")
@@ -125,6 +125,19 @@ class ApplicationTasks:
         what, question = "report how it acknowledges tasks", {"names": sorted(names)}
         answer = self._request(what, question, ANSWER_S, loaded_s_max=LOADED_S_MAX)
         return frozenset(answer["late"])
+
+    def reopen(
+        self,
+        chords: Sequence[KeptChord],
+        again: Sequence[str],
+        *,
+        is_dry_run: bool,
+        timeout_s: float,
+    ) -> ChordRefusal | None:
+        asked = {"chords": [*map(asdict, chords)], "again": again, "is_dry_run": is_dry_run}
+        what = "read the results of a chord"
+        answer = self._request(what, {"reopen": asked}, timeout_s, loaded_s_max=LOADED_S_MAX)
+        return ChordRefusal(**answer) if answer else None
 
     def send(self, request: TaskRequest, *, timeout_s: float) -> Sending:
         for loaded_s_max in (LOADED_S_MAX, NEW_S):

@@ -15,11 +15,12 @@ from typing import TypeVar
 
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import DROP_S, LEAVE_S, connect, connection_to, leave
-from cyme.brokers.task_interfaces import FailedTask, FailedTasks, KeptDetails
+from cyme.brokers.task_interfaces import FailedTask, FailedTasks
 from cyme.brokers.tasks.failed_tasks_amqp import FailedTaskQueue
 from cyme.brokers.tasks.failed_tasks_redis import FailedTaskHash
 from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.records import Broker
+from cyme.models.tasks import KeptDetails
 
 T = TypeVar("T")
 

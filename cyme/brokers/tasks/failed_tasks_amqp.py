@@ -19,9 +19,10 @@ from amqp.exceptions import NotFound
 from kombu import Connection
 from kombu.utils.json import loads
 
-from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
+from cyme.models.tasks import KeptDetails
 from cyme.worker_protocol.failed_tasks import COUNT_MAX, QUEUE
 from cyme.worker_protocol.rabbitmq import is_absent
 

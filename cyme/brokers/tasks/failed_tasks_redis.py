@@ -11,9 +11,10 @@ from kombu import Connection
 from kombu.utils.json import dumps, loads
 
 from cyme.brokers.connection.redis_routes import lists_for
-from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
+from cyme.models.tasks import KeptDetails
 from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
 from cyme.worker_protocol.redis import evaluate
 

@@ -51,7 +51,14 @@ from cyme.models.prepared_tasks import (
 )
 from cyme.models.records import Broker, Queue
 from cyme.models.task_ids import CHANCE_BYTES, task_id
-from cyme.models.tasks import SendOptions, TaskOutcome, TaskRequest, WebhookRequest
+from cyme.models.tasks import (
+    ChordRefusal,
+    KeptChord,
+    SendOptions,
+    TaskOutcome,
+    TaskRequest,
+    WebhookRequest,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -223,6 +230,18 @@ class CeleryTaskGateway:
 
     def late_tasks(self, source: ApplicationSource, names: Collection[str]) -> Collection[str]:
         return self._asked(source).late_tasks(names)
+
+    def reopen_chords(
+        self,
+        source: ApplicationSource,
+        chords: Sequence[KeptChord],
+        again: Sequence[str],
+        *,
+        is_dry_run: bool,
+        timeout_s: float,
+    ) -> ChordRefusal | None:
+        application = self._asked(source)
+        return application.reopen(chords, again, is_dry_run=is_dry_run, timeout_s=timeout_s)
 
     def send_by_application(
         self, source: ApplicationSource, request: TaskRequest, *, timeout_s: float

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from cyme.brokers.task_interfaces import KeptDetails
+from cyme.models.tasks import KeptChord, KeptDetails
 
 
 def kept_details(
@@ -20,6 +20,17 @@ def kept_details(
         group=str(headers.get("group") or ""),
         worker=str(about.get("worker") or ""),
         is_in_chord=_names_chord(body) if is_in_chord is None else bool(is_in_chord),
+        chords=tuple(map(_chord, about.get("chords") or ())),
+        later=tuple(about.get("later") or ()),
+    )
+
+
+def _chord(noted: Mapping[str, Any]) -> KeptChord:
+    return KeptChord(
+        group=noted["group"],
+        callback=tuple(noted["callback"]),
+        is_group=noted["is_group"],
+        members=tuple(noted.get("members", ())),
     )
 
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
-from cyme.cli import application, earlier_workers, inheritance, kinds, scaling
+from cyme.cli import application, earlier_workers, inheritance, kinds, scaling, workflows
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
@@ -71,6 +71,7 @@ _OF_PROCESSES = (
 #: Fields that are shown in another form.
 _SHOWN_BELOW = frozenset(
     {"alerts", "instances", "children", "next_runs", "last_runs", "cron", "every", "solar"}
+    | {"workflow", "is_workflow_whole"}
 )
 #: Parameters that are rarely set, and are shown only then.
 _RARE = frozenset({"disabled_additions", "own_env", "unset_env"})
@@ -98,7 +99,7 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
     cyme describe queue orders -a shop          with depth and rates
     cyme describe schedule nightly -a shop      its next and its last runs
     cyme describe branch branch1
-    cyme describe task UUID                     with its traceback, and the tasks that it sent
+    cyme describe task UUID                     with its traceback, and its workflow as a tree
     """,
 )
 @typed_words(_DESCRIBED, "TYPE NAME...")
@@ -148,11 +149,18 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
             yield from application.lines_of(session, str(row["name"]))
             yield from scaling.lines_of(session, str(row["name"]))
         yield from _instances(session, kind, row)
+    elif kind is kinds.TASKS:
+        yield from _relatives(session, row)
+
+
+def _relatives(session: Session, row: Row) -> Iterator[str]:
+    """Yield a task's workflow, or its children if the branch is too old for that."""
+    if lines := list(workflows.lines_of(session, str(row["uuid"]))):
+        yield from lines
     elif children := row.get("children"):
         yield "children"
-        yield from table(
-            session, kinds.TASKS.titled("UUID", "NAME", "STATE"), children, indent="  "
-        )
+        columns = kinds.TASKS.titled("UUID", "NAME", "STATE")
+        yield from table(session, columns, children, indent="  ")
 
 
 def _advice(kind: kinds.ResourceKind, row: Row) -> str:

@@ -1,4 +1,4 @@
-"""``cyme send``, ``run``, ``take-over``, ``retry`` and ``cancel``: commands for tasks."""
+"""``cyme send``, ``run``, ``take-over``, ``retry``, ``continue`` and ``cancel``."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from cyme.text.words import counted
 #: A retry reports its progress this often, in seconds.
 PROGRESS_S = 2.0
 
-_CHORD = "The callback of a chord that has failed will not run; send the chord again for that."
+_CHORD = "A chord's callback does not run after a retry; 'cyme continue TASK' runs it too."
 _NO_ARGUMENTS = (
     "-q does not search arguments here, unlike in 'cyme get tasks'. To choose tasks by an "
     "argument, list them there and name their ids."
@@ -244,6 +244,46 @@ def retry(
     )
     begun = session.client.retry_tasks(rate=rate, **chosen) if count else dry
     return _print_retries(session, begun if session.given.nowait else _ended(session, begun))
+
+
+@command(
+    "continue",
+    """Run the failed tasks of a workflow again, so that the rest follows.
+
+Name any task or group of the workflow. The callback of a chord runs once. If the stored results no
+longer allow that, the command reports why and sends nothing.""",
+    """
+    cyme continue 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
+    cyme continue 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --dry-run
+    """,
+)
+@click.argument("uuid", metavar="TASK", type=TASK)
+@option("--dry-run", "Only check whether the workflow can continue.")
+@option("--rate N", "Send at most this many tasks a second.  [default: 50]", type=float)
+@NOWAIT
+@OUTPUT
+def continue_(session: Session, uuid: str, dry_run: bool, rate: float | None) -> int:
+    result = session.client.continue_workflow(uuid, rate=rate, dry_run=dry_run)
+    sending = Info(result["retry"])
+    if not session.given.nowait:
+        [sending] = _ended(session, [sending])
+    if session.given.output is not None:
+        print_data(session, {**plain(result), "retry": plain(sending)})
+    unsent = sending["matched"] - sending["sent"]
+    if sending["ended_at"] and unsent and not dry_run:
+        why = sending["reason"] or "The retry was stopped, or their queue no longer exists."
+        raise CommandFailed(f"{counted(unsent, 'task')} could not be sent. {why}", Exit.FAILED)
+    session.info(
+        f"The workflow {'can continue' if dry_run else 'continues'}: "
+        f"{counted(result['tasks'], 'failed task')} to run again"
+        + (f", and {result['following']} to follow." if result["following"] else ".")
+    )
+    if result["left_out"]:
+        session.warn(
+            f"{counted(result['left_out'], 'failed task')} cannot run again: cancelled, lost, or "
+            "without a kept message."
+        )
+    return Exit.OK
 
 
 def _sum(retries: Sequence[Info], name: str) -> int:

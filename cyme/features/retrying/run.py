@@ -18,10 +18,12 @@ from typing import Final
 
 import gevent
 
-from cyme.brokers.task_interfaces import FailedTask, FailedTasks, KeptDetails, TaskGateway
+from cyme.brokers.task_interfaces import FailedTask, FailedTasks, TaskGateway
 from cyme.errors import BrokerUnavailable
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
+from cyme.models.tasks import KeptDetails
+from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 #: Delay before a lost broker is tried again, and the longest total wait for it, in seconds.
 AWAY_RETRY_S: Final = 2.0
@@ -95,6 +97,7 @@ class RetryRun:
         has_succeeded: Returns whether a task outside ``wanted`` has succeeded since it failed.
         rate: Tasks per second; 0 only counts them.
         on_sent: Called before a task is sent, and again with False if no queue accepted it.
+        are_chords_open: Whether the chords of the tasks wait for them again.
     """
 
     tasks: TaskGateway
@@ -107,6 +110,7 @@ class RetryRun:
     has_succeeded: Callable[[str], bool]
     rate: float
     on_sent: Callable[[str, bool], None]
+    are_chords_open: bool = False
 
     def __post_init__(self) -> None:
         self._due_at = self.clock.monotonic()
@@ -147,6 +151,21 @@ class RetryRun:
                 dealt_with = self._sent | self.refused | self.unsure
                 self._seen = {each: at for each, at in self._seen.items() if each in dealt_with}
                 gevent.sleep(AWAY_RETRY_S)
+
+    def details(self) -> dict[str, KeptDetails]:
+        """Return the details of the wanted tasks that are kept, and change nothing."""
+        found: dict[str, KeptDetails] = {}
+        began = self.clock.monotonic()
+        with self.tasks.failed_tasks(self.broker) as kept:
+            for task in kept:
+                if task.id in self.wanted:
+                    found[task.id] = kept.details(task)
+                if len(found) == len(self.wanted):
+                    break
+                if self.clock.monotonic() - began >= SLICE_S:
+                    gevent.sleep(PAUSE_S)
+                    began = self.clock.monotonic()
+        return found
 
     def _go_through(self) -> None:
         ends_at = self.clock.monotonic() + PASS_S_MAX
@@ -197,13 +216,14 @@ class RetryRun:
             self._meet_again(task, kept)
         elif task.id in self.wanted and task.failed_at >= self.since:
             self._seen[task.id] = task.failed_at
-            if kept.details(task).is_in_chord:
+            if not self.are_chords_open and kept.details(task).is_in_chord:
                 self.in_chord.add(task.id)
             if self.rate:
                 self._wait_for_turn(kept)
                 self.on_sent(task.id, True)  # before the send, as a worker may be quick
                 kept.send(task)
-        elif self.has_succeeded(task.id):
+        # The task that polls a chord is kept although it has succeeded.
+        elif self.has_succeeded(task.id) and kept.details(task).name != UNLOCK_TASK:
             self.succeeded.add(task.id)
             if self.rate:
                 kept.drop(task)

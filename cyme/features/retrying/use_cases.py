@@ -7,7 +7,7 @@ them, one retry at a time, and selects the tasks by their events.
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from itertools import chain
@@ -15,17 +15,18 @@ from typing import Any, Final
 from uuid import uuid4
 
 import gevent
+from gevent.event import AsyncResult
 from gevent.pool import Group
 
 from cyme.brokers.keys import shares_queues
-from cyme.brokers.task_interfaces import FailedTask, KeptDetails, TaskGateway
+from cyme.brokers.task_interfaces import FailedTask, TaskGateway
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, CymeError, NotFound
+from cyme.errors import Conflict, CymeError, DeadlineExceeded, NotFound
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying.run import RetryRun, RetryState, TaskRetry
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
-from cyme.models.tasks import TaskState
+from cyme.models.tasks import KeptDetails, TaskState
 from cyme.monitoring.task_filter import TaskFilter, matcher
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
@@ -33,6 +34,7 @@ from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.tasks import SELECTED_MAX, TaskReports
 from cyme.text.words import counted
+from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 logger = logging.getLogger(__name__)
 
@@ -46,6 +48,12 @@ REMEMBERED_MAX: Final = 20
 ASK_S: Final = 2.0
 
 RATE_DEFAULT: Final = 50.0
+
+#: Takes the details of kept tasks by their ids, and returns the ids of those to send.
+Choice = Callable[[Mapping[str, KeptDetails]], Collection[str]]
+
+#: The fraction of a request's time that such a choice may take.
+CHOICE_PART: Final = 0.8
 
 #: The states of tasks that may be retried. No message is kept for a lost task.
 _FAILED: Final = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED)
@@ -232,6 +240,53 @@ class TaskRetries(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> tuple[TaskRetry, ...]:
+        self._check_free(brokers, caller)
+        begun = [self._start(broker, wanted, uuid, rate, caller) for broker in brokers]
+        greenlets = [greenlet for _, greenlet in begun]
+        # Wait for a single task or a count. A longer retry is reported while it runs.
+        if uuid is not None or not rate:
+            gevent.joinall(greenlets, timeout=min(WAIT_S, timeout_s / 2))
+        return tuple(self._as_it_is(retry) for retry, _ in begun)
+
+    def retry_chosen(
+        self,
+        broker: Broker,
+        uuids: Collection[str],
+        choose: Choice,
+        *,
+        rate: float,
+        caller: Caller,
+        timeout_s: float,
+    ) -> TaskRetry:
+        """Retry on this branch the tasks that ``choose`` takes from those that are kept.
+
+        No other retry runs between the choice and the sending. ``choose`` must make the chords of
+        its tasks wait for them. If it raises, so does this, and nothing is sent.
+        """
+        self._check_free([broker], caller)
+        chosen = AsyncResult()
+
+        def select(run: RetryRun) -> None:
+            run.wanted, run.unreported, run.are_chords_open = set(uuids), None, True
+            late = DeadlineExceeded("The check took too long, so nothing was sent. Try again.")
+            try:
+                with gevent.Timeout(timeout_s * CHOICE_PART, late):
+                    run.wanted = set(choose(run.details()))
+            except CymeError as exc:
+                chosen.set_exception(exc)
+                raise
+            chosen.set()
+
+        retry_id, greenlet = self._start(broker, TaskFilter(), None, rate, caller, select)
+        gevent.wait([chosen, greenlet], timeout=timeout_s, count=1)
+        if not chosen.ready():
+            reason = self._as_it_is(retry_id).reason or "the retry was stopped"
+            raise Conflict(f"Nothing was sent: {reason}.")
+        chosen.get()
+        greenlet.join(timeout=min(WAIT_S, timeout_s * (1 - CHOICE_PART) / 2))
+        return self._as_it_is(retry_id)
+
+    def _check_free(self, brokers: Sequence[Broker], caller: Caller) -> None:
         require(caller, Role.OPERATOR, "run tasks again")
         for run in self._running.values():
             if any(shares_queues(run.broker, each, self._records.namespace_of) for each in brokers):
@@ -239,12 +294,6 @@ class TaskRetries(UseCases):
                     f"A retry is already under way on the broker {run.broker.masked_url}. Wait "
                     "until it ends (GET /cluster/tasks/retry/)."
                 )
-        begun = [self._start(broker, wanted, uuid, rate, caller) for broker in brokers]
-        greenlets = [greenlet for _, greenlet in begun]
-        # Wait for a single task or a count. A longer retry is reported while it runs.
-        if uuid is not None or not rate:
-            gevent.joinall(greenlets, timeout=min(WAIT_S, timeout_s / 2))
-        return tuple(self._as_it_is(retry) for retry, _ in begun)
 
     def retries(self) -> Sequence[TaskRetry]:
         """Return the latest retries of all branches, the newest first."""
@@ -277,7 +326,13 @@ class TaskRetries(UseCases):
     # --- one retry -------------------------------------------------------------------------------
 
     def _start(
-        self, broker: Broker, wanted: TaskFilter, uuid: str | None, rate: float, caller: Caller
+        self,
+        broker: Broker,
+        wanted: TaskFilter,
+        uuid: str | None,
+        rate: float,
+        caller: Caller,
+        select: Callable[[RetryRun], None] | None = None,
     ) -> tuple[str, gevent.Greenlet]:
         retry = TaskRetry(
             id=str(uuid4()),
@@ -308,12 +363,21 @@ class TaskRetries(UseCases):
             rate=rate,
             on_sent=self._note_resent,
         )
-        return retry.id, self._greenlets.spawn(self._run, retry, run, wanted, caller)
+        return retry.id, self._greenlets.spawn(self._run, retry, run, wanted, caller, select)
 
-    def _run(self, retry: TaskRetry, run: RetryRun, wanted: TaskFilter, caller: Caller) -> None:
+    def _run(
+        self,
+        retry: TaskRetry,
+        run: RetryRun,
+        wanted: TaskFilter,
+        caller: Caller,
+        select: Callable[[RetryRun], None] | None,
+    ) -> None:
         state, reason = RetryState.STOPPED, ""
         try:
-            if not run.wanted:
+            if select is not None:
+                select(run)
+            elif not run.wanted:
                 reason = self._select(retry, run, wanted)
             run.run()
             in_doubt = _in_doubt(sorted(run.in_doubt - run.wanted))
@@ -396,6 +460,8 @@ class TaskRetries(UseCases):
     ) -> bool:
         if wanted.failure is not None or self._is_cancelled(task.id, details.group):
             return False
+        if details.name == UNLOCK_TASK:
+            return False  # only a continue may send it
         if not details.name or wanted.limit < SELECTED_MAX:
             return False  # it cannot be compared, or only the newest tasks are wanted
         apps = {

@@ -33,6 +33,7 @@ from cyme.inside.worker import (
     scheduled_runs,
     slots,
     stacks,
+    task_logs,
 )
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
@@ -133,6 +134,7 @@ ALL = (
     Addition("release", release.install),
     Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),
     Addition("stacks", stacks.install),
+    Addition("task-logs", task_logs.install),
     Addition("fresh-memory", fresh_memory.install),
     Addition(
         "limits",

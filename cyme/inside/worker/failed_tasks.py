@@ -3,13 +3,16 @@
 Laws:
 
 * an error here is logged once, and does not affect the task;
-* the body is kept byte for byte, and nothing of it is read;
+* the body is kept byte for byte, and only the ids of its workflow are read from it;
 * the broker keeps the messages within ``COUNT_MAX``, ``BYTES_MAX`` and ``AGE_S_MAX``: the oldest
   are dropped.
 
 On AMQP they are in a queue, each as a line of JSON that describes how it was sent, and its body. On
 Redis the hash ``MESSAGES`` has them by the ids of their tasks, and the sorted set ``MOMENTS`` has
 when they failed. Other transports keep nothing.
+
+Celery's task that polls a chord succeeds when it finds the chord failed. Its message is kept then
+too, because only it lists the members, and Celery needs it to send the callback later.
 """
 
 from __future__ import annotations
@@ -23,17 +26,21 @@ from celery import bootsteps
 from celery.exceptions import Reject
 from kombu.utils.json import dumps
 
-from cyme.inside.worker.deliveries import chain_options, workflow_of
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.workflows import outline_of
 from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE
 from cyme.worker_protocol.rabbitmq import body_sent
 from cyme.worker_protocol.redis import evaluate
+from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 logger = logging.getLogger(__name__)
 
 #: Is ``0`` for the workers of a branch that keeps none; the application's own setting wins.
 VARIABLE = "CYME_KEEP_FAILED_TASKS"
 SETTING = "cyme_keep_failed_tasks"
+
+#: The result of the task that polls a chord, by which the worker learns this from its pool.
+CHORD_FAILED = "the chord has failed"
 
 BYTES_MAX = 64 * 1024 * 1024
 MESSAGE_BYTES_MAX = 1024 * 1024
@@ -88,6 +95,12 @@ def install(hooks: Hooks) -> None:
         if not getattr(request, "is_rejected", False):
             keeper.keep(request)
 
+    def on_success(request: Any, fields: dict[str, Any]) -> None:
+        if request.type == UNLOCK_TASK and CHORD_FAILED in str(fields.get("result")):
+            keeper.keep(request)
+
+    hooks.wrap(type(hooks.app.tasks[UNLOCK_TASK]), "run", _unlock)
+    hooks.on_event(["task-succeeded"], on_success)
     hooks.add_step("consumer", KeepFailedTasks, keeper=keeper)
     hooks.on_failure(on_failure)
     hooks.on_event(["task-failed"], on_final_failure)
@@ -145,19 +158,19 @@ class FailedTaskKeeper:
         if getattr(request, "is_kept_by_cyme", False):
             return
         request.is_kept_by_cyme = True
-        self.keep_message(request.id, request.message, is_in_chord=_is_in_chord(request.message))
+        self.keep_message(request.id, request.message)
 
-    def keep_message(self, task_id: str, message: Any, *, is_in_chord: bool = False) -> None:
+    def keep_message(self, task_id: str, message: Any) -> None:
         """Keep a message under the id of its task; never raises."""
         if time.monotonic() < self._rests_until:
             return
         try:
-            self._keep(task_id, message, is_in_chord)
+            self._keep(task_id, message)
         except Exception:  # noqa: BLE001 - the worker goes on all the same
             self._rests_until = time.monotonic() + REST_S
             self._warn_once("The message of a failed task could not be kept", exc_info=True)
 
-    def _keep(self, task_id: str, message: Any, is_in_chord: bool) -> None:
+    def _keep(self, task_id: str, message: Any) -> None:
         exchange = message.delivery_info.get("exchange") or ""
         if self._exchange_type(exchange) == "fanout":
             return  # a retry would make all workers run it
@@ -173,7 +186,7 @@ class FailedTaskKeeper:
         about = {
             "id": task_id,
             "worker": getattr(self._eventer, "hostname", None),
-            "is_in_chord": is_in_chord,
+            **_workflow_of(message),
         }
         with self._eventer.mutex:
             if kind == "amqp":
@@ -239,8 +252,19 @@ class FailedTaskKeeper:
             logger.warning("%s; this is logged only once", what, exc_info=exc_info)
 
 
-def _is_in_chord(message: Any) -> bool:
-    """Return whether a chord waits for a task, or for the chain that the task belongs to."""
-    return bool(workflow_of(message).get("chord")) or any(
-        options.get("chord") for options in chain_options(message)
-    )
+def _workflow_of(message: Any) -> dict[str, Any]:
+    """Return what waits for a task. A branch may be unable to decode the message itself."""
+    outline = outline_of(message)
+    if outline is None or not outline.chords:
+        return {"is_in_chord": False}
+    return {
+        "is_in_chord": outline.own.name != UNLOCK_TASK,
+        "chords": outline.chords,
+        "later": [each.uuid for each in outline.later if each.uuid],
+    }
+
+
+def _unlock(original: Any, task: Any, *args: Any, **kwargs: Any) -> Any:
+    """Run Celery's task. The callback is its child, unless the chord has failed."""
+    result = original(task, *args, **kwargs)
+    return CHORD_FAILED if task.trail and not task.request.children else result

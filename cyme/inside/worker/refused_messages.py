@@ -18,6 +18,7 @@ from kombu.exceptions import ContentDisallowed, DecodeError
 from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker.deliveries import fields_of, queue_of
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.workflows import describe
 
 logger = logging.getLogger(__name__)
 
@@ -99,6 +100,8 @@ def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
         if not events:
             return
         task = {"uuid": uuid, "name": name, "queue": queue_of(consumer, message)}
+        place: dict[str, Any] = {}
+        describe(message, place)
         events.send(
             "task-received",
             args=_text(headers.get("argsrepr")),
@@ -107,6 +110,7 @@ def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
             parent_id=_text(headers.get("parent_id")),
             group_id=_text(headers.get("group")),
             **task,
+            **place,
         )
         if exception is not None:
             events.send("task-failed", exception=exception, **task)

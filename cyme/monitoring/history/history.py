@@ -31,6 +31,7 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.workflows import Ties, WorkflowTask
 
 logger = logging.getLogger(__name__)
 
@@ -170,10 +171,18 @@ class TaskHistory:
         task = waiting.task
         seen = self.sighting(task)
         traceback = waiting.traceback if seen.exception else ""  # not that of an earlier try
-        if not (traceback or task.args or task.kwargs):
+        if not (
+            traceback or task.args or task.kwargs or task.plan or task.outer_group or task.tries
+        ):
             return seen
         return replace(
-            seen, traceback=traceback or None, args=task.args or None, kwargs=task.kwargs or None
+            seen,
+            traceback=traceback or None,
+            args=task.args or None,
+            kwargs=task.kwargs or None,
+            plan=task.plan or None,
+            outer_group=task.outer_group or None,
+            tries=task.tries,
         )
 
     # --- reading --------------------------------------------------------------------------------
@@ -185,6 +194,12 @@ class TaskHistory:
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the matching written tasks, the newest first; none if the file is unreadable."""
         return self._read(search.search, wanted, limit, timeout_s=timeout_s, otherwise=[])
+
+    def tied(
+        self, ties: Ties, cursor: int, limit: int, *, timeout_s: float
+    ) -> list[tuple[int, WorkflowTask]]:
+        """Return the written tasks of some ties after a position, with their positions."""
+        return self._read(search.tied, ties, cursor, limit, timeout_s=timeout_s, otherwise=[])
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
         """Count the matching written tasks, except those with the ids in ``left_out``."""

@@ -7,6 +7,7 @@ its position (``cyme.monitoring.positions``), so rows are in time order without 
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 import re
@@ -15,18 +16,18 @@ from collections.abc import Sequence
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any, Final
-from uuid import UUID
 
-from cyme.models.task_events import location_in
+from cyme.models.task_events import Try, location_in
 from cyme.models.tasks import TaskState
 from cyme.monitoring.positions import moment_at
 from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.workflows import WorkflowTask
 
 logger = logging.getLogger(__name__)
 
 #: Identify a history file: "cyme" in ASCII, and the version of the tables.
 APPLICATION_ID: Final = 0x63796D65
-VERSION: Final = 2
+VERSION: Final = 3
 
 #: The page cache of each connection, in KiB.
 CACHE_KIB: Final = 512
@@ -53,6 +54,10 @@ _GROUPS: Final = """
 CREATE INDEX tasks_by_group ON tasks (in_group) WHERE in_group IS NOT NULL;
 """
 
+_OUTER_GROUPS: Final = """
+CREATE INDEX tasks_by_outer_group ON tasks (outer_group) WHERE outer_group IS NOT NULL;
+"""
+
 #: The migrations, each from one version to the next.
 _STEPS: Final = {
     1: f"""
@@ -62,6 +67,12 @@ INSERT INTO labels SELECT id, name, queue, worker, instance, app, state, '' FROM
 DROP TABLE labels_before;
 ALTER TABLE tasks ADD COLUMN in_group BLOB;
 {_GROUPS}
+""",
+    2: f"""
+ALTER TABLE tasks ADD COLUMN outer_group BLOB;
+ALTER TABLE tasks ADD COLUMN plan TEXT;
+ALTER TABLE tasks ADD COLUMN tries TEXT;
+{_OUTER_GROUPS}
 """,
 }
 
@@ -79,9 +90,11 @@ CREATE TABLE tasks (
     exception INTEGER, traceback INTEGER, url INTEGER,
     root BLOB, parent BLOB,
     args TEXT, kwargs TEXT,
-    in_group BLOB
+    -- The outer group is null if it is the group itself. The last two are JSON.
+    in_group BLOB, outer_group BLOB, plan TEXT, tries TEXT
 );
 {_GROUPS}
+{_OUTER_GROUPS}
 CREATE INDEX tasks_by_labels ON tasks (labels);
 CREATE INDEX tasks_by_exception ON tasks (exception) WHERE exception IS NOT NULL;
 CREATE INDEX tasks_by_url ON tasks (url) WHERE url IS NOT NULL;
@@ -183,7 +196,13 @@ COLUMNS: Final = """
     (SELECT text FROM texts WHERE id = tasks.exception), (SELECT text FROM texts WHERE id = url),
     root, parent, in_group, (SELECT text FROM texts WHERE id = traceback)
 """
-DETAILS: Final = "args, kwargs"
+DETAILS: Final = "args, kwargs, plan, outer_group, tries"
+
+#: The columns of a task as ``workflow_task`` reads them.
+WORKFLOW_COLUMNS: Final = """
+    position, uuid, name, state, app, instance, root, parent, in_group, outer_group, plan, sent,
+    received, started, retries, (SELECT text FROM texts WHERE id = tasks.exception), tries
+"""
 
 _HASH_BYTES: Final = 8
 
@@ -200,7 +219,10 @@ def packed_id(uuid: str) -> bytes | str:
 
 def id_text(kept: bytes | str) -> str:
     """Return the id that ``packed_id`` packed."""
-    return kept if isinstance(kept, str) else str(UUID(bytes=kept))
+    if isinstance(kept, str):
+        return kept
+    text = kept.hex()  # several times as fast as ``UUID``
+    return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
 
 def text_id(text: str | None) -> int | None:
@@ -226,7 +248,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         return None if before_ms is None else at - before_ms / 1000
 
     frames, *arguments = details
-    args, kwargs = arguments or (None, None)
+    args, kwargs, plan, outer_group, tries = arguments or (None,) * 5
     return TaskSighting(
         uuid=id_text(uuid),
         name=name,
@@ -252,4 +274,31 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         traceback=frames if arguments else None,
         args=args,
         kwargs=kwargs,
+        plan=plan,
+        outer_group=None if outer_group is None else id_text(outer_group),
+        tries=_tries_in(tries),
     )
+
+
+def workflow_task(row: Sequence[Any]) -> WorkflowTask:
+    """Return the task of a row of ``WORKFLOW_COLUMNS``."""
+    position, uuid, name, state, app, instance, root, parent, group, outer_group, *rest = row
+    plan, sent, received, started, retries, exception, tries = rest
+    at = moment_at(position)
+    return WorkflowTask(
+        *(id_text(uuid), name, state, at, app, instance),
+        *(id_text(root or ""), id_text(parent or "")),
+        *(id_text(group or ""), id_text(outer_group or "")),
+        plan=plan or "",
+        sent_at=None if sent is None else at - sent / 1000,
+        received_at=None if received is None else at - received / 1000,
+        started_at=None if started is None else at - started / 1000,
+        ended_at=None if state in _UNDER_WAY else at,
+        retries=retries or 0,
+        exception=exception or "",
+        tries=_tries_in(tries),
+    )
+
+
+def _tries_in(text: str | None) -> tuple[Try, ...]:
+    return tuple(map(tuple, json.loads(text))) if text else ()

@@ -21,6 +21,7 @@ from cyme.monitoring.history.schema import COLUMNS, DETAILS, packed_id, sighting
 from cyme.monitoring.positions import moment_at
 from cyme.monitoring.task_filter import COUNTED_MAX, TaskCount, TaskFilter, bounds_of, has_argument
 from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.workflows import Ties, WorkflowTask
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
 #: because it is slower.
@@ -97,6 +98,27 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list
             (json.dumps(positions),),
         )
         return [sighting(row) for row in rows]
+
+
+def tied(
+    path: Path, ties: Ties, cursor: int, limit: int, timeout_s: float
+) -> list[tuple[int, WorkflowTask]]:
+    """Return the tasks of some ties after a position, the oldest first. Raises like ``search``."""
+    ids = {"uuid": ties.uuids, "root": ties.roots}
+    ids |= dict.fromkeys(("in_group", "outer_group"), ties.groups)
+    # The + keeps SQLite from scanning all positions after the cursor.
+    positions = " UNION ".join(
+        f"SELECT position FROM tasks WHERE {column} IN ({','.join('?' * len(values))})"
+        f" AND +position > {cursor:d}"
+        for column, values in ids.items()
+    )
+    with reading(path, timeout_s) as db:
+        rows = db.execute(
+            f"SELECT {schema.WORKFLOW_COLUMNS} {_FROM}"
+            f" WHERE position IN ({positions} ORDER BY 1 LIMIT {limit:d}) ORDER BY position",
+            [packed_id(each) for values in ids.values() for each in values],
+        )
+        return [(row[0], schema.workflow_task(row)) for row in rows.fetchall()]
 
 
 def count(path: Path, wanted: TaskFilter, left_out: Sequence[str], timeout_s: float) -> TaskCount:

@@ -61,7 +61,7 @@ SELECT id FROM labels
 WHERE (name, queue, worker, instance, app, state, "release") = (?, ?, ?, ?, ?, ?, ?)
 """
 
-_INSERT: Final = f"INSERT OR REPLACE INTO tasks VALUES ({', '.join('?' * 16)})"
+_INSERT: Final = f"INSERT OR REPLACE INTO tasks VALUES ({', '.join('?' * 19)})"
 
 _INSERT_TEXT: Final = """
 INSERT INTO texts VALUES (?, ?, ?)
@@ -262,6 +262,11 @@ def _row(task: TaskSighting, labels: int) -> tuple[object, ...]:
         task.args,
         task.kwargs,
         packed_id(task.group) if task.group else None,
+        packed_id(task.outer_group)
+        if task.outer_group and task.outer_group != task.group
+        else None,
+        task.plan,
+        json.dumps(task.tries) if task.tries else None,
     )
 
 

@@ -11,6 +11,7 @@ from cyme.monitoring.periods import minutes_of
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.workflows import Ties, workflow_task
 from tests.monitoring.history.tasks import NOW, task, writer
 
 #: The tables of version 1.
@@ -225,3 +226,19 @@ def test_what_version_1_wrote_is_kept(tmp_path):
     new, old = kept(tmp_path)
     assert (old.uuid, old.name, old.instance, old.release) == ("a", "shop.add", "w1", None)
     assert (new.release, new.group) == ("1.4", "g")
+
+
+def test_what_version_2_wrote_is_kept_and_joins_a_workflow(tmp_path):
+    path, history = tmp_path / "tasks.sqlite", writer(tmp_path)
+    history.write([task(1, group="g")], NOW)
+    history.close()
+    with sqlite3.connect(path) as db:
+        db.execute("DROP INDEX tasks_by_outer_group")
+        for column in ("tries", "plan", "outer_group"):
+            db.execute(f"ALTER TABLE tasks DROP COLUMN {column}")
+        db.execute("PRAGMA user_version = 2")
+    new = task(2, outer_group="g", plan="[]", tries=((1.0, 2.0, 3.0, "RETRY"),))
+    writer(tmp_path).write([new], NOW)
+    assert search.find(path, [task(1).uuid, new.uuid], 5.0) == [task(1, group="g"), new]
+    tied = [each for _, each in search.tied(path, Ties(groups=("g",)), 0, 10, 5.0)]
+    assert tied == [workflow_task(each, "shop", "w1") for each in (task(1, group="g"), new)]

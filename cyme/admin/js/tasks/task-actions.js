@@ -13,7 +13,8 @@ import { argumentFields, readArguments, taskField } from "./task-fields.js";
 import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
 
-export const IN_CHORD = "The callback of a chord that has failed does not run. Send the chord again to run it.";
+export const IN_CHORD =
+  "A chord's callback does not run after a retry. Continue on the screen of its workflow runs it too.";
 
 const nameOf = (task) => task.url || task.name || task.uuid || task.instance;
 

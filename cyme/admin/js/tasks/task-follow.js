@@ -9,7 +9,7 @@ import { duration } from "../format.js";
 import { code, facts, failed, link, notice, time } from "../parts.js";
 import { href } from "../router.js";
 import { taskTimeline } from "./task-timeline.js";
-import { isFinal, resultView, taskBadge } from "./task-view.js";
+import { isFinal, progressText, resultView, taskBadge } from "./task-view.js";
 import { pause } from "../widgets/waiting.js";
 
 /** A request waits only briefly for the result, as all tabs share six connections. */
@@ -157,8 +157,7 @@ export class TaskFollow {
           ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
           : null,
         seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
-        seen.siblings?.total > 1 ? [seen.group ? "Group" : "Sibling tasks", progress(seen.siblings)] : null,
-        seen.root && seen.workflow.total > 1 ? ["Workflow", progress(seen.workflow)] : null,
+        seen.workflow.total > 1 ? ["Workflow", this.#workflow(seen)] : null,
         seen.children?.length
           ? [
               "Child tasks",
@@ -174,6 +173,11 @@ export class TaskFollow {
       );
     }
     return facts(rows);
+  }
+
+  #workflow({ workflow, is_workflow_whole: isWhole }) {
+    const words = isWhole ? progressText(workflow) : "Show its steps";
+    return link(words, href("tasks", this.app || "-", this.uuid, "workflow"));
   }
 
   #task(uuid, name = "") {
@@ -192,8 +196,4 @@ export class TaskFollow {
     this.#draw();
     fill(this.outcome, resultView(result));
   }
-}
-
-function progress({ total, succeeded, failed: lost }) {
-  return `${succeeded} of ${total} done${lost ? `, ${lost} failed` : ""}`;
 }

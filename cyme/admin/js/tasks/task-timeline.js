@@ -4,11 +4,12 @@
 
 import { shareBar } from "../widgets/chart.js";
 import { duration, millis } from "../format.js";
+import { taskTone } from "./task-view.js";
 
 const PARTS = [
-  ["Waited in the queue", "sent_at", "received_at", "info"],
+  ["Waited in the queue", "sent_at", "received_at", "idle"],
   ["Waited at the worker", "received_at", "started_at", "warn"],
-  ["Ran", "started_at", "ended_at", "ok"],
+  ["Ran", "started_at", "ended_at"],
 ];
 
 export function taskTimeline() {
@@ -25,7 +26,7 @@ export function taskTimeline() {
 
 function partsOf(task) {
   const isOver = Boolean(task.ended_at);
-  return PARTS.flatMap(([name, from, to, tone]) => {
+  return PARTS.flatMap(([name, from, to, tone = taskTone(task.state)]) => {
     const began = millis(task[from]);
     const ended = task[to] ? millis(task[to]) : isOver ? NaN : Date.now();
     // The phases after the current one have no start, and are skipped.

@@ -1,6 +1,7 @@
 /* Shows the state and the result of a task. */
 
 import { h } from "../dom.js";
+import { count } from "../format.js";
 import { badge, code } from "../parts.js";
 
 const TEXT_CHARS_MAX = 200_000;
@@ -21,7 +22,16 @@ const STATES = {
   REJECTED: ["rejected", "bad"],
   LOST: ["lost", "bad"],
   REQUEUED: ["waiting", "idle"],
+  NOT_SENT: ["not sent", "warn"],
+  PLANNED: ["planned", "idle"],
 };
+
+export const taskTone = (state) => STATES[state]?.[1] ?? "idle";
+
+export function progressText({ total, succeeded, failed, not_sent: notSent }) {
+  const parts = [`${count(succeeded)} of ${count(total)} done`, failed && `${count(failed)} failed`];
+  return [...parts, notSent && `${count(notSent)} not sent`].filter(Boolean).join(", ");
+}
 
 /** The state of a task as a badge. */
 export function taskBadge(state) {

@@ -31,6 +31,8 @@ These act:
     queue is declared.
 ``{"send": TaskRequest}``, ``{"run": RunRequest}``
     The task is sent; ``inside.sending`` has the answers.
+``{"reopen": {"chords": [KeptChord], "again": [id], "is_dry_run": false}}``
+    ``{}``: failed chords wait for some tasks again; or the ``ChordRefusal``, and nothing changed.
 ``{"ran": {name: seconds}}``
     ``{}``: the rows of django-celery-beat record when each ran last.
 
@@ -49,6 +51,7 @@ from typing import Any, TextIO
 
 from cyme.inside.loading import load
 from cyme.inside.programs.sender.beat_schedulers import beat_schedule
+from cyme.inside.programs.sender.chords import reopen
 from cyme.inside.programs.sender.django_beat import note_runs
 from cyme.inside.programs.sender.results import plain, results
 from cyme.inside.programs.sender.sending import (
@@ -86,6 +89,7 @@ ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
     "run": run_sent,
     "prepare": lambda app, requests: {"prepared": [prepared(app, each) for each in requests]},
     "beat": lambda app, asked: beat_schedule(app, **asked),
+    "reopen": lambda app, asked: reopen(app, **asked),
     "ran": lambda _, ran: note_runs(ran),
 }
 

@@ -2,7 +2,7 @@
 
 import { fill, h, write } from "../../dom.js";
 import { guarded } from "../../instances/instance-actions.js";
-import { button, panel, screenHead } from "../../parts.js";
+import { button, link, panel, screenHead } from "../../parts.js";
 import { cancelTask, retryTask, showStack } from "../../tasks/task-actions.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
 import { isFinal } from "../../tasks/task-view.js";
@@ -11,7 +11,8 @@ import { taskLog } from "./log.js";
 const FAILED = new Set(["FAILURE", "FAILED", "LOST", "REJECTED"]);
 
 export function mount(root, context) {
-  const [app, uuid] = context.params;
+  const [app, uuid, view] = context.params;
+  if (view === "workflow") return import("./workflow.js").then((screen) => screen.mount(root, context));
   const { api, href, session } = context;
   context.setTitle("Task");
   const container = h("div", {});
@@ -34,7 +35,9 @@ export function mount(root, context) {
     fits,
     node: button(label, { icon, run, ...guarded(session) }),
   }));
+  const workflow = link("Workflow", href("tasks", app, uuid, "workflow"), { class: "button" });
   const refresh = (state) => {
+    workflow.hidden = !(follow.sighting?.workflow.total > 1);
     log.update(follow.sighting);
     const name = follow.sighting?.name;
     if (name) write(root.querySelector("h1"), name);
@@ -52,7 +55,7 @@ export function mount(root, context) {
       title: "Task",
       lead: uuid,
       back: { href: href("tasks"), label: "Tasks" },
-      actions: actions.map((each) => each.node),
+      actions: [workflow, ...actions.map((each) => each.node)],
     }),
     panel({ title: "Status" }, container),
     log.node,

@@ -191,9 +191,7 @@ class TaskList {
       });
     const isSearch = Boolean(this.filters.q) && !TASK_ID.test(this.filters.q);
     const hidden = privateApps(live, this.filters.app);
-    refill(this.privacy, [isSearch, hidden], () => [
-      isSearch && privateArguments(this.context, hidden),
-    ]);
+    refill(this.privacy, [isSearch, hidden], () => [isSearch && privateArguments(this.context, hidden)]);
     // With a filter the list comes first. Move the figures, so that the list keeps the focus.
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);

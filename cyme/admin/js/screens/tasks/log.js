@@ -65,5 +65,5 @@ function take(reading, line, uuid) {
 
 function nothing({ instance }, { hasMore }) {
   if (hasMore) return `The first 2 MiB that ${instance} logged after it received the task do not name its id.`;
-  return `No line in the log of ${instance} names this task. Celery's get_task_logger() adds the id to a line.`;
+  return `No line in the log of ${instance} names this task. A log format of the application's own needs the id in it.`;
 }

@@ -1,0 +1,218 @@
+/* The workflow of a task on a time axis, and the button that continues it. */
+
+import { fill, h, refill } from "../../dom.js";
+import { count, duration, millis, moment, plural } from "../../format.js";
+import { guarded } from "../../instances/instance-actions.js";
+import { button, failed, link, notice, panel, screenHead } from "../../parts.js";
+import { isFinal, progressText, taskBadge, taskTone } from "../../tasks/task-view.js";
+import { toast } from "../../toast.js";
+import { confirm } from "../../widgets/dialog.js";
+import { pause, waiting } from "../../widgets/waiting.js";
+
+const LOOK_MS = 1_000;
+const ENDED_LOOK_MS = 5_000;
+/** A large workflow costs the branch time, so the pause is at least this many times a request. */
+const PAUSE_TIMES = 10;
+const MEMBERS = [10, 50, 500];
+const CONFLICT = 409;
+const SPANS = { wait: "Waited", run: "Ran", try: "An earlier try ran" };
+const TICKS_S = [0.001, 0.01, 0.1, 1, 10, 60, 600, 3600, 86_400].flatMap((unit) => [unit, 2 * unit, 5 * unit]);
+const TICKS_MAX = 6;
+
+export async function mount(root, context) {
+  const [app, uuid] = context.params;
+  const { api, href, session, signal } = context;
+  context.setTitle("Workflow");
+  const [state, summary, refusal, body] = [h("span"), h("span"), h("div"), h("div", {}, waiting())];
+  const path = api.path("cluster", "workflows", uuid);
+  let members = MEMBERS[0];
+
+  const unfold = () => {
+    members = MEMBERS.find((each) => each > members);
+    return look();
+  };
+  const look = async () => {
+    const workflow = await api.get(path, { query: { members }, signal });
+    const seconds = (millis(workflow.ended_at) - millis(workflow.began_at)) / 1000;
+    refill(state, workflow.state, () => taskBadge(workflow.state));
+    fill(summary, `${progressText(workflow.progress)} · ${duration(seconds)} from ${moment(workflow.began_at)}`);
+    resume.hidden = !workflow.may_continue;
+    const more = members < MEMBERS.at(-1) && unfold;
+    refill(body, [workflow, members], () => drawing(workflow, seconds, { app, href, unfold: more }));
+    return workflow;
+  };
+  const resume = button("Continue", {
+    icon: "play",
+    kind: "primary",
+    ...guarded(session),
+    run: async () => {
+      fill(refusal);
+      try {
+        if (await continued(api, api.path("cluster", "workflows", uuid, "continue"))) await look();
+      } catch (error) {
+        if (error.status !== CONFLICT) throw error;
+        fill(refusal, notice({ kind: "error", title: "The workflow does not continue", body: error.message }));
+      }
+    },
+  });
+  resume.hidden = true;
+  const follow = async () => {
+    while (!signal.aborted) {
+      const began = performance.now();
+      let pauseMs = ENDED_LOOK_MS;
+      try {
+        const { progress } = await look();
+        if (progress.succeeded + progress.failed + progress.not_sent < progress.total) pauseMs = LOOK_MS;
+      } catch (error) {
+        if (!signal.aborted) refill(body, error.message, () => failed(error));
+      }
+      await pause(Math.max(pauseMs, PAUSE_TIMES * (performance.now() - began)));
+    }
+  };
+
+  await styled();
+  if (signal.aborted) return () => {};
+  const back = { href: href("tasks", app, uuid), label: "Task" };
+  fill(
+    root,
+    screenHead({ title: "Workflow", lead: summary, badge: state, back, actions: [resume] }),
+    h("div", { class: "flow-screen" }, refusal, panel({ title: "Steps", actions: [legend()] }, body)),
+  );
+  void follow();
+  return () => {};
+}
+
+let styles = null;
+
+/** The page's own style sheet is part of every first load, so this screen brings its own. */
+function styled() {
+  styles ??= new Promise((resolve) => {
+    const url = new URL("../../../css/workflow.css", import.meta.url);
+    document.head.append(h("link", { rel: "stylesheet", href: url, onload: resolve, onerror: resolve }));
+  });
+  return styles;
+}
+
+async function continued(api, path) {
+  const { tasks, following, chords, left_out: leftOut } = await api.post(path, { query: { dry_run: true } });
+  const sentences = [
+    tasks > 0 && `${plural(tasks, "failed task runs", "failed tasks run")} again, with the same arguments.`,
+    following > 0 && `${plural(following, "task follows", "tasks follow")} after that.`,
+    chords > 0 && "The stored results are complete, so each chord's callback runs once.",
+    leftOut > 0 && `${plural(leftOut, "failed task")} cannot run again: cancelled, lost, or without a kept message.`,
+  ];
+  if (!(await confirm({ title: "Continue the workflow?", body: sentences.filter(Boolean).join(" ") }))) return false;
+  const { retry } = await api.post(path);
+  const unsent = retry.ended_at ? retry.matched - retry.sent : 0;
+  if (unsent) toast(`${plural(unsent, "task")} could not be sent`, { kind: "warn", detail: retry.reason });
+  else toast("The workflow continues");
+  return true;
+}
+
+function legend() {
+  const key = (kind, tone, words) => h("span", {}, h("i", { class: "flow-span", dataset: { kind, tone } }), words);
+  return h(
+    "p",
+    { class: "flow-legend" },
+    key("wait", "idle", "waited"),
+    key("run", "ok", "ran"),
+    key("try", "warn", "earlier try"),
+    key("run", "bad", "failed"),
+  );
+}
+
+function drawing(workflow, seconds, how) {
+  const began = millis(workflow.began_at);
+  const whole = Math.max(seconds, TICKS_S[0]);
+  const tick = TICKS_S.find((each) => whole / each < TICKS_MAX) ?? whole;
+  const part = (s) => `${(100 * s) / whole}%`;
+  const ticks = Array.from({ length: Math.floor(whole / tick) + 1 }, (_, index) => index * tick);
+  const span = (row, { kind, began_at: from, ended_at: to }) => {
+    const length = (millis(to) - millis(from)) / 1000;
+    return h("i", {
+      class: "flow-span",
+      title: `${SPANS[kind]} ${duration(length)}`,
+      dataset: { kind, tone: kind === "try" ? "warn" : taskTone(row.state) },
+      style: { left: part((millis(from) - began) / 1000), width: part(length) },
+    });
+  };
+  const line = (row) =>
+    h(
+      "li",
+      {
+        class: "flow-row",
+        dataset: { kind: row.kind, state: row.state },
+        aria: { current: row.uuid === workflow.uuid || null, level: row.depth + 1 },
+        style: { "--depth": row.depth },
+      },
+      h(
+        "div",
+        { class: "flow-name" },
+        row.follows && h("span", { class: "flow-then", title: "Follows the step before" }, "then "),
+        nameOf(row, how),
+      ),
+      h("div", { class: "flow-state" }, taskBadge(row.state)),
+      h(
+        "div",
+        { class: "flow-track" },
+        row.spans.map((each) => span(row, each)),
+      ),
+      h("div", { class: "flow-took" }, took(row)),
+      noteOf(row),
+    );
+  return [
+    !workflow.is_whole &&
+      notice({ kind: "warn", body: "Some tasks are missing: a branch does not answer, or there are over 50,000." }),
+    h(
+      "div",
+      { class: "flow", style: { "--tick": part(tick) } },
+      h(
+        "div",
+        { class: "flow-row flow-axis", aria: { hidden: "true" } },
+        h(
+          "div",
+          { class: "flow-track" },
+          ticks
+            .filter((each) => each < 0.9 * whole)
+            .map((each) => h("span", { style: { left: part(each) } }, duration(each))),
+        ),
+      ),
+      h("ol", { class: "plain-list" }, workflow.rows.map(line)),
+    ),
+  ];
+}
+
+function nameOf(row, { app, href, unfold }) {
+  if (row.kind === "more") {
+    const words = `${count(row.progress.total)} more`;
+    return unfold && row.spans.length ? button(words, { small: true, title: "Show more", run: unfold }) : words;
+  }
+  if (row.kind === "group") return h("strong", { title: row.uuid }, "group");
+  const name = row.name || "unknown task";
+  return row.spans.length ? link(name, href("tasks", row.app ?? app, row.uuid), { title: row.uuid }) : name;
+}
+
+/** The bars show this too, but not to a screen reader or a finger. */
+function took({ spans, state }) {
+  const sum = (isWait) =>
+    spans
+      .filter((each) => (each.kind === "wait") === isWait)
+      .reduce((total, each) => total + (millis(each.ended_at) - millis(each.began_at)) / 1000, 0);
+  if (!spans.length) return null;
+  const hasRun = isFinal(state) || sum(false) > 0;
+  return [
+    hasRun && duration(sum(false)),
+    sum(true) > 0 && h("span", { class: "flow-waited" }, ` waited ${duration(sum(true))}`),
+  ];
+}
+
+function noteOf({ progress, retries, exception }) {
+  if (!(progress || retries || exception)) return null;
+  return h(
+    "p",
+    { class: "flow-note" },
+    progress && progressText(progress),
+    retries > 0 && `${plural(retries, "retry", "retries")} `,
+    exception && h("span", { class: "problem-text" }, exception),
+  );
+}

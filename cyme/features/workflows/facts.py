@@ -1,0 +1,167 @@
+"""Gathers the tasks of a workflow from all branches, since any of them may have collected some."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cache
+from typing import Final
+
+import gevent
+import msgspec
+
+from cyme.controller.use_cases import UseCases
+from cyme.features.workflows.rules.shape import SUCCESS, plan_in
+from cyme.greenlets.gather import for_all
+from cyme.models.records import BranchId
+from cyme.monitoring.positions import position_of
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.task_lists import BYTES_MAX, PAGE_MAX, task_list
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
+from cyme.peers.remote import remote
+from cyme.reports.tasks import PAUSE_S, TaskReports
+
+#: One call has at most this many ids of each kind, and returns at most this many tasks.
+TIES_MAX: Final = 4_000
+TASKS_MAX: Final = 2_000
+
+#: A branch of an earlier release answers for one root or group at a time. So many are asked.
+OLD_TIES_MAX: Final = 10
+
+#: The timeout of one call, in seconds.
+ASK_S: Final = 2.0
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(list[WorkflowTask]).decode
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkflowPage:
+    """Some tasks of one branch, packed like ``FoundTasks``.
+
+    Attributes:
+        cursor: The position after which more tasks follow; None if there are none.
+    """
+
+    packed: bytes
+    cursor: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Gathered:
+    """The tasks of a workflow. It is not whole if it is too large, or if a branch is silent."""
+
+    tasks: dict[str, WorkflowTask]
+    is_whole: bool
+
+
+class _Leads:
+    """The ids that tasks have named, and that the branches are still to be asked for."""
+
+    def __init__(self, uuid: str) -> None:
+        self._known: dict[str, set[str]] = {"uuids": set(), "roots": set(), "groups": set()}
+        self._open: dict[str, list[str]] = {kind: [] for kind in self._known}
+        for kind in self._known:
+            self.add(kind, [uuid])
+
+    def add(self, kind: str, ids: Iterable[str]) -> None:
+        new = set(ids) - self._known[kind] - {""}
+        self._known[kind] |= new
+        self._open[kind] += new
+
+    def __iter__(self) -> Iterator[Ties]:
+        while any(self._open.values()):
+            some = {kind: tuple(ids[:TIES_MAX]) for kind, ids in self._open.items()}
+            self._open = {kind: ids[TIES_MAX:] for kind, ids in self._open.items()}
+            yield Ties(**some)
+
+
+class WorkflowFacts(UseCases):
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+
+    def gather(self, uuid: str, *, limit: int, timeout_s: float) -> Gathered:
+        """Return the tasks that are tied to a task or a group; none if it is unknown."""
+        deadline, branches = self._deadlines.after(timeout_s), set(self._members.ids())
+        found: dict[str, WorkflowTask] = {}
+        leads, read, is_whole = _Leads(uuid), cache(plan_in), True
+        for ties in leads:
+            parts = for_all(
+                branches,
+                lambda branch, ties=ties: self._tasks_of(branch, ties, limit, deadline),  # type: ignore[misc]
+                timeout_s=timeout_s,
+            )
+            is_whole &= len(parts) == len(branches)
+            branches = set(parts)  # a silent branch costs its timeout only once
+            tasks = [task for part in parts.values() for task in part]
+            for task in tasks:
+                earlier, later = sorted((found.get(task.uuid, task), task), key=_time_of)
+                found[task.uuid] = later if earlier is later else later.completed(earlier)
+            if len(found) > limit:
+                return Gathered(found, is_whole=False)
+            named = {step[0] for plan in {task.plan for task in tasks} for step in read(plan)}
+            leads.add("roots", (task.root or task.uuid for task in tasks))
+            leads.add("groups", (each for task in tasks for each in (task.group, task.outer_group)))
+            leads.add("uuids", named.union(task.root for task in tasks) - found.keys())
+            if len(branches) > 1:  # a branch that saw only a task's end does not know its ties
+                leads.add("uuids", (task.uuid for task in tasks if task.state != SUCCESS))
+        return Gathered(found, is_whole)
+
+    def _tasks_of(
+        self, branch: BranchId, ties: Ties, limit: int, deadline: float
+    ) -> list[WorkflowTask]:
+        tasks: list[WorkflowTask] = []
+        cursor: int | None = 0
+        while cursor is not None and len(tasks) <= limit:
+            page = self._peers.ask(
+                branch,
+                self.workflow_tasks_here,
+                self._ask_old_branch,
+                ties=ties,
+                cursor=cursor,
+                limit=limit + 1,
+                timeout_s=min(ASK_S, self._deadlines.left_s(deadline)),
+            )
+            tasks += _decode(page.packed)
+            if (cursor := page.cursor) is not None:
+                gevent.sleep(PAUSE_S)
+        return tasks
+
+    @remote(writes=False)
+    def workflow_tasks_here(
+        self, ties: Ties, cursor: int, limit: int, *, timeout_s: float
+    ) -> WorkflowPage:
+        """Return the tasks after a position. One that changes meanwhile moves to a later page."""
+        limit = min(max(1, limit), TASKS_MAX)
+        tasks, last = self._telemetry.tied(ties, cursor, limit, timeout_s=timeout_s)
+        while len(packed := _encode(tasks)) > BYTES_MAX:
+            tasks = tasks[: len(tasks) // 2]
+            last = position_of(tasks[-1].at, tasks[-1].uuid)
+        return WorkflowPage(packed=packed, cursor=last)
+
+    def _ask_old_branch(
+        self, branch: BranchId, *, ties: Ties, timeout_s: float, **_page: int
+    ) -> WorkflowPage:
+        """Ask an earlier Cyme, which records no plans and finds tasks by one root or group."""
+        reports = self._task_reports
+        seen: list[TaskSighting] = []
+        filters = [
+            *(TaskFilter(group=each, limit=PAGE_MAX) for each in ties.groups[:OLD_TIES_MAX]),
+            *(TaskFilter(root=each, limit=PAGE_MAX) for each in ties.roots[:OLD_TIES_MAX]),
+        ]
+        for wanted in filters:
+            part = self._peers.ask(
+                branch, reports.find_tasks_here, wanted=wanted, limit=PAGE_MAX, timeout_s=timeout_s
+            )
+            seen += task_list([part], wanted).tasks
+        if uuids := ties.uuids[:PAGE_MAX]:
+            call = reports.task_sightings_here
+            seen += self._peers.ask(branch, call, uuids=uuids, timeout_s=timeout_s)
+        tasks = [workflow_task(each, each.app, each.instance) for each in seen]
+        return WorkflowPage(packed=_encode(tasks))
+
+
+def _time_of(task: WorkflowTask) -> float:
+    return task.at

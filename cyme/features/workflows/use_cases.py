@@ -1,0 +1,224 @@
+"""Use cases that show a workflow, and continue it after a failure.
+
+A continue is a retry with a check in front. So the event leader does it, one at a time for each
+broker, from the messages that workers keep. ``cyme.inside.programs.sender.chords`` explains why a
+chord's callback then runs once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import Applications
+from cyme.controller.use_cases import UseCases
+from cyme.errors import Conflict, NotFound, NotSupported
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.retrying.run import TaskRetry
+from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
+from cyme.features.workflows.facts import WorkflowFacts
+from cyme.features.workflows.rules import continuing
+from cyme.features.workflows.rules.drawing import Row, period_of, rows_of
+from cyme.features.workflows.rules.relatives import Relatives, relatives_of
+from cyme.features.workflows.rules.shape import Progress, Shape, progress_of, shape_of
+from cyme.models.access import Caller, Role, require
+from cyme.models.records import App, Broker
+from cyme.models.tasks import KeptChord, KeptDetails
+from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.workflows import WorkflowTask, workflow_task
+from cyme.peers.remote import remote
+from cyme.reports.tasks import ASK_S, SELECTED_MAX
+
+#: The details of one task count this many of its relatives, because the page polls them.
+RELATIVES_MAX: Final = 1_000
+
+#: The timeouts for gathering a workflow, and for a continue, in seconds. A database needs a query
+#: for each result of a chord.
+GATHER_S: Final = 10.0
+CONTINUE_S: Final = 90.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Workflow:
+    """A workflow as it is drawn. ``ended_at`` is now while one of its tasks is under way."""
+
+    uuid: str
+    state: str
+    began_at: float
+    ended_at: float
+    progress: Progress
+    is_whole: bool
+    may_continue: bool
+    rows: Sequence[Row]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Continued:
+    """A continue, or its forecast.
+
+    Attributes:
+        tasks: The failed tasks that run again.
+        following: The tasks that were not sent, and follow those.
+        chords: The chords that wait for their tasks again.
+        left_out: The failed tasks that cannot run again.
+    """
+
+    tasks: int
+    following: int
+    chords: int
+    left_out: int
+    retry: TaskRetry
+
+
+class Workflows(UseCases):
+    _facts: WorkflowFacts
+    _retries: TaskRetries
+    _applications: Applications
+    _gateway: TaskGateway
+    _cancelled: CancelledTasks
+
+    def show(self, uuid: str, *, members: int) -> Workflow:
+        """Return the workflow of a task or a group, with at most ``members`` of each group."""
+        shape, is_whole = self._shape(uuid)
+        now, progress = self._clock.wall(), progress_of(shape.steps.values())
+        began_at, ended_at = period_of(shape.steps.values(), now) or (now, now)
+        return Workflow(
+            uuid=uuid,
+            state=progress.state,
+            began_at=began_at,
+            ended_at=ended_at,
+            progress=progress,
+            is_whole=is_whole,
+            may_continue=continuing.may_continue(shape),
+            rows=rows_of(shape, focus=uuid, members=members, now=now),
+        )
+
+    def relatives(self, task: TaskSighting) -> Relatives:
+        gathered = self._facts.gather(task.uuid, limit=RELATIVES_MAX, timeout_s=ASK_S)
+        own = gathered.tasks.setdefault(task.uuid, workflow_task(task, task.app, task.instance))
+        return relatives_of(own, list(gathered.tasks.values()), is_whole=gathered.is_whole)
+
+    def _shape(self, uuid: str) -> tuple[Shape, bool]:
+        gathered = self._facts.gather(uuid, limit=SELECTED_MAX, timeout_s=GATHER_S)
+        if not gathered.tasks:
+            why = "Use the id of a group, or of a task that a worker has reported."
+            raise NotFound.of("workflow", uuid, why)
+        return shape_of(gathered.tasks.values()), gathered.is_whole
+
+    # --- continuing ------------------------------------------------------------------------------
+
+    def retry(self, uuid: str, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
+        """Run a task or a group again; continue if a chord waits for nothing else.
+
+        A plain retry would use up the last message that has the chord's callback.
+        """
+        require(caller, Role.OPERATOR, "run tasks again")
+        tasks = self._facts.gather(uuid, limit=SELECTED_MAX, timeout_s=GATHER_S).tasks
+        shape = shape_of(tasks.values())
+        if continuing.is_all_that_failed(shape, uuid):
+            try:
+                return [self._ask_leader(uuid, shape, RATE_DEFAULT, caller, timeout_s).retry]
+            except Conflict as exc:
+                if not continuing.is_final(exc):
+                    raise
+        return self._retries.retry(uuid, caller=caller, timeout_s=timeout_s)
+
+    def continue_(self, uuid: str, *, rate: float, dry_run: bool, caller: Caller) -> Continued:
+        """Run the failed tasks of a workflow again, so that the rest follows.
+
+        Raises:
+            Conflict: It cannot continue, or nothing has failed. Nothing was sent.
+        """
+        require(caller, Role.OPERATOR, "run tasks again")
+        shape, _ = self._shape(uuid)
+        return self._ask_leader(uuid, shape, 0.0 if dry_run else rate, caller, CONTINUE_S)
+
+    def _ask_leader(
+        self, uuid: str, shape: Shape, rate: float, caller: Caller, timeout_s: float
+    ) -> Continued:
+        task = continuing.candidates(shape)[0]
+        instance = self._records.instance(task.instance)
+        broker = self._find.broker_of(instance or self._app_of(task))
+        call, ask = self.continue_workflow_here, self._leaders.ask
+        return ask(
+            broker, call, broker=broker, uuid=uuid, rate=rate, caller=caller, timeout_s=timeout_s
+        )
+
+    def _app_of(self, task: WorkflowTask) -> App:
+        if (app := self._records.app(task.app)) is None:
+            raise continuing.final(f"its task {task.uuid} belongs to no app of this cluster")
+        return app
+
+    @remote(writes=True)
+    def continue_workflow_here(
+        self, broker: Broker, uuid: str, rate: float, *, caller: Caller, timeout_s: float
+    ) -> Continued:
+        """Continue a workflow on one broker. A ``rate`` of 0 only checks."""
+        deadline = self._deadlines.after(timeout_s)
+        shape, _ = self._shape(uuid)
+        tasks = continuing.candidates(shape)
+        cancelled = {
+            task.uuid
+            for task in tasks
+            if any(each in self._cancelled for each in (task.uuid, task.group, task.outer_group))
+        }
+        decided: list[continuing.Continuation] = []
+
+        def choose(kept: Mapping[str, KeptDetails]) -> Collection[str]:
+            decided.append(plan := continuing.continuation(shape, kept, cancelled))
+            if plan.chords:
+                self._reopen(self._app_of(tasks[0]), plan, not rate, deadline)
+            return plan.uuids
+
+        retry = self._retries.retry_chosen(
+            broker,
+            [task.uuid for task in tasks],
+            choose,
+            rate=rate,
+            caller=caller,
+            timeout_s=self._deadlines.left_s(deadline),
+        )
+        [plan] = decided
+        return Continued(
+            tasks=plan.tasks,
+            following=plan.following,
+            chords=len(plan.chords),
+            left_out=plan.left_out,
+            retry=retry,
+        )
+
+    def _reopen(
+        self, app: App, plan: continuing.Continuation, is_dry_run: bool, deadline: float
+    ) -> None:
+        if self._applications.source_of(app) is None:
+            raise continuing.final(f"the app {app.name!r} has no application to read results with")
+        try:
+            self._applications.at(
+                app,
+                self.reopen_chords_here,
+                chords=tuple(plan.chords),
+                again=tuple(plan.again),
+                is_dry_run=is_dry_run,
+                timeout_s=self._deadlines.left_s(deadline),
+            )
+        except NotSupported as exc:
+            raise continuing.final("the branch of its application has an earlier Cyme") from exc
+
+    @remote(writes=True)
+    def reopen_chords_here(
+        self,
+        app: App,
+        chords: tuple[KeptChord, ...],
+        again: tuple[str, ...],
+        is_dry_run: bool,
+        *,
+        timeout_s: float,
+    ) -> None:
+        source = self._applications.sender_of(app, timeout_s)
+        refusal = self._gateway.reopen_chords(
+            source, chords, again, is_dry_run=is_dry_run, timeout_s=timeout_s
+        )
+        if refusal is not None:
+            raise continuing.refusal(refusal.group, refusal.why, may_pass=refusal.may_pass)

@@ -1,0 +1,105 @@
+"""A workflow is gathered from all branches, and a refused continue sends nothing."""
+
+import pytest
+
+from cyme.errors import Conflict, NotFound, NotSupported
+from cyme.features.workflows import facts, use_cases
+from cyme.models.application import Application
+from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.models.tasks import ChordRefusal, KeptChord, KeptDetails
+from cyme.monitoring.history import history as keeping
+from cyme.testing import WALL_S
+from cyme.testing.tasks import FakeFailedTasks
+from tests.controller.house import BROKER, OPERATOR
+from tests.controller.town import running_application
+from tests.monitoring.collecting import collector
+from tests.monitoring.history.tasks import writer
+from tests.rules.workflows.tasks import IN_CHORD
+
+
+@pytest.fixture
+def town(tmp_path, monkeypatch):
+    monkeypatch.setattr(keeping, "WRITE_S", 60.0)  # a test writes itself
+
+    def history(branch):
+        (tmp_path / branch).mkdir()
+        return writer(tmp_path / branch)
+
+    with running_application("shop", history, python="/srv/python", workdir="/srv") as town:
+        for house in town:
+            house.code.there["shop"] = Application(tasks=("part",))
+            house.service.telemetry.history.start()
+        yield town
+
+
+def run(house, uuid, end="succeeded", at=WALL_S, **more):
+    house.listeners.deliver(
+        BROKER,
+        TaskEvent(TaskEventKind.RECEIVED, uuid, "w1@b2", at, "part", **more),
+        TaskEvent(TaskEventKind(end), uuid, "w1@b2", at + 1),
+    )
+
+
+def chord(house, size):
+    """Report a chord whose member ``m0`` has failed."""
+    for number in range(size):
+        end = "succeeded" if number else "failed"
+        run(house, f"m{number}", end, WALL_S + number, group="G", plan=IN_CHORD)
+
+
+def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypatch):
+    monkeypatch.setattr(facts, "TASKS_MAX", 4)
+    monkeypatch.setattr(facts, "TIES_MAX", 3)
+    leader, other = collector(town)
+    chord(leader, 10)
+    run(leader, "sent by m7", root="m7", parent="m7")
+    run(leader, "first link", outer_group="G")
+    run(leader, "stranger", group="H")
+    leader.service.telemetry.history.write()
+    run(leader, "unwritten", root="m9", parent="m9")
+    run(leader, "m1", "failed", WALL_S + 50, group="G", plan=IN_CHORD)
+    for uuid in ("G", "m3", "sent by m7", "first link", "unwritten"):
+        shown = other.service.workflows.show(uuid, members=3)
+        assert (shown.progress.total, shown.progress.failed, shown.is_whole) == (14, 2, True)
+    monkeypatch.setattr(use_cases, "SELECTED_MAX", 5)
+    assert not other.service.workflows.show("G", members=3).is_whole
+    with pytest.raises(NotFound):
+        other.service.workflows.show("unknown", members=3)
+
+
+def test_a_branch_of_an_earlier_release_adds_the_tasks_that_it_can_list(town):
+    leader, other = collector(town)
+    chord(leader, 3)
+    answer = other.members.answer
+
+    def as_earlier(branch, method, *arguments):
+        if method == "workflow_tasks_here":
+            raise NotSupported("unknown call")
+        return answer(branch, method, *arguments)
+
+    other.members.answer = as_earlier
+    progress = other.service.workflows.show("m1", members=3).progress
+    assert (progress.succeeded, progress.failed) == (2, 1)
+
+
+def test_tasks_are_sent_only_after_their_chord_was_reopened(town):
+    leader, other = collector(town)
+    chord(leader, 2)
+    kept = FakeFailedTasks("m0")
+    kept.described["m0"] = KeptDetails(is_in_chord=True, chords=(KeptChord(group="G"),))
+
+    def resume(refusal=None, *, dry_run=False):
+        for house in town:
+            house.tasks.failed[BROKER.url], house.tasks.chord_refusal = kept, refusal
+        return other.service.workflows.continue_("m1", rate=50, dry_run=dry_run, caller=OPERATOR)
+
+    def reopened():
+        return [each.succeeded for house in town for each in house.tasks.reopened]
+
+    with pytest.raises(Conflict, match="G cannot run: it is gone"):
+        resume(ChordRefusal(group="G", why="it is gone", may_pass=False))
+    assert (resume(dry_run=True).tasks, kept.sent, reopened()) == (1, set(), [])
+    retry = resume().retry
+    assert (retry.sent, retry.in_chord, reopened()) == (1, 0, [("m1",)])
+    with pytest.raises(Conflict, match="nothing to continue"):
+        resume()
