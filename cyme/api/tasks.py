@@ -225,7 +225,9 @@ class TasksResource(Resource):
             TaskDetailsReply,
             seen,
             waited_s=seen.waited_s,
-            children=relatives.children,
+            children=[
+                ChildReply(uuid=it.uuid, name=it.name, state=it.state) for it in relatives.children
+            ],
             siblings=relatives.siblings,
             workflow=relatives.workflow,
             is_workflow_whole=relatives.is_whole,

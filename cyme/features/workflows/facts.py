@@ -102,7 +102,8 @@ class WorkflowFacts(UseCases):
             if len(found) > limit:
                 return Gathered(found, is_whole=False)
             named = {step[0] for plan in {task.plan for task in tasks} for step in read(plan)}
-            leads.add("roots", (task.root or task.uuid for task in tasks))
+            # The error callback of a chord has the id of the unsent callback as its root.
+            leads.add("roots", named.union(task.root or task.uuid for task in tasks))
             leads.add("groups", (each for task in tasks for each in (task.group, task.outer_group)))
             leads.add("uuids", named.union(task.root for task in tasks) - found.keys())
             if len(branches) > 1:  # a branch that saw only a task's end does not know its ties

@@ -22,7 +22,8 @@ import os
 import time
 from typing import Any
 
-from celery import bootsteps
+from celery import bootsteps, current_task
+from celery.backends.base import Backend
 from celery.exceptions import Reject
 from kombu.utils.json import dumps
 
@@ -99,6 +100,7 @@ def install(hooks: Hooks) -> None:
         if request.type == UNLOCK_TASK and CHORD_FAILED in str(fields.get("result")):
             keeper.keep(request)
 
+    hooks.wrap(Backend, "chord_error_from_stack", _fail_chord)
     hooks.wrap(type(hooks.app.tasks[UNLOCK_TASK]), "run", _unlock)
     hooks.on_event(["task-succeeded"], on_success)
     hooks.add_step("consumer", KeepFailedTasks, keeper=keeper)
@@ -264,7 +266,12 @@ def _workflow_of(message: Any) -> dict[str, Any]:
     }
 
 
+def _fail_chord(original: Any, *args: Any, **kwargs: Any) -> Any:
+    if current_task:
+        current_task.request.cyme_has_failed_chord = True
+    return original(*args, **kwargs)
+
+
 def _unlock(original: Any, task: Any, *args: Any, **kwargs: Any) -> Any:
-    """Run Celery's task. The callback is its child, unless the chord has failed."""
     result = original(task, *args, **kwargs)
-    return CHORD_FAILED if task.trail and not task.request.children else result
+    return CHORD_FAILED if task.request.get("cyme_has_failed_chord") else result

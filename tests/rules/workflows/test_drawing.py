@@ -28,7 +28,7 @@ def test_a_broken_chain_counts_the_step_that_was_never_sent():
 
 
 def test_a_chord_is_a_group_and_its_callback_without_the_task_that_polls_it():
-    members = [member("a"), member("b", 11, "FAILURE"), unlock("SUCCESS")]
+    members = [member("a", parent="a"), member("b", 11, "FAILURE"), unlock("SUCCESS")]
     assert tree(*members) == ["group of 2 FAILURE", "  a SUCCESS", "  b FAILURE", "> end NOT_SENT"]
     assert "  celery.chord_unlock FAILURE" in tree(member("a"), unlock("FAILURE"))
 

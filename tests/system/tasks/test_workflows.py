@@ -18,7 +18,7 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(300)]
 
-WAIT_S = 40
+WAIT_S = 25
 
 STEPS = """
 from celery import chain, group
@@ -91,29 +91,29 @@ class Run:
         return reply.json if reply.status == 200 else None
 
     def comes_to(self, **progress):
+        return self._until(lambda found: found.items() >= progress.items())
+
+    def _until(self, is_reached):
         def has_come():
             self.seen = self.workflow()
-            return self.seen and self.seen["progress"].items() >= progress.items()
+            return self.seen and is_reached(self.seen["progress"])
 
         try:
             eventually(has_come, WAIT_S)
         except AssertionError as exc:
-            raise AssertionError(f"{self.name}: {self.seen}") from exc
+            raise AssertionError(f"{self.name}: {self.seen and tree(self.seen)}") from exc
         return self.seen
 
     def stops(self):
-        """Wait until no task runs, and Celery has given up what it gives up."""
-
-        def has_stopped():
-            progress = (self.workflow() or {}).get("progress", {})
-            ended = sum(progress.get(each, 0) for each in ("succeeded", "failed", "not_sent"))
-            return progress.get("failed") and ended == progress["total"]
-
-        eventually(has_stopped, WAIT_S)
+        """Wait until a task has failed, and none runs."""
+        ends = ("succeeded", "failed", "not_sent")
+        self._until(lambda it: it["failed"] and sum(it[each] for each in ends) == it["total"])
         return self
 
     def is_given_up(self):
-        return self.post.app.backend.get_task_meta(self.result.id)["status"] == "FAILURE"
+        state = self.post.app.backend.get_task_meta(self.result.id)["status"]
+        unlocks = self.post.tasks("name=celery.chord_unlock")
+        return state == "FAILURE" and all(each["state"] == "SUCCESS" for each in unlocks)
 
     def mend(self, *labels):
         for label in labels or ("bad", "bad2"):
@@ -122,6 +122,11 @@ class Run:
     def ask(self, query="", branch=None):
         path = f"/cluster/workflows/{self.uuid}/continue/{query}"
         return (branch or self.post.branch).ask("POST", path)
+
+    def forecast(self):
+        """Return the answer to a dry run, unless Celery is just giving a chord up."""
+        reply = self.ask("?dry_run=1")
+        return None if "just ending" in reply.json.get("detail", "") else reply
 
     def value(self):
         """Return the result, from the backend and not from what the client has cached."""
@@ -190,7 +195,7 @@ def test_each_kind_of_workflow_ends_as_if_it_had_not_failed(post):
 
     for name, run in broken.items():
         run.stops().mend()
-        forecast = run.ask("?dry_run=1")
+        forecast = eventually(run.forecast, WAIT_S)
         assert forecast.status == 200, (name, forecast.json)
         assert "The workflow continues" in post.cyme(f"continue {run.uuid}"), name
     for name, run in broken.items():
@@ -217,10 +222,12 @@ def test_a_chord_continues_in_stages_while_it_runs_and_after_retries(post):
 
     twice = Run(post, "twice", mourned).stops()
     eventually(lambda: len(post.runs("twice-mourned")) == 1, WAIT_S)
+    eventually(twice.is_given_up, WAIT_S)
     twice.mend("bad")
     assert twice.ask().json["tasks"] == 2
     eventually(lambda: len(post.runs("twice-mourned")) == 2, WAIT_S)
     twice.comes_to(total=6, succeeded=4, failed=1)
+    eventually(twice.is_given_up, WAIT_S)
     twice.mend()
     assert twice.ask().json["tasks"] == 1
     assert twice.value() == [["end", [["a"], ["bad"], ["bad2"]]]]

@@ -222,16 +222,18 @@ def _lanes(steps: dict[str, Step]) -> list[list[Step]]:
 
 def _nested(lanes: Sequence[list[Step]], steps: dict[str, Step]) -> list[list[Step]]:
     """Give each step its lanes, and return the outermost lanes."""
-    senders: dict[Step, str] = {}
-    for step in steps.values():
-        if step.task is not None and step.after is None and step.inside is not None:
-            senders.setdefault(step.inside, step.task.parent)
+    lane_of = {step.uuid: lane for lane in lanes for step in lane}
+    senders: dict[Step, Step] = {}  # of groups, which come after their members
     within: dict[Step | None, list[list[Step]]] = {}
     for lane in lanes:
         first = lane[0]
-        sender = first.task.parent if first.task else senders.get(first, "")
-        owner = first.after or first.inside or steps.get(sender)
-        within.setdefault(None if owner in lane else owner, []).append(lane)
+        sender = steps.get(first.task.parent) if first.task else senders.get(first)
+        # A task that retries or replaces itself may be named as its own parent.
+        if sender is not None and lane_of[sender.uuid] is lane:
+            sender = None
+        if first.inside is not None and sender is not None:
+            senders.setdefault(first.inside, sender)
+        within.setdefault(first.after or first.inside or sender, []).append(lane)
     top: list[list[Step]] = []
     for start in (None, *within):  # lanes that contain each other come last
         waiting = [(start, top, 0)]

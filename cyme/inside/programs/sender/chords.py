@@ -102,8 +102,10 @@ def _check_polled(backend: Any, chord: Any, again: Collection[str]) -> None:
 
     if getattr(backend.apply_chord, "__func__", None) is not Backend.apply_chord:
         raise _Hopeless(f"the result backend {type(backend).__name__} cannot reopen a chord")
-    if not chord["members"] and (not chord["is_polled"] or _is_over(backend, chord)):
+    if not (chord["members"] or chord["is_polled"]):
         raise _Hopeless("the message of its task celery.chord_unlock was not kept")
+    if not chord["members"] and _is_over(backend, chord):
+        raise _NotNow("its task celery.chord_unlock is just ending")
     _check_stored(backend, chord["members"] or chord["succeeded"], again)
 
 
