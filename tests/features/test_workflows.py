@@ -1,5 +1,8 @@
 """A workflow is gathered from all branches, and a refused continue sends nothing."""
 
+import sqlite3
+from unittest.mock import Mock
+
 import pytest
 
 from cyme.errors import Conflict, NotFound, NotSupported
@@ -8,6 +11,7 @@ from cyme.models.application import Application
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import ChordRefusal, KeptChord, KeptDetails
 from cyme.monitoring.history import history as keeping
+from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER, OPERATOR
@@ -63,6 +67,8 @@ def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypa
         assert (shown.progress.total, shown.progress.failed, shown.is_whole) == (14, 2, True)
     monkeypatch.setattr(use_cases, "SELECTED_MAX", 5)
     assert not other.service.workflows.show("G", members=3).is_whole
+    monkeypatch.setattr(keeping.search, "tied", Mock(side_effect=sqlite3.OperationalError))
+    assert not other.service.workflows.relatives(TaskSighting(uuid="unwritten")).is_whole
     with pytest.raises(NotFound):
         other.service.workflows.show("unknown", members=3)
 

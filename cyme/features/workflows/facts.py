@@ -25,7 +25,7 @@ from cyme.reports.tasks import PAUSE_S, TaskReports
 
 #: One call has at most this many ids of each kind, and returns at most this many tasks.
 TIES_MAX: Final = 4_000
-TASKS_MAX: Final = 2_000
+TASKS_MAX: Final = 1_500
 
 #: A branch of an earlier release answers for one root or group at a time. So many are asked.
 OLD_TIES_MAX: Final = 10

@@ -19,6 +19,7 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from gevent.threadpool import ThreadPool
 
+from cyme.errors import Unavailable
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
@@ -198,8 +199,17 @@ class TaskHistory:
     def tied(
         self, ties: Ties, cursor: int, limit: int, *, timeout_s: float
     ) -> list[tuple[int, WorkflowTask]]:
-        """Return the written tasks of some ties after a position, with their positions."""
-        return self._read(search.tied, ties, cursor, limit, timeout_s=timeout_s, otherwise=[])
+        """Return the written tasks of some ties after a position, with their positions.
+
+        Raises:
+            Unavailable: The file did not answer in time. A workflow must not look whole then.
+        """
+        if self.writer is None or not self.writer.path.exists():
+            return []
+        found = self._read(search.tied, ties, cursor, limit, timeout_s=timeout_s, otherwise=None)
+        if found is None and self.is_well:
+            raise Unavailable("The task history did not answer in time. Try again.")
+        return found or []
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
         """Count the matching written tasks, except those with the ids in ``left_out``."""

@@ -16,8 +16,12 @@ const PAUSE_TIMES = 10;
 const MEMBERS = [10, 50, 500];
 const CONFLICT = 409;
 const SPANS = { wait: "Waited", run: "Ran", try: "An earlier try ran" };
-const TICKS_S = [0.001, 0.01, 0.1, 1, 10, 60, 600, 3600, 86_400].flatMap((unit) => [unit, 2 * unit, 5 * unit]);
-const TICKS_MAX = 6;
+const TICKS_S = [
+  ...[0.001, 0.01, 0.1].flatMap((unit) => [unit, 2 * unit, 5 * unit]),
+  ...[1, 60].flatMap((unit) => [1, 2, 5, 10, 20].map((each) => each * unit)),
+  ...[1, 2, 6, 12, 24, 48, 168].map((hours) => hours * 3600),
+];
+const TICKS_MAX = 5;
 
 export async function mount(root, context) {
   const [app, uuid] = context.params;
@@ -173,7 +177,7 @@ function drawing(workflow, seconds, how) {
           "div",
           { class: "flow-track" },
           ticks
-            .filter((each) => each < 0.9 * whole)
+            .filter((each) => each < 0.87 * whole)
             .map((each) => h("span", { style: { left: part(each) } }, duration(each))),
         ),
       ),
@@ -212,7 +216,7 @@ function noteOf({ progress, retries, exception }) {
     "p",
     { class: "flow-note" },
     progress && progressText(progress),
-    retries > 0 && `${plural(retries, "retry", "retries")} `,
+    retries > 0 && `${plural(retries, "retry", "retries")}${exception ? ": " : ""}`,
     exception && h("span", { class: "problem-text" }, exception),
   );
 }
