@@ -71,7 +71,8 @@ def test_what_the_page_names_is_kept_and_sent_compressed(client):
 def test_the_style_sheets_are_served_as_one_file(client):
     styles = client.get("/admin/static/css/page.css").content
     parts = resources.files("cyme.admin").joinpath("css").iterdir()
-    assert [part.name for part in parts if part.read_bytes() not in styles] == ["page.css"]
+    apart = [part.name for part in parts if part.read_bytes() not in styles]
+    assert apart == ["page.css", "workflow.css"], "only the screen of a workflow loads its own"
     assert b"@import" not in styles
 
 

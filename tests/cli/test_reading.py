@@ -127,8 +127,11 @@ def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(b
     assert cli("get", "tasks", "--since", moment, "-o", "name").lines == ["task/u2"]
     assert cli("get", "tasks", "--until", moment, "-o", "name").lines == ["task/u1"]
     shown = cli("describe task u1").lines
-    assert shown[-2].split() == ["UUID", "NAME", "STATE"]
-    assert shown[-1].split() == ["u2", "add", "RECEIVED"]
+    assert shown[-4] == "workflow: 0 of 2 done"
+    assert [line.split()[:3] for line in shown[-2:]] == [
+        ["add", "*", "RECEIVED"],
+        ["|", "add", "RECEIVED"],
+    ]
 
 
 def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):

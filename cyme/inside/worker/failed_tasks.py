@@ -268,7 +268,7 @@ def _workflow_of(message: Any) -> dict[str, Any]:
 
 def _fail_chord(original: Any, *args: Any, **kwargs: Any) -> Any:
     if current_task:
-        current_task.request.cyme_has_failed_chord = True
+        current_task.request.update(cyme_has_failed_chord=True)
     return original(*args, **kwargs)
 
 

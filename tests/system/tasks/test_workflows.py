@@ -39,8 +39,8 @@ def step(self, *given, run, label):
     return [label, *given]
 
 @app.task(name="post.mourn")
-def mourn(task_id, run):
-    note(f"{run}-mourned", task_id)
+def mourn(task_id):
+    note("mourned", task_id)
 """
 
 WORKFLOWS = {
@@ -218,14 +218,14 @@ def test_a_chord_continues_in_stages_while_it_runs_and_after_retries(post):
         return chord([s("a"), s("bad"), s("bad2")], s("end"))
 
     def mourned(s):
-        return build(s).on_error(post.app.signature("post.mourn", kwargs={"run": "twice"}))
+        return build(s).on_error(post.app.signature("post.mourn"))
 
     twice = Run(post, "twice", mourned).stops()
-    eventually(lambda: len(post.runs("twice-mourned")) == 1, WAIT_S)
+    eventually(lambda: len(post.runs("mourned")) == 1, WAIT_S)
     eventually(twice.is_given_up, WAIT_S)
     twice.mend("bad")
     assert twice.ask().json["tasks"] == 2
-    eventually(lambda: len(post.runs("twice-mourned")) == 2, WAIT_S)
+    eventually(lambda: len(post.runs("mourned")) == 2, WAIT_S)
     twice.comes_to(total=6, succeeded=4, failed=1)
     eventually(twice.is_given_up, WAIT_S)
     twice.mend()
