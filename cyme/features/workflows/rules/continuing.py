@@ -148,7 +148,7 @@ def _why_not(task: WorkflowTask, cancelled: Collection[str]) -> str:
         return f"its task {task.uuid} was cancelled or has expired"
     if task.state == "LOST":
         return f"its task {task.uuid} was lost with its worker"
-    return f"the message of its task {task.uuid} is not kept"
+    return f"the message of its task {task.uuid} is not kept, or was sent again already"
 
 
 def _chords(shape: Shape, kept: Collection[KeptDetails]) -> list[KeptChord]:
