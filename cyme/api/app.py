@@ -48,6 +48,7 @@ from cyme.api.tokens import TokensResource
 from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
 from cyme.api.watched import WatchedAppGuard
+from cyme.api.workflows import WorkflowsResource
 from cyme.errors import CymeError, NotSupported
 from cyme.http.problems import (
     CHALLENGE_OF_BROWSERS,
@@ -87,6 +88,7 @@ _RESOURCES = (
     TaskFailuresResource,
     TasksResource,
     TaskActionsResource,
+    WorkflowsResource,
     BranchesResource,
     TokensResource,
     AlertTargetsResource,

@@ -13,7 +13,7 @@ ADDITIONS = {
     "cancel": "a cancelled task may still run",
     "control": "an application that sends no JSON cannot be supervised",
     "event-batches": "task events cost more, and a solo worker reports a task only after its end",
-    "event-details": "events name no group, and no later task of a workflow",
+    "event-details": "events name no queue, no group, and no later task of a workflow",
     "failed-tasks": "failed tasks cannot be retried",
     "fresh-memory": "max_memory may overestimate a fresh worker",
     "handover": "a successor starts only after the last task of this worker",
@@ -26,6 +26,7 @@ ADDITIONS = {
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "slots": "the pool may stay below max_concurrency",
     "stacks": "cyme why shows no stack of a task in a greenlet",
+    "task-logs": "a task's screen shows only the lines of Celery's task logger",
 }
 
 

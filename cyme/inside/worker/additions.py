@@ -33,6 +33,7 @@ from cyme.inside.worker import (
     scheduled_runs,
     slots,
     stacks,
+    task_logs,
 )
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
@@ -88,7 +89,11 @@ ALL = (
             {"celery.concurrency.asynpool": "outbound_buffer"},
         ),
     ),
-    Addition("event-details", events.install, (_ON_EVENT,)),
+    Addition(
+        "event-details",
+        events.install,
+        (_ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, {_CONSUMER: "update_strategies"}),
+    ),
     Addition(
         "event-batches",
         event_batches.install,
@@ -129,6 +134,7 @@ ALL = (
     Addition("release", release.install),
     Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),
     Addition("stacks", stacks.install),
+    Addition("task-logs", task_logs.install),
     Addition("fresh-memory", fresh_memory.install),
     Addition(
         "limits",
