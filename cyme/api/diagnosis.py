@@ -50,6 +50,7 @@ class RemedyReply(msgspec.Struct, frozen=True, kw_only=True):
     branch: str
     name: str
     size: int | None
+    tasks: Sequence[str]
 
 
 class FindingReply(msgspec.Struct, frozen=True, kw_only=True):

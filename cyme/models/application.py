@@ -108,6 +108,8 @@ class Application:
     option_variables: tuple[str, ...] = ()
     included: tuple[str, ...] = ()  # the modules in ``CELERY_WORKER_INCLUDE``
     autoscale: tuple[int, ...] = ()  # the maximum and the minimum in ``CELERY_WORKER_AUTOSCALE``
+    #: The tasks of its ``beat_schedule`` that run daily or more often, with their longest pauses.
+    beat_periods_s: tuple[tuple[str, float], ...] = field(default=(), compare=False)
     own_strategies: tuple[str, ...] = ()  # the tasks that have a ``Strategy`` of their own
     #: The additions to a worker that its Celery cannot have, each with the reason.
     missing_additions: tuple[tuple[str, str], ...] = ()
@@ -173,6 +175,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         option_variables=tuple(data.get("option_variables", ())),
         included=tuple(data.get("included", ())),
         autoscale=tuple(data.get("autoscale") or ()),
+        beat_periods_s=tuple(sorted(data.get("beat_periods_s", {}).items())),
         own_strategies=tuple(data.get("own_strategies", ())),
         missing_additions=tuple(sorted(data.get("missing_additions", {}).items())),
         accepts_pickle=data.get("accepts_pickle", False),

@@ -113,6 +113,16 @@ class DeliveredTask:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RedisInfo:
+    """Figures of a Redis that show whether it has dropped keys."""
+
+    evicted: int = 0  # keys since its start
+    policy: str = ""
+    used_part: float = 0.0  # of its ``maxmemory``
+    empty_start_s: float | None = None  # its uptime, if it started without data
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Inspection:
     """The answers of the workers on a broker."""
 
@@ -120,5 +130,6 @@ class Inspection:
     workers: Mapping[str, WorkerAnswer] = field(default_factory=dict)
     #: Tasks that Redis has delivered to workers, the oldest first.
     unacknowledged: tuple[DeliveredTask, ...] = ()
+    redis: RedisInfo = RedisInfo()
     failure: str = ""  # why the broker could not be asked, in words; empty if it could
     rabbitmq_version: tuple[int, ...] = ()  # major and minor; empty for other brokers

@@ -1,99 +1,156 @@
-"""How the tasks of each name ended lately, and which tasks were never run.
+"""What is usual for the tasks of each name, and which tasks were never run.
 
-The list of recent tasks forgets within a minute on a busy broker. These counts and tasks stay for
+The list of recent tasks forgets within a minute on a busy broker. These figures and tasks stay for
 as long as the diagnosis needs them.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from array import array
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+from math import log
 from typing import Final
 
 from cyme.latest import Latest
 from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
+from cyme.monitoring.baselines import UNDECIDED_MAX, Baseline, Tally
 from cyme.monitoring.recent_tasks import SeenTask
-
-#: Outcomes are counted in steps of this many seconds, and this many steps are kept for each name.
-STEP_S: Final = 10
-STEPS_MAX: Final = 90
+from cyme.monitoring.task_charts import NameFigures
 
 NAMES_MAX: Final = 1_000
 NOT_RUN_MAX: Final = 2_000
 
+#: Maximum number of combinations of a name, a queue and a worker, and the runs kept of each.
+WORKERS_MAX: Final = 10_000
+RUNS_MAX: Final = 30
+
 #: A retry counts as a problem once its task has been retried this often before.
 RETRIES_MIN: Final = 2
 
+#: A run or a wait is an outlier only if it is also this many seconds longer.
+RUN_MARGIN_S: Final = 0.05
+WAIT_MARGIN_S: Final = 30.0
 
-@dataclass(slots=True)
-class Step:
-    """The tasks of a name that ended within ``STEP_S`` seconds from ``at``."""
+#: Stands for a failure among run times.
+FAILED: Final = -1.0
 
-    at: float
-    succeeded: int = 0
-    failed: int = 0
+_GAP_MIN_S: Final = 0.001
 
 
 @dataclass(slots=True)
 class NameOutcomes:
-    """How the tasks of one name ended; moments are seconds since 1970 UTC.
+    """The tasks of one name; moments are seconds since 1970 UTC.
 
     Attributes:
+        pace: Of the arrivals, as one over the seconds since the previous one.
+        arrivals: How many tasks workers have received from ``first_at`` to ``arrived_at``.
+        longest_gap_s: The longest time between two of those.
         failures: The failures since the last success; ``retries`` counts late retries likewise.
-        successes: The successes since the last failure.
+        latest: The task that arrived last.
         last: The task that failed or was retried last, at ``failed_at``, with ``exception``.
     """
 
-    steps: deque[Step] = field(default_factory=lambda: deque(maxlen=STEPS_MAX))
+    failing: Baseline = field(default_factory=Baseline)
+    run_s: Baseline = field(default_factory=Baseline)
+    wait_s: Baseline = field(default_factory=Baseline)
+    pace: Baseline = field(default_factory=Baseline)
+    arrivals: int = 0
+    first_at: float = 0.0
+    arrived_at: float = 0.0
+    longest_gap_s: float = 0.0
+    succeeded: int = 0
     failures: int = 0
     retries: int = 0
-    successes: int = 0
     succeeded_at: float = 0.0
     failed_at: float = 0.0
+    latest: SeenTask | None = None
     last: SeenTask | None = None
     exception: str = ""
 
-    def step(self, now: float) -> Step:
-        at = now - now % STEP_S
-        if not self.steps or self.steps[-1].at < at:
-            self.steps.append(Step(at))
-        return self.steps[-1]
+    def arrive(self, task: SeenTask, now: float) -> None:
+        if self.arrivals:
+            gap_s = max(_GAP_MIN_S, now - self.arrived_at)
+            self.pace.measure(1 / gap_s, now)
+            self.longest_gap_s = max(self.longest_gap_s, gap_s)
+        else:
+            self.first_at = now
+        self.arrivals += 1
+        self.arrived_at, self.latest = now, task
+
+
+@dataclass(slots=True)
+class WorkerRuns:
+    """The latest run times of a name in one process of a worker, the newest last."""
+
+    pid: int | None
+    at: float = 0.0
+    runs_s: array[float] = field(default_factory=lambda: array("f"))
 
 
 class Outcomes:
     """The outcomes on one broker.
 
     Attributes:
+        by_worker: The keys are a task's name, its queue and the worker's node name.
         not_run: By id, the tasks that were refused or had expired, and the failed tasks that
-            others were to follow. The newest is last.
+            others were to follow, with the successes of their names by then, the newest last.
+        began_at: When the first task was seen; None before.
+        is_extended: Whether the references include the task history.
     """
 
     def __init__(self) -> None:
         self.by_name: Latest[str, NameOutcomes] = Latest(NAMES_MAX)
-        self.not_run: Latest[str, SeenTask] = Latest(NOT_RUN_MAX)
+        self.by_worker: Latest[tuple[str, str, str], WorkerRuns] = Latest(WORKERS_MAX)
+        self.not_run: Latest[str, tuple[SeenTask, int]] = Latest(NOT_RUN_MAX)
+        self.began_at: float | None = None
+        self.is_extended = False
 
     def take(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
         """Record an event of a task."""
         is_refused = bool(task.exception) and exception_class(task.exception) in REFUSALS
         is_broken = bool(task.followers) and task.kind is not TaskEventKind.SUCCEEDED
         self.not_run.pop(task.uuid, None)
-        if task.is_over and (is_refused or is_broken or task.exception == EXPIRED):
-            self.not_run[task.uuid] = task
+        if (is_refused or is_broken or task.exception == EXPIRED) and task.is_over:
+            stats = self.by_name.get(task.name)
+            self.not_run[task.uuid] = task, stats.succeeded if stats else 0
         if task.name and not is_refused:
             self._count(task, kind, now)
 
+    def extend(self, earlier: Iterable[NameFigures]) -> None:
+        """Add the tasks from before ``began_at`` to the references."""
+        self.is_extended = True
+        for each in earlier:
+            stats = self._of(each.name)
+            stats.failing.extend(Tally(each.ended, each.failed))
+            if each.run_s > 0:
+                # The history has only the mean, so that gets little weight.
+                count = min(each.runs, UNDECIDED_MAX)
+                stats.run_s.extend(Tally(count, 0, count * log(each.run_s / each.runs)))
+
     def _count(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
-        if kind is TaskEventKind.SUCCEEDED:
+        if kind is TaskEventKind.RECEIVED:
+            self.began_at = self.began_at or now
+            self._of(task.name).arrive(task, now)
+        elif kind is TaskEventKind.STARTED:
+            since = task.sent_at or task.received_at
+            if since and task.started_at and not (task.has_eta or task.retries or task.parked_at):
+                wait_s = task.started_at - since
+                self._of(task.name).wait_s.measure(wait_s, now, margin=WAIT_MARGIN_S)
+        elif kind is TaskEventKind.SUCCEEDED:
             stats = self._of(task.name)
-            stats.step(now).succeeded += 1
-            stats.successes += 1
+            stats.failing.add(now, is_outlier=False)
+            stats.succeeded += 1
             stats.failures, stats.retries, stats.succeeded_at = 0, 0, now
+            if task.runtime_s is not None:
+                stats.run_s.measure(task.runtime_s, now, margin=RUN_MARGIN_S)
+                self._add_run(task, task.runtime_s, now)
         elif kind is TaskEventKind.FAILED:
             stats = self._of(task.name)
-            stats.step(now).failed += 1
+            stats.failing.add(now, is_outlier=True)
             stats.failures += 1
-            stats.successes = 0
             stats.last, stats.exception, stats.failed_at = task, task.exception, now
+            self._add_run(task, FAILED, now)
         # A retry without an exception is how a task waits for something.
         elif (
             kind is TaskEventKind.RETRIED
@@ -103,6 +160,16 @@ class Outcomes:
             stats = self._of(task.name)
             stats.retries += 1
             stats.last, stats.exception, stats.failed_at = task, task.exception, now
+
+    def _add_run(self, task: SeenTask, run_s: float, now: float) -> None:
+        key = task.name, task.queue, task.worker
+        runs = self.by_worker.get(key)
+        if runs is None or runs.pid != task.pid:  # a restart may have cured the worker
+            runs = self.by_worker[key] = WorkerRuns(task.pid)
+        self.by_worker.move_to_end(key)
+        runs.at = now
+        runs.runs_s.append(run_s)
+        del runs.runs_s[:-RUNS_MAX]
 
     def _of(self, name: str) -> NameOutcomes:
         if name in self.by_name:

@@ -15,6 +15,9 @@ for as long as such messages wait.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from itertools import pairwise
+from math import inf
+from statistics import median
 from typing import Final
 
 #: Maximum number of samples per queue. Older samples are further apart.
@@ -26,7 +29,8 @@ RATE_S: Final = 60.0
 #: Samples that span fewer seconds than this give no rate.
 RATE_S_MIN: Final = 1.0
 
-#: Growth is judged from samples that are at least this many seconds apart.
+#: Growth is judged from this many intervals, each of at least this many seconds.
+TRENDS: Final = 3
 TREND_S: Final = 6.0
 
 #: An age counts as precise if its uncertainty is at most this many seconds, or this fraction of it.
@@ -102,16 +106,21 @@ class QueueHistory:
     def is_growing(self) -> bool:
         """Return whether the depth rose in each of the last three intervals of ``TREND_S`` or more.
 
-        Two intervals are too few: a single burst causes two rises if a sample falls into it.
+        Two intervals are too few: a single burst causes two rises if a sample falls into it. The
+        rise must also explain half of the depth, because ordinary tasks pile up behind a burst.
         """
         looks = self._looks[-1:]
         for each in reversed(self._looks):
             if each.at <= looks[-1].at - TREND_S:
                 looks.append(each)
-        match looks:
-            case [fourth, third, second, first, *_]:
-                return fourth.depth > third.depth > second.depth > first.depth
-        return False
+        rises = [
+            (later.depth - earlier.depth) / (later.at - earlier.at)
+            for later, earlier in pairwise(looks[: TRENDS + 1])
+        ]
+        if len(rises) < TRENDS or min(rises) <= 0:
+            return False
+        empty_at = max((each.at for each in self._looks if not each.depth), default=-inf)
+        return median(rises) * (looks[0].at - empty_at) >= looks[0].depth / 2
 
     def age_bounds(self, now: float) -> tuple[float, float | None]:
         """Return the lower and the upper bound for the oldest message's age, in seconds.

@@ -97,6 +97,7 @@ class SeenTask:
     exception: str = ""
     place: str = ""
     retries: int = 0
+    received_retries: int = 0
     deliveries: int = 0
     runtime_s: float | None = None
     sent_at: float | None = None
@@ -178,7 +179,9 @@ class SeenTask:
             self.runtime_s = event.runtime_s
 
     def _take_receipt(self, event: TaskEvent, retries: int) -> None:
-        self.deliveries = 1 if retries > self.retries else self.deliveries + 1
+        # Not ``self.retries``, which the ``sent`` event of a retry has raised already.
+        self.deliveries = 1 if retries > self.received_retries else self.deliveries + 1
+        self.received_retries = max(self.received_retries, retries)
         self.has_eta = event.has_eta
         self.plan, self.outer_group = event.plan, event.outer_group
         if self.started_at is not None and self.started_at < event.at:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from statistics import median
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding
@@ -73,12 +72,3 @@ def _was_done(task: SeenTask) -> bool:
 def per_minute(began: Sequence[float], now: float) -> float:
     """Return the tasks per minute, given the start times of the finished tasks."""
     return _LATELY_S * len(began) / max(1.0, now - min(began)) if began else 0.0
-
-
-def usual_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
-    """Return how long tasks usually run, in seconds: the median of the latest, by name."""
-    runtimes: defaultdict[str, list[float]] = defaultdict(list)
-    for task in tasks:
-        if task.runtime_s is not None:
-            runtimes[task.name].append(task.runtime_s)
-    return {name: median(each) for name, each in runtimes.items()}

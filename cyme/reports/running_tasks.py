@@ -111,7 +111,7 @@ class RunningTasks(UseCases):
         ]
         seen = workers_seen(tasks, now)
         names = {task.name for answer in answers.values() for task in answer.active}
-        usual = self._task_reports.usual_s(tasks, names)
+        usual = self._task_reports.usual_s(names)
         return tuple(
             worker_tasks(
                 each.name,

@@ -25,8 +25,6 @@ from cyme.models.tasks import TaskState
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import position_of
-from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.seen_workers import usual_runtimes
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, matcher
 from cyme.monitoring.task_lists import (
@@ -239,12 +237,17 @@ class TaskReports(UseCases):
     ) -> tuple[str, ...]:
         return tuple(self._telemetry.history.without_news(since, timeout_s=timeout_s))
 
-    def usual_s(self, tasks: Sequence[SeenTask], names: Collection[str]) -> Mapping[str, float]:
+    def usual_s(self, names: Collection[str]) -> Mapping[str, float]:
         """Return the usual runtime of tasks with some names, in seconds.
 
-        The runtimes come from the recent ``tasks``, or else from the history.
+        The runtimes come from their baselines, or else from the history.
         """
-        known = dict(usual_runtimes(tasks))
+        known = {
+            name: stats.run_s.usual.typical
+            for ledger in self._telemetry.collecting.ledgers().values()
+            for name in names
+            if (stats := ledger.outcomes.by_name.get(name)) and stats.run_s.usual.count
+        }
         for name in sorted(set(names) - known.keys())[:LOOKED_UP_NAMES_MAX]:
             wanted = TaskFilter(names=(name,), states=("SUCCESS",))
             found = self._telemetry.search(wanted, LOOKED_UP_TASKS_MAX, timeout_s=LOOK_UP_S)

@@ -292,7 +292,9 @@ class Service:
         reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
         cluster = ClusterFactFinder(context, statuses, self.vitals, self.feed)
         queues = QueueFactFinder(context, parts.watching, parts.inspections)
-        outcomes = OutcomeFactFinder(context, self.application_runs, reports, telemetry)
+        outcomes = OutcomeFactFinder(
+            context, self.application_runs, self.limits, reports, telemetry
+        )
         limits = LimitFactFinder(context, self.limits, statuses, telemetry)
         broker = BrokerFactFinder(
             context,
@@ -300,6 +302,7 @@ class Service:
             cluster,
             queues,
             outcomes,
+            limits,
             self.logs,
             self.running_tasks,
             statuses,

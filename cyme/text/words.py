@@ -12,6 +12,8 @@ _DAY_S: Final = 24 * _HOUR_S
 #: A unit is used only for at least this many of it. Below that, it is too coarse.
 _FEW: Final = 2
 
+_FINE_S: Final = 9.5
+
 #: Maximum number of names that a sentence lists.
 NAMES_MAX: Final = 5
 
@@ -22,6 +24,11 @@ def duration(seconds: float) -> str:
         if seconds >= _FEW * unit_s:
             return f"{seconds / unit_s:.0f} {unit}"
     return f"{max(0.0, seconds):.0f} s"
+
+
+def fine_duration(seconds: float) -> str:
+    """Return a duration like ``duration``, and a short one with two digits: ``0.21 s``."""
+    return duration(seconds) if seconds >= _FINE_S else f"{seconds:.2g} s"
 
 
 def counted(count: int, noun: str) -> str:

@@ -19,7 +19,7 @@ def worker(client, branch):
     running = HeldTask(uuid=TASK, name="mail", began_at=WALL_S - 60, queue="orders", pid=7)
     branch.inspections.answers["w1@branch1"] = WorkerAnswer(
         queues=("orders",),
-        tasks=(running, HeldTask(uuid="b", name="mail", holding=Holding.RESERVED)),
+        tasks=(running, HeldTask(uuid="b", name="bill", holding=Holding.RESERVED)),
         slots=1,
         reserved=1,
     )

@@ -20,7 +20,7 @@ def worker(branch, url):
     branch.client.simulate_put("/shop/queues/orders/")
     branch.client.simulate_put("/shop/instances/w1/?queues=orders")
     branch.supervisor.runs("w1", 7)
-    running = HeldTask(uuid=TASK, name="mail", began_at=WALL_S - 60, queue="orders", pid=7)
+    running = HeldTask(uuid=TASK, name="mail", began_at=WALL_S - 360, queue="orders", pid=7)
     branch.inspections.answers["w1@branch1"] = WorkerAnswer(
         queues=("orders",), tasks=(running,), slots=1
     )
@@ -35,8 +35,8 @@ def test_gives_the_cause_first_then_what_speaks_for_it_and_what_mends_it(cli, br
     branch.watching.depths["orders"] = 5
     lines = cli("why orders", code=Exit.FAILED).lines
     assert lines[:4] == [
-        "The only slot is busy with mail for 60 s, and 5 more wait.",
-        f"  w1 has been running mail for 60 s ({TASK})",
+        "The only slot is busy with mail for 6 min, and 5 more wait.",
+        f"  w1 has been running mail for 6 min ({TASK})",
         "  5 messages in orders",
         "  -> cyme scale shop 2 --like w1",
     ]

@@ -9,10 +9,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from itertools import count
-from typing import TypeVar
+from math import inf
+from typing import Any, TypeVar
 from uuid import uuid4
 
+import redis
 from kombu import Connection
 
 from cyme.brokers.answers import QUESTIONS, answer_of
@@ -24,7 +27,7 @@ from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import unacknowledged
 from cyme.errors import BrokerUnavailable, CymeError
-from cyme.models.inspection import DeliveredTask, Inspection, StrayQueue, StraySearch, WorkerAnswer
+from cyme.models.inspection import Inspection, RedisInfo, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.stacks import FRAMES_MAX, StackFrame
 from cyme.worker_protocol.commands import STACK_COMMAND
@@ -45,12 +48,10 @@ class CeleryInspections:
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         asked = questions(QUESTIONS, nodes)
         try:
-            delivered, version = self._ask(broker, asked, _of_broker, timeout_s)
+            found = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
-        return Inspection(
-            workers=_answers(asked), unacknowledged=delivered, rabbitmq_version=version
-        )
+        return replace(found, workers=_answers(asked))
 
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
@@ -118,10 +119,29 @@ class CeleryInspections:
         return backend_fault(url, timeout_s)
 
 
-def _of_broker(connection: Connection) -> tuple[tuple[DeliveredTask, ...], tuple[int, ...]]:
-    """Return the tasks that Redis has delivered, and the version of RabbitMQ."""
-    is_amqp = connection.transport.driver_type == "amqp"
-    return unacknowledged(connection), version_of(connection.connection) if is_amqp else ()
+def _of_broker(connection: Connection) -> Inspection:
+    """Return the facts that the broker reports about itself."""
+    if connection.transport.driver_type == "amqp":
+        return Inspection(rabbitmq_version=version_of(connection.connection))
+    return Inspection(unacknowledged=unacknowledged(connection), redis=_redis_info(connection))
+
+
+def _redis_info(connection: Connection) -> RedisInfo:
+    if connection.transport.driver_type != "redis":
+        return RedisInfo()
+    try:
+        info: Any = redis.Redis(connection_pool=connection.default_channel.pool).info()
+    except redis.ResponseError:  # this user may not ask
+        return RedisInfo()
+    # Redis 7 counts the keys that it has loaded. A replica may have got its keys from a primary.
+    was_empty = info.get("rdb_last_load_keys_loaded") == 0 and not info.get("aof_enabled")
+    is_first = info.get("second_repl_offset", -1) < 0
+    return RedisInfo(
+        evicted=info.get("evicted_keys", 0),
+        policy=info.get("maxmemory_policy", ""),
+        used_part=info.get("used_memory", 0) / (info.get("maxmemory") or inf),
+        empty_start_s=info.get("uptime_in_seconds") if was_empty and is_first else None,
+    )
 
 
 def _answers(asked: Sequence[PendingCommand]) -> dict[str, WorkerAnswer]:

@@ -88,7 +88,11 @@ class Diagnoses(UseCases):
             return self._of_subject(subject, app)
         is_id = bool(_TASK_ID.fullmatch(subject))
         gathering = gevent.spawn(
-            self._limit_facts.gather, subject, app, is_id=is_id, timeout_s=TIMEOUT_S
+            self._limit_facts.gather,
+            subject,
+            None if app is None else [app],
+            is_id=is_id,
+            timeout_s=TIMEOUT_S,
         )
         try:
             found = self._of_subject(subject, app)

@@ -94,7 +94,8 @@ def merged(*lists: Iterable[Mute], now: float) -> tuple[Mute, ...]:
 
 def subjects_of(finding: Finding) -> tuple[str, ...]:
     """Return what a finding is about: one name, or several instances."""
-    named = finding.broker or finding.name or finding.queue
+    name = "" if finding.cause is Cause.SLOTS_BUSY else finding.name  # the running tasks change
+    named = finding.broker or name or finding.queue
     # The finding of a stopped instance has a queue only while messages wait there.
     if finding.instances and (not named or finding.cause == _INSTANCE_DOWN):
         return finding.instances

@@ -10,6 +10,7 @@ from __future__ import annotations
 import faulthandler
 import importlib
 import inspect
+import operator
 import os
 import sys
 import traceback
@@ -38,6 +39,9 @@ ASKED = (
 
 #: The command ``celery worker`` reads each of its options from a variable with this prefix.
 OPTION_PREFIX = "CELERY_WORKER_"
+
+#: The days of a week and of a month, and the months.
+ALL_DATES = 7 + 31 + 12
 
 #: Where ``os.environ`` looks for a variable, by the versions of Python.
 OS_FILES = ("<frozen os>", os.__file__)
@@ -221,6 +225,30 @@ def task_arguments(app: Any) -> dict[str, str]:
     return found
 
 
+def beat_periods_s(app: Any) -> dict[str, float]:
+    """Return the longest time between two runs of each periodic task that runs every day."""
+    from celery import schedules  # noqa: PLC0415 - Celery may be missing
+
+    found: dict[str, float] = {}
+    for entry in app.conf.beat_schedule.values():
+        try:
+            task, times = str(entry["task"]), schedules.maybe_schedule(entry["schedule"], app=app)
+        except (LookupError, TypeError):  # its beat will report that
+            continue
+        if type(times) is schedules.schedule:
+            period_s = float(times.run_every.total_seconds())
+        elif type(times) is schedules.crontab and (
+            len(times.day_of_week) + len(times.day_of_month) + len(times.month_of_year) == ALL_DATES
+        ):
+            minutes = sorted(60 * hour + minute for hour in times.hour for minute in times.minute)
+            later = [*minutes[1:], minutes[0] + 24 * 60]
+            period_s = 60.0 * max(map(operator.sub, later, minutes))
+        else:
+            continue
+        found[task] = min(period_s, found.get(task, period_s))
+    return found
+
+
 def check_result_backend(app: Any) -> None:
     """Raise an error if the parameter result_backend names none that the application has."""
     from celery.app.backends import by_url  # noqa: PLC0415 - Celery may be missing
@@ -267,6 +295,7 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         ],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
+        "beat_periods_s": beat_periods_s(app),
         "arguments": task_arguments(app),
         "packages": own_packages({str(task.__module__) for task in app.tasks.values()}),
         "own_strategies": sorted(

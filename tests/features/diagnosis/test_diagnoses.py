@@ -245,7 +245,7 @@ def test_failures_are_a_finding_at_every_branch_and_show_no_password(town):
     leader.listeners.deliver(BROKER, *failures)
     for house in town:
         found = house.service.diagnoses.why("mail")
-        assert found.summary == "mail fails every time: 4 of 4 tasks lately."
+        assert found.summary == "mail fails every time: OSError('postgres://shop:********@db')."
         assert "hush" not in repr(found)
 
 

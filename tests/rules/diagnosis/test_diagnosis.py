@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.drops import Drops
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, together
 from cyme.features.diagnosis.rules.inputs import (
     Facts,
@@ -13,8 +14,10 @@ from cyme.features.diagnosis.rules.inputs import (
     UnrunTask,
     WorkerFacts,
 )
+from cyme.features.diagnosis.rules.limits import LimitFacts, Rise
 from cyme.models.broker import RABBITMQ, REDIS
-from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.inspection import HeldTask, Holding, RedisInfo, StrayQueue, WorkerAnswer
+from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.status import InstanceState
 
 NOW = 1_000_000.0
@@ -87,6 +90,22 @@ def unrun(exception, name="mail", **facts):
     return UnrunTask(name=name, exception=exception, **known)
 
 
+def looks(*infos, depth=50, every_s=30.0):
+    drops = Drops()
+    for number, info in enumerate(infos):
+        drops = drops.after(info, depth, every_s * number)
+    return drops
+
+
+def rising(limit, in_use=0, counts=(10, 40, 70), **usage):
+    """A limit whose waiting tasks were counted every 30 s."""
+    rise = Rise()
+    for number, count in enumerate(counts):
+        rise = rise.after(30.0 * number, count)
+    usage = LimitUsage(task="mail", in_use=in_use, waiting={"orders": counts[-1]}, **usage)
+    return LimitFacts("shop", limit, usage, frozenset({"orders"}), rise=rise, done_lately=1)
+
+
 STUCK = {
     "the broker cannot be reached": (
         facts(failure="Connection refused", failure_s=60.0),
@@ -133,13 +152,16 @@ STUCK = {
         Cause.NO_CONSUMER, "w1 is running, but does not consume from orders", "cyme restart w1",
     ),
     "the only slot is busy": (
-        facts(worker("w1", active(720.0), reserved()), usual_s={"mail": 500.0}),
+        facts(worker("w1", active(720.0), reserved(name="report")), usual_s={"mail": 500.0}),
         Cause.SLOTS_BUSY, "The only slot is busy with mail for 12 min, and 6 more wait.",
         "cyme scale shop 4 --like w1",
     ),
     "all slots are busy, of workers that are silent while they work too": (
-        facts(worker("w1", active(70.0)), worker("w2", active(90.0, "report"), answers=False)),
-        Cause.SLOTS_BUSY, "Both slots are busy with report and mail for 70 s, and 5 more",
+        facts(
+            worker("w1", active(75.0)), worker("w2", active(90.0, "report"), answers=False),
+            queue={"in_rate": 0.1},
+        ),
+        Cause.SLOTS_BUSY, "Both slots are busy with report and mail for 75 s, and 5 more",
         "cyme scale shop 4 --like w1",
     ),
     "it would be done in a minute, and its oldest message waits for longer": (
@@ -152,8 +174,84 @@ STUCK = {
     ),
     "a task hangs": (
         facts(worker("w1", active(720.0)), usual_s={"mail": 2.0}),
+        Cause.TASK_HANGS, "mail runs much longer than usual", "cyme cancel t1 --terminate",
+    ),
+    "a task hangs in a pool that cannot end it": (
+        facts(worker("w1", active(720.0), can_terminate=False), usual_s={"mail": 2.0}),
+        Cause.TASK_HANGS, "mail runs much longer than usual", "cyme restart w1 --stop-timeout 0",
+    ),
+    "two tasks hang": (
+        facts(
+            worker("w1", active(720.0)), worker("w2", active(90.0, uuid="t2")),
+            usual_s={"mail": 2.0},
+        ),
+        Cause.TASK_HANGS, "usual on w1 and w2.", "cyme cancel t1 t2 --terminate",
+    ),
+    "a task has just begun to hang": (
+        facts(worker("w1", active(20.0)), usual_s={"mail": 2.0}),
         Cause.SLOTS_BUSY, "busy with mail", "cyme stack t1",
     ),
+    "the first task of a name waits for the network": (
+        facts(worker("w1", active(70.0)), receiving={"t1"}),
+        Cause.SLOTS_BUSY, "busy with mail", "cyme stack t1",
+    ),
+    "a restart waits for a task": (
+        facts(down(InstanceState.STOPPING, seen=(active(90.0),)), queue={"release": 3}),
+        Cause.INSTANCE_NOT_RUNNING, "w1 waits for mail to end before it restarts",
+        "cyme restart w1 --stop-timeout 0",
+    ),
+    "the scaler does not wake an app": (
+        facts(down(InstanceState.STOPPED), queue={"workers_max": 2, "oldest_s": 70.0}),
+        Cause.INSTANCE_NOT_RUNNING, "w1 is stopped", "cyme start w1",
+    ),
+    "the scaler has reached the maximum of a group": (
+        facts(
+            worker("w1", active(0.1)), depth=9000,
+            queue={"is_growing": True, "workers_max": 1, "group": "a,orders"},
+        ),
+        Cause.SLOTS_BUSY, "arrive faster", "cyme scale shop --max 2 --queues a,orders",
+    ),
+    "Redis restarts without its data": (
+        facts(worker(), depth=0, drops=looks(RedisInfo(), RedisInfo(empty_start_s=5))),
+        Cause.BROKER_DROPS, "restarted without its data", "redis-cli config set appendonly yes",
+    ),
+    "Redis is full at the first look": (
+        facts(drops=looks(RedisInfo(evicted=9, policy="allkeys-lfu", used_part=1.0))),
+        Cause.BROKER_DROPS, "allkeys-lfu", "redis-cli config set maxmemory-policy",
+    ),
+    "a pool is idle between quick tasks": (
+        facts(
+            worker("w1", reserved()), depth=400, usual_s={"mail": 0.02},
+            queue={"is_growing": True, "per_minute": 40.0},
+        ),
+        Cause.SLOTS_UNUSED, "its pool is idle between them", "cyme restart w1",
+    ),
+    "quick tasks come faster than a worker takes them": (
+        facts(
+            worker("w1", reserved()), depth=40_000, usual_s={"mail": 0.001},
+            queue={"is_growing": True, "per_minute": 9000.0},
+        ),
+        Cause.SLOTS_BUSY, "busy with short tasks", "cyme scale shop 4",
+    ),
+    "Redis evicts queues": (
+        facts(
+            worker(), depth=0, kind=REDIS, address="-h mq -p 1",
+            drops=looks(RedisInfo(), RedisInfo(evicted=9, policy="allkeys-lru")),
+        ),
+        Cause.BROKER_DROPS, "allkeys-lru",
+        "redis-cli -h mq -p 1 config set maxmemory-policy volatile-lru",
+    ),
+    **{
+        f"the limit of {limit} is too low": (
+            facts(worker(), depth=0, limits=(rising(limit, in_use),)),
+            Cause.LIMIT_TOO_LOW, "fewer tasks start than arrive", f"cyme limit mail -a shop {more}",
+        )
+        for limit, in_use, more in (
+            (TaskLimit(task="mail", rate="1/m", at_once=5), 0, "--rate 122/m"),
+            (TaskLimit(task="mail", rate="9/s", at_once=5), 5, "--at-once 10"),
+            (TaskLimit(task="mail", at_once=5, per="tenant", total=8), 8, "--total 16"),
+        )
+    },
     "more tasks come than go": (
         facts(
             worker("w1", active(0.1)), depth=9000,
@@ -218,7 +316,10 @@ STUCK = {
         Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 5 s", "cyme describe app shop",
     ),
     "two workers have the same task": (
-        facts(worker("w1", active(60.0)), worker("w2", active(5.0)), depth=0, kind=REDIS),
+        facts(
+            worker("w1", active(60.0)), worker("w2", active(5.0)), depth=0, kind=REDIS,
+            tasks=(troubled(uuid="t1", deliveries=2),),
+        ),
         Cause.VISIBILITY_TIMEOUT, "delivers mail again while w1 still has it",
         "cyme describe app shop",
     ),
@@ -265,7 +366,8 @@ STUCK = {
     ),
     **{
         f"its only instance is {state}": (
-            facts(down(state)), Cause.INSTANCE_NOT_RUNNING, "No worker of orders runs: w1", command,
+            facts(down(state, is_enabled=state is not InstanceState.STOPPING)),
+            Cause.INSTANCE_NOT_RUNNING, "No worker of orders runs: w1", command,
         )
         for state, command in {
             InstanceState.STOPPED: "cyme start w1",
@@ -442,7 +544,7 @@ ONE_TASK = {
     "waits for one of its slots": (
         worker("w1", active(500.0, uuid="other"), reserved("t1")),
         "w1 has reserved it, and runs other tasks first.",
-        Cause.SLOTS_BUSY,
+        Cause.TASK_HANGS,
     ),
     "waits for its ETA": (
         worker("w1", scheduled(600.0, "t1")),

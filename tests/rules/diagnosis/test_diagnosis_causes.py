@@ -6,12 +6,15 @@ from uuid import UUID
 import pytest
 
 from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.brokers import address_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.doubled_runs import comes_every
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import BackendFault, DoubledSchedule, TroubledTask
 from cyme.models.broker import REDIS
-from cyme.models.inspection import StrayQueue
+from cyme.models.inspection import RedisInfo, StrayQueue
+from cyme.models.limits import TaskLimit
+from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
@@ -22,7 +25,9 @@ from tests.rules.diagnosis.test_diagnosis import (
     active,
     down,
     facts,
+    looks,
     reserved,
+    rising,
     scheduled,
     unrun,
     worker,
@@ -55,9 +60,9 @@ def of_bank(**more):
 SIX = [reserved(str(number)) for number in range(6)]
 
 STUCK = {
-    "eight long tasks on two slots, all taken by the worker": (
-        idle(worker("w1", active(16.0), active(16.0, uuid="b"), *SIX, has={"slots": 2})),
-        Cause.SLOTS_BUSY, "Both slots are busy with mail for 16 s, and 6 more wait.",
+    "long tasks delay those of another name, which the worker has taken": (
+        idle(worker("w1", *(active(16.0, "report", it) for it in "ab"), *SIX, has={"slots": 2})),
+        Cause.SLOTS_BUSY, "Both slots are busy with report for 16 s, and 6 more wait.",
     ),
     "a task hangs beside a free slot": (
         idle(worker("w1", active(90.0), has=FIVE), usual_s={"mail": 1.0}),
@@ -170,7 +175,41 @@ def test_the_cause_is_named_first(name):
     assert first.evidence
 
 
+EVICTED = RedisInfo(evicted=9, policy="allkeys-lru")
+SLOW = TaskLimit(task="mail", rate="1/m")
+
 WELL = {
+    "a first batch of long tasks": idle(
+        worker("w1", active(64.0), active(64.0, uuid="b"), *SIX, has={"slots": 2})
+    ),
+    "a batch of long tasks drains evenly": facts(
+        worker("w1", active(64.0)), usual_s={"mail": 65.0},
+        queue={"oldest_s": 200.0, "in_rate": 0.0, "out_rate": 0.0},
+    ),
+    "a task has just retried itself": idle(
+        worker("w1", active(0.1), scheduled(1.0, "t1")), kind=REDIS
+    ),
+    "the scaler wakes an app": facts(
+        down(InstanceState.STOPPED), queue={"workers_max": 2, "oldest_s": 5.0}
+    ),
+    "the scaler adds workers": facts(
+        worker("w1", active(0.1)), depth=9000, queue={"is_growing": True, "workers_max": 4}
+    ),
+    "a worker restarts": facts(replace(down(InstanceState.STOPPING), state_s=3.0)),
+    "Redis evicts only keys that expire": idle(
+        drops=looks(RedisInfo(), RedisInfo(evicted=9, policy="volatile-lru"))
+    ),
+    "Redis evicted keys long ago": idle(drops=looks(RedisInfo(), EVICTED, EVICTED, every_s=700.0)),
+    "Redis evicted keys before the first look": idle(drops=looks(EVICTED, EVICTED)),
+    "Redis restarts while nothing waits": idle(
+        drops=looks(RedisInfo(), RedisInfo(empty_start_s=5), depth=0)
+    ),
+    "Redis has no persistence, and keeps running": idle(
+        drops=looks(RedisInfo(empty_start_s=5), RedisInfo(empty_start_s=35))
+    ),
+    "a batch waits for its limit": idle(limits=(rising(SLOW, counts=(500, 900, 899, 898)),)),
+    "a limit's backlog shrinks": idle(limits=(rising(SLOW, counts=(10, 40, 70, 50)),)),
+    "limited tasks wait for a worker": idle(limits=(rising(SLOW, ready=60),)),
     "tasks of half a minute drain": facts(
         worker("w1", active(25.0), *SIX), depth=90, usual_s={"mail": 30.0}
     ),
@@ -257,7 +296,7 @@ def test_a_task_that_was_never_sent_names_the_one_that_failed_before_it(is_usual
     failed = unrun("KeyError()", followers=REST, is_usual=is_usual)
     found = diagnose(idle(not_run=(unrun(EXPIRED, uuid="x"), failed), task="t11"))
     assert found.state.startswith("It was never sent. mail has failed")
-    assert [each.command for each in found.findings] == ([] if is_usual else ["cyme retry t9"])
+    assert [each.command for each in found.findings] == ([] if is_usual else ["cyme continue t9"])
 
 
 def countdowns(count, *others, in_s=900.0, more=(), **known):
@@ -306,3 +345,28 @@ def test_a_disabled_addition_is_named_and_is_no_finding():
     diagnosis = diagnose(idle(lacking("w1", limits=DISABLED)))
     assert not diagnosis.findings
     assert "w1 runs without the addition limits (disabled_additions)." in diagnosis.summary
+
+
+@pytest.mark.parametrize(
+    ("url", "address"),
+    [
+        ("redis://cache/1", "-h cache -p 6379"),
+        ("rediss://ada:hush@cache:7/1", "-h cache -p 7 --tls --askpass --user ada"),
+        ("redis+socket:///run/redis.sock", ""),
+        ("amqp://ada:hush@mq//", "-n rabbit@mq"),
+        ("amqp://localhost//", ""),
+    ],
+)
+def test_the_command_of_a_broker_has_its_address_and_no_password(url, address):
+    assert address_of(Broker(url)) == address
+
+
+def test_one_command_continues_each_broken_workflow_once():
+    chords = {"a": "x", "b": "x", "c": "y"}
+    failed = [
+        unrun("KeyError()", uuid=uuid, followers=(Follower(callback, "total", True),))
+        for uuid, callback in chords.items()
+    ]
+    [found] = diagnose(idle(not_run=failed)).findings
+    assert found.command == "cyme continue c && cyme continue a"
+    assert found.reason.endswith("It raised KeyError().")

@@ -9,7 +9,7 @@ from cyme.models.inspection import DeliveredTask, HeldTask, Holding, WorkerAnswe
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.seen_workers import per_minute, usual_runtimes, workers_seen
+from cyme.monitoring.seen_workers import per_minute, workers_seen
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.worker_tasks import TaskNow, worker_tasks
 from cyme.text.words import counted, duration, listed
@@ -90,17 +90,6 @@ def test_a_task_is_stranded_that_its_worker_left_behind_and_the_broker_has_not_g
     ]
     (found,) = stranded(delivered, tasks, NOW)
     assert (found.uuid, found.instance, found.queue, found.at_s) == ("left", "w1", "orders", 100.0)
-
-
-def test_the_usual_runtime_is_the_median():
-    tasks = heard(
-        *(
-            ("succeeded", str(seconds), 900.0, {"name": "mail", "runtime_s": seconds})
-            for seconds in (1.0, 2.0, 90.0)
-        ),
-        ("started", "new", 900.0, {"name": "mail"}),
-    )
-    assert usual_runtimes(tasks) == {"mail": 2.0}
 
 
 def test_logs_show_ended_deliveries_once_and_of_killed_processes():

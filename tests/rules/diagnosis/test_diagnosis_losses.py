@@ -89,7 +89,7 @@ STUCK = {
         Cause.VISIBILITY_TIMEOUT, "mail waits 8 h more for its ETA, and Redis will deliver it",
     ),
     "the first task of a name does not end": (
-        facts(worker("w1", active(80.0))), Cause.SLOTS_BUSY, "'cyme stack t1' shows where",
+        facts(worker("w1", active(400.0))), Cause.SLOTS_BUSY, "'cyme stack t1' shows where",
     ),
 }  # fmt: skip
 

@@ -23,8 +23,14 @@ def causes(found):
     return [each.cause for each in found.findings]
 
 
-def instance(state, name="w1", state_s=1.0, **facts):
-    worker = WorkerFacts(instance=name, app="shop", state=InstanceState(state), state_s=state_s)
+def instance(state, name="w1", state_s=1.0, is_enabled=True, **facts):
+    worker = WorkerFacts(
+        is_enabled=is_enabled,
+        instance=name,
+        app="shop",
+        state=InstanceState(state),
+        state_s=state_s,
+    )
     return InstanceFacts(worker=worker, **facts)
 
 

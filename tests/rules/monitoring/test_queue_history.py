@@ -145,7 +145,14 @@ def test_looks_that_are_alike_are_kept_once():
 
 @pytest.mark.parametrize(
     ("depths", "is_growing"),
-    [([], False), ([0, 0, 50, 90], False), ([0, 50, 90, 99], True), ([0, 9, 900, 850], False)],
+    [
+        ([], False),
+        ([0, 0, 50, 90], False),
+        ([0, 50, 90, 99], True),
+        ([0, 9, 900, 850], False),
+        ([0, 500, 510, 520, 530], False),
+        ([500, 510, 520, 530], True),
+    ],
 )
 def test_a_queue_grows_when_it_rose_three_times_in_a_row(depths, is_growing):
     history = QueueHistory()

@@ -129,7 +129,7 @@ def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop
     shop.add("holder")
     shop.add("spare")
     uuid = shop.send("holder", "nap", FOR_EVER)
-    shop.send("holder", "nap", 1, times=4)
+    shop.send("holder", "late_nap", 1, times=4)
     assert "nap" in shop.comes_to("holder", "slots-busy")["reason"]
     assert not shop.why(uuid)["stuck"]
     stats = shop.branch.get("/shop/queues/holder/stats/")

@@ -55,6 +55,14 @@ const CHANGES = {
     "Cancel the task",
     async (context) => (await taskActions()).cancelTask(context, await taskOf(context, remedy)),
   ],
+  terminate: ({ tasks = [] }) => [
+    `End ${plural(tasks.length, "task")}`,
+    async (context) => {
+      const { cancelTask } = await taskActions();
+      for (const task of tasks) if (!(await cancelTask(context, await taskOf(context, { task })))) return false;
+      return true;
+    },
+  ],
   retry: (remedy) => [
     remedy.task ? "Run the task again" : "Run the failed tasks again",
     async (context) => {
@@ -73,11 +81,20 @@ const CHANGES = {
   ],
 };
 
+const toLimits = ({ app }) => ["Open the limits", "apps", app];
+
 /** By action: the label, and the arguments of href. */
 const LINKS = {
   logs: ({ instances }) => ["Read the log", "logs", { instance: instances.join(",") }],
   "failed-tasks": ({ app, name }) => ["Show the failed tasks", "tasks", { state: "FAILURE", app, name }],
   "test-alerts": () => ["Open the alert targets", "alerts"],
+  "scale-max": ({ app }) => ["Raise the maximum", "apps", app],
+  "limit-at-once": toLimits,
+  "limit-total": toLimits,
+  "limit-rate": toLimits,
+  "take-over": ({ app }) => ["Open the schedules", "schedules", { app }],
+  continue: ({ app, task }) => ["Open the workflow", "tasks", app || "-", task, "workflow"],
+  "describe-task": ({ app, task }) => ["Open the task", "tasks", app || "-", task],
   "describe-instance": ({ instances }) => ["Open the instance", "instances", instances[0] ?? ""],
   "describe-app": ({ app }) => ["Open the app", "apps", app],
   "describe-branch": ({ branch }) => ["Open the branch", "branches", branch],

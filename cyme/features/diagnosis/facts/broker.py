@@ -15,7 +15,7 @@ from typing import Final
 import gevent
 from gevent.pool import Group
 
-from cyme.application.launch import result_backend_of
+from cyme.application.launch import pool_of, result_backend_of
 from cyme.application.released import released_app
 from cyme.brokers.interfaces import Inspections
 from cyme.controller.statuses import InstanceStatuses
@@ -23,10 +23,13 @@ from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.limits import LimitFactFinder
 from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.facts.queues import QUEUES_MAX, QueueFactFinder
+from cyme.features.diagnosis.rules.brokers import address_of
 from cyme.features.diagnosis.rules.case import BUSY_S, Case
+from cyme.features.diagnosis.rules.drops import Drops
 from cyme.features.diagnosis.rules.inputs import (
     BackendFault,
     Facts,
@@ -35,6 +38,7 @@ from cyme.features.diagnosis.rules.inputs import (
     WorkerFacts,
 )
 from cyme.features.diagnosis.rules.seen import (
+    awaits_network,
     awaits_result,
     late_starts_in,
     longest_runtimes,
@@ -52,11 +56,13 @@ from cyme.latest import Latest
 from cyme.models.access import Caller, Role
 from cyme.models.alerts import Alert
 from cyme.models.application import Application
-from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection
+from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection, RedisInfo
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
+from cyme.models.stacks import Thread
 from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import UnmanagedWorker
+from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
@@ -86,7 +92,7 @@ BACKEND_S: Final = 1.5
 #: Stacks that one diagnosis reads, how long a result is cached in seconds, and the cache's size.
 STACKS_MAX: Final = 2
 STACK_KEPT_S: Final = 120.0
-STACKS_KEPT_MAX: Final = 100
+STACKS_KEPT_MAX: Final = 20
 
 #: Maximum number of recent tasks whose events are examined.
 TASKS_MAX: Final = 10_000
@@ -103,7 +109,7 @@ _FAILED: Final = frozenset({"instance.failed", "instance.disabled"})
 #: With one of these settings an application logs in to a Redis whose URL has no password.
 _BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_provider"})
 
-#: The caller that reads stacks. The diagnosis only uses whether a task waits for a result.
+#: The caller that reads stacks. The diagnosis only uses what a task waits for.
 _DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
 
 
@@ -112,6 +118,7 @@ class BrokerFactFinder(UseCases):
     _cluster_facts: ClusterFactFinder
     _queue_facts: QueueFactFinder
     _outcome_facts: OutcomeFactFinder
+    _limit_facts: LimitFactFinder
     _logs: Logs
     _running_tasks: RunningTasks
     _statuses: InstanceStatuses
@@ -125,7 +132,8 @@ class BrokerFactFinder(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._awaiting: Latest[str, tuple[float, bool]] = Latest(STACKS_KEPT_MAX)
+        self._awaiting: Latest[str, tuple[float, Sequence[Thread]]] = Latest(STACKS_KEPT_MAX)
+        self._drops: Latest[str, Drops] = Latest(LISTENERS_MAX)
 
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
         """Return the facts for a question about a broker. Facts that come late are left out."""
@@ -148,7 +156,10 @@ class BrokerFactFinder(UseCases):
         inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX])
         searching = helpers.spawn(self._queue_facts.strays, asked, list(ledger.recents))
         checking = helpers.spawn(self._backends, running)
-        counting = helpers.spawn(self._outcome_facts.gather, asked, ledger.outcomes)
+        helpers.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
+        limiting = helpers.spawn(
+            self._limit_facts.with_trends, asked.apps, ledger.recents, deadline - began
+        )
         stopped = [name for name, state in states.items() if state not in ASKABLE]
         queues = self._queue_facts.first_look(asked, stopped)
         inspection, failed = inspecting.get()
@@ -158,14 +169,14 @@ class BrokerFactFinder(UseCases):
         facts = self._of_workers(asked, ledger, instances, inspection, queues)
         nodes = [each.node for each in askable]
         facts = replace(facts, gaps=(*self._unwatched(asked), *_gaps(nodes, inspection)))
-        reading = helpers.spawn(self._awaiting_results, facts, deadline - time.monotonic())
+        reading = helpers.spawn(self._stacks, facts, deadline - time.monotonic())
         doubtful = _doubtful(asked, facts.workers, facts.queues, (*facts.tasks, *facts.lost))
         workers = self._with_histories(
             facts.workers, doubtful, timeout_s=deadline - time.monotonic()
         )
         helpers.join(timeout=max(0.0, deadline - time.monotonic()))
         strays = tuple(searching.value or ())
-        failing, not_run = counting.value or ((), ())
+        stacks: Mapping[str, Sequence[Thread]] = reading.value or {}
         return replace(
             facts,
             workers=tuple(workers),
@@ -174,10 +185,24 @@ class BrokerFactFinder(UseCases):
             ),
             strays=strays,
             backends=checking.value or (),
-            awaiting=reading.value or frozenset(),
-            failing=failing,
-            not_run=not_run,
+            awaiting=frozenset(uuid for uuid in stacks if awaits_result(stacks[uuid])),
+            receiving=frozenset(uuid for uuid in stacks if awaits_network(stacks[uuid])),
+            names=tuple(
+                self._outcome_facts.names(asked, ledger.outcomes, asked.apps, ledger.recents)
+            ),
+            not_run=self._outcome_facts.not_run(asked, ledger.outcomes),
+            limits=tuple(
+                each
+                for each in limiting.value or ()
+                if asked.queues is None or not asked.queues.isdisjoint(each.usage.waiting)
+            ),
         )
+
+    def _drops_after(self, asked: Asked, info: RedisInfo, queues: Iterable[QueueFacts]) -> Drops:
+        before = self._drops.get(asked.key, Drops())
+        depth = sum(each.depth or 0 for each in queues) if asked.is_about_all else before.depth
+        self._drops[asked.key] = before.after(info, depth, self._clock.monotonic())
+        return self._drops[asked.key]
 
     def _of_workers(
         self,
@@ -193,7 +218,7 @@ class BrokerFactFinder(UseCases):
         seen = workers_seen(tasks, now)
         heard = {each.node for each in ledger.workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
-        apps = {app for names in asked.there.queues.values() for app in names}
+        apps = asked.apps
         records = filter(None, map(self._records.app, apps))
         applications = filter(None, (self._records.application(None, each) for each in records))
         names = {name for each in applications for name in each.tasks}
@@ -206,7 +231,10 @@ class BrokerFactFinder(UseCases):
         return Facts(
             now=now,
             broker=asked.broker.masked_url,
+            address=address_of(asked.broker),
             kind=asked.broker.kind,
+            drops=self._drops_after(asked, inspection.redis, queues),
+            missed_at=ledger.missed_at,
             rabbitmq_version=inspection.rabbitmq_version,
             queues=tuple(_with_done(each, workers, seen, now) for each in queues),
             instances=asked.instances,
@@ -225,7 +253,7 @@ class BrokerFactFinder(UseCases):
                 if not mark_of(self._records, each).is_added
             ),
             usual_s=self._task_reports.usual_s(
-                tasks, {task.name for each in workers for task in each.active}
+                {task.name for each in workers for task in each.tasks}
             ),
             longest_s=longest_runtimes(tasks),
             parents=parents(tasks),
@@ -246,7 +274,14 @@ class BrokerFactFinder(UseCases):
     def _without_broker(self, broker: Broker, failure: str) -> Facts:
         url, now = broker.masked_url, self._clock.wall()
         since = next((each.since for each in self._alerts() if each.subject == url), now)
-        return Facts(now=now, broker=url, kind=broker.kind, failure=failure, failure_s=now - since)
+        return Facts(
+            now=now,
+            broker=url,
+            address=address_of(broker),
+            kind=broker.kind,
+            failure=failure,
+            failure_s=now - since,
+        )
 
     def _unwatched(self, asked: Asked) -> tuple[str, ...]:
         """Return the gaps in the facts if the broker's event leader is another, silent branch."""
@@ -341,7 +376,7 @@ class BrokerFactFinder(UseCases):
         known = self._cluster_facts.worker(instance, self._statuses.of(instance))
         events = seen.get(instance.node, WorkerSeen())
         now, mark = self._clock.wall(), mark_of(self._records, instance)
-        queues = asked.consumed_by(instance.name)
+        queues, spec = asked.consumed_by(instance.name), self._find.effective(instance)
         return replace(
             known,
             queues=queues & {direct_queue(instance.name)} if mark.is_retiring else queues,
@@ -351,11 +386,12 @@ class BrokerFactFinder(UseCases):
             seen=tuple(events.tasks) if asked.concerns(instance.name) else (),
             took_s=None if events.took_at is None else max(0.0, now - events.took_at),
             done_lately=sum(map(len, events.done.values())),
-            slots=mark.concurrency or self._find.effective(instance).max_concurrency,
+            slots=mark.concurrency or spec.max_concurrency,
+            can_terminate=pool_of(spec).name not in {"threads", "solo", "custom"},
         )
 
-    def _awaiting_results(self, facts: Facts, timeout_s: float) -> frozenset[str]:
-        """Return the running tasks that block a queue while they wait for other results."""
+    def _stacks(self, facts: Facts, timeout_s: float) -> dict[str, Sequence[Thread]]:
+        """Return the stacks of some running tasks that block a queue, by their ids."""
         suspects: dict[str, tuple[WorkerFacts, HeldTask]] = {}
         for case in (Case.of(facts, queue) for queue in facts.queues):
             running = [(each, task) for each in case.consuming for task in each.active]
@@ -369,7 +405,7 @@ class BrokerFactFinder(UseCases):
 
         def read(uuid: str) -> None:
             worker, task = suspects[uuid]
-            awaits = False
+            threads: Sequence[Thread] = ()
             with suppress(CymeError):  # the system may forbid reading stacks
                 stack = self._owners.ask(
                     self._find.instance(worker.instance),
@@ -379,11 +415,11 @@ class BrokerFactFinder(UseCases):
                     caller=_DIAGNOSIS,
                     timeout_s=timeout_s,
                 )
-                awaits = awaits_result(stack.threads)
-            known[uuid] = now + min(STACK_KEPT_S, facts.age(task.began_at)), awaits
+                threads = stack.threads
+            known[uuid] = now + min(STACK_KEPT_S, facts.age(task.began_at)), threads
 
         for_all(unread[:STACKS_MAX], read, timeout_s=timeout_s)
-        return frozenset(uuid for uuid in suspects if uuid in known and known[uuid][1])
+        return {uuid: known[uuid][1] for uuid in suspects if uuid in known}
 
     def _with_histories(
         self, workers: Sequence[WorkerFacts], names: Collection[str], *, timeout_s: float

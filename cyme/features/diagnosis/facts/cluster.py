@@ -81,6 +81,7 @@ class ClusterFactFinder(UseCases):
         return WorkerFacts(
             instance=instance.name,
             app=instance.app,
+            is_enabled=self._find.effective(instance).is_enabled is not False,
             state=status.state,
             reason=status.reason,
             state_s=max(0.0, now - status.since) if status.since else 0.0,
@@ -105,7 +106,6 @@ class ClusterFactFinder(UseCases):
         return tuple(
             InstanceFacts(
                 worker=self.worker(each, fresh),
-                is_enabled=self._find.effective(each).is_enabled is not False,
                 has_failed=each.name in failed,
             )
             for each, fresh in down

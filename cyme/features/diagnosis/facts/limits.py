@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Final
 
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerRefused
-from cyme.features.diagnosis.rules.limits import LimitFacts
+from cyme.features.diagnosis.rules.case import MINUTE_S
+from cyme.features.diagnosis.rules.limits import LimitFacts, Rise
 from cyme.features.limits.use_cases import AppLimits
-from cyme.models.limits import LimitUsage
+from cyme.latest import Latest
+from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.names import direct_queue
 from cyme.models.status import InstanceState
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
+
+RISES_MAX: Final = 1_000
 
 _WITHOUT_WORKER: Final = frozenset({InstanceState.STOPPED, InstanceState.DISABLED})
 
@@ -23,11 +30,31 @@ class LimitFactFinder(UseCases):
     _statuses: InstanceStatuses
     _telemetry: TaskMonitor
 
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._rises: Latest[tuple[str, TaskLimit], Rise] = Latest(RISES_MAX)
+
+    def with_trends(
+        self, apps: Collection[str], tasks: Iterable[SeenTask], timeout_s: float
+    ) -> tuple[LimitFacts, ...]:
+        """Return the limits of some apps, with how their waiting tasks have developed."""
+        found, _ = self.gather("", apps, is_id=False, timeout_s=timeout_s)
+        now = self._clock.wall()
+        done = Counter(each.name for each in tasks if now - (each.ended_at or 0.0) < MINUTE_S)
+        trends = []
+        for each in found:
+            key = each.app, each.limit
+            rise = self._rises[key] = self._rises.get(key, Rise()).after(
+                now, each.usage.waiting_count
+            )
+            trends.append(replace(each, rise=rise, done_lately=done[each.limit.task]))
+        return tuple(trends)
+
     def gather(
-        self, subject: str, app: str | None, *, is_id: bool, timeout_s: float
+        self, subject: str, among: Collection[str] | None, *, is_id: bool, timeout_s: float
     ) -> tuple[list[LimitFacts], list[str]]:
         """Return the limits that concern a subject, and the apps whose usage is not known."""
-        apps = [each for each in self._limits.limited_apps() if app in {None, each}]
+        apps = [each for each in self._limits.limited_apps() if among is None or each in among]
         usages = self._limits.usages(apps, timeout_s)
         refusals = {each: usages.errors[each].detail for each in usages.failed_with(BrokerRefused)}
         facts: list[LimitFacts] = []

@@ -1,33 +1,38 @@
-"""Gathers the facts about tasks that failed, were not run, or were sent twice."""
+"""Gathers the facts about the names of tasks, and about tasks that were not run or sent twice."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
+from functools import cache
+from itertools import chain, islice
 from typing import Final
 
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.doubled_runs import comes_every
-from cyme.features.diagnosis.rules.failure_rates import fails_now_and_then, may_be_failing, tally_of
-from cyme.features.diagnosis.rules.inputs import DoubledSchedule, FailingName, Tally, UnrunTask
+from cyme.features.diagnosis.rules.inputs import DoubledSchedule, NameFacts, RunsOnWorker, UnrunTask
 from cyme.features.diagnosis.rules.seen import unrun
+from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.tasks import TaskReports
 from cyme.text.masking import masked_text
 
-#: The usual failure rates are computed over this many hours.
-USUAL_HOURS: Final = 6
+#: New baselines get this many minutes of the task history.
+USUAL_MINUTES: Final = 24 * 60
 
-#: Timeout for the branches to report those rates, and how long they are cached, in seconds.
-USUAL_S: Final = 0.7
-KEPT_S: Final = 60.0
+#: A worker is compared with others if it has ended a task of the name within this many seconds.
+RUNS_S: Final = 300.0
+
+#: The latest tasks of a queue that show which names fill it.
+HEAD_MAX: Final = 30
 
 #: Maximum number of schedules that are checked for a second sender.
 SCHEDULES_MAX: Final = 100
@@ -35,57 +40,77 @@ SCHEDULES_MAX: Final = 100
 
 class OutcomeFactFinder(UseCases):
     _application_runs: ApplicationRuns
+    _limits: AppLimits
     _task_reports: TaskReports
     _telemetry: TaskMonitor
 
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        self._earlier: dict[str, tuple[float, Mapping[str, Tally]]] = {}
-
-    def gather(
-        self, asked: Asked, outcomes: Outcomes
-    ) -> tuple[tuple[FailingName, ...], tuple[UnrunTask, ...]]:
-        """Return the task names that failed recently, and the tasks that were not run."""
-        now = self._clock.wall()
-        concerns = _filter(asked)
-        not_run = [each for each in unrun(outcomes, now) if concerns(each.instance, each.queue)]
-        failing = [
-            (name, stats, last)
-            for name, stats in outcomes.by_name.items()
-            if (last := stats.last) is not None
-            and may_be_failing(stats, now)
-            and concerns(last.worker.partition("@")[0], last.queue)
-        ]
-        is_needed = failing or any(each.followers for each in not_run)
-        earlier = self._before(asked.key, outcomes) if is_needed else {}
-        names = []
-        for name, stats, last in failing:
-            where = self._telemetry.locate(last.worker)
-            names.append(
-                FailingName(
+    def names(
+        self, asked: Asked, outcomes: Outcomes, apps: Collection[str], tasks: Iterable[SeenTask]
+    ) -> Iterator[NameFacts]:
+        """Yield the names of the tasks that concern a question."""
+        now, concerns, locate = self._clock.wall(), _filter(asked), cache(self._telemetry.locate)
+        heads: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=HEAD_MAX))
+        for task in sorted(tasks, key=lambda each: each.received_at or 0.0):
+            heads[task.queue].append(task.name)
+        received = Counter(chain.from_iterable(heads.values()))
+        runs: dict[str, list[RunsOnWorker]] = {}
+        for (name, queue, node), each in outcomes.by_worker.items():
+            if now - each.at < RUNS_S:
+                where = locate(node)
+                runs.setdefault(name, []).append(
+                    RunsOnWorker(
+                        worker=where.instance or node,
+                        app=where.app or "",
+                        queue=queue,
+                        runs_s=tuple(each.runs_s),
+                    )
+                )
+        periods = self._beat_periods(apps)
+        limited = {each.task for app in apps for each in self._limits.all(app)}
+        for name, stats in outcomes.by_name.items():
+            latest, last = stats.latest or stats.last, stats.last
+            if latest is not None and concerns(latest.worker.partition("@")[0], latest.queue):
+                app = locate(latest.worker).app or ""
+                failed_on = (locate(last.worker).instance or last.worker) if last else ""
+                yield NameFacts(
                     name=name,
                     outcomes=stats,
-                    earlier=earlier.get(name, Tally()),
-                    uuid=last.uuid,
-                    exception=self._masked(stats.exception, where.instance or ""),
-                    instance=where.instance or last.worker,
-                    app=where.app or "",
-                    queue=last.queue,
+                    app=app,
+                    queue=latest.queue,
+                    received=received[name],
+                    failed_on=failed_on,
+                    exception=stats.exception and self._masked(stats.exception, failed_on),
+                    runs=tuple(runs.get(name, ())),
+                    beat_period_s=periods.get((app, name)),
+                    is_limited=name in limited,
                 )
-            )
-        usual = {
-            name
-            for name in {each.name for each in not_run if each.followers} & outcomes.by_name.keys()
-            if fails_now_and_then(outcomes.by_name[name], earlier.get(name, Tally()), now)
-        }
-        return tuple(names), tuple(
-            replace(
-                each,
-                is_usual=each.name in usual,
-                exception=self._masked(each.exception, each.instance),
-            )
-            for each in not_run
+
+    def not_run(self, asked: Asked, outcomes: Outcomes) -> tuple[UnrunTask, ...]:
+        concerns = _filter(asked)
+        return tuple(
+            replace(each, exception=self._masked(each.exception, each.instance))
+            for each in unrun(outcomes, self._clock.wall())
+            if concerns(each.instance, each.queue)
         )
+
+    def extend(self, outcomes: Outcomes, apps: Collection[str]) -> None:
+        """Give new baselines the day before them, so that a restart does not make a fault usual."""
+        if outcomes.began_at is not None and not outcomes.is_extended:
+            end = int(outcomes.began_at // MINUTE_S)
+            figures, _ = self._task_reports.period(Minutes(end - USUAL_MINUTES, end, USUAL_MINUTES))
+            if not outcomes.is_extended:  # another diagnosis may have been faster
+                outcomes.extend(each for each in figures.names if each.app in {"", *apps})
+
+    def _beat_periods(self, apps: Iterable[str]) -> dict[tuple[str, str], float]:
+        """Return the periods of the tasks that the apps' own beats send, by app and task."""
+        periods: dict[tuple[str, str], float] = {}
+        for app in filter(None, map(self._records.app, apps)):
+            application = self._records.application(None, app)
+            taken_over = {each.task for each in self._records.schedules_of(app.name)}
+            for task, period_s in application.beat_periods_s if application else ():
+                if task not in taken_over:
+                    periods[app.name, task] = period_s
+        return periods
 
     def doubled(
         self, asked: Asked, apps: Iterable[str], tasks: Sequence[SeenTask]
@@ -107,31 +132,6 @@ class OutcomeFactFinder(UseCases):
                 yield DoubledSchedule(
                     app=each.app, name=each.name, task=each.task, period_s=second - first
                 )
-
-    def _before(self, key: str, outcomes: Outcomes) -> Mapping[str, Tally]:
-        """Return how the tasks of each name ended in the hours before ``outcomes`` begin."""
-        now = self._clock.monotonic()
-        self._earlier = {each: old for each, old in self._earlier.items() if now - old[0] < KEPT_S}
-        if key in self._earlier:
-            return self._earlier[key][1]
-        parts = self._peers.ask_all(
-            self._peers.present(),
-            self._task_reports.task_names_here,
-            timeout_s=USUAL_S,
-            wanted=ChartFilter(hours=USUAL_HOURS),
-        )
-        totals: dict[str, Tally] = {}
-        for row in (row for part in parts.values() for row in part):
-            totals[row.name] = totals.get(row.name, Tally()) + Tally(
-                row.ended - row.failed, row.failed
-            )
-        earlier = {}
-        for name in totals.keys() & outcomes.by_name.keys():
-            rest = totals[name] - tally_of(outcomes.by_name[name])
-            # The history is written a little later than tasks end.
-            earlier[name] = Tally(max(0, rest.succeeded), max(0, rest.failed))
-        self._earlier[key] = now, totals | earlier
-        return self._earlier[key][1]
 
     def _masked(self, text: str, instance: str) -> str:
         record = self._records.instance(instance)

@@ -36,6 +36,10 @@ class Asked:
         """Whether the question includes every queue on the broker."""
         return self.queues is None or self.queues >= self.there.queues.keys()
 
+    @property
+    def apps(self) -> frozenset[str]:
+        return frozenset(app for names in self.there.queues.values() for app in names)
+
     def consumed_by(self, instance: str) -> frozenset[str]:
         """Return the queues of an instance, its direct queue included."""
         return self.there.consumers.get(instance, frozenset()) | {direct_queue(instance)}

@@ -22,10 +22,13 @@ from cyme.latest import Latest
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import App, Broker
+from cyme.models.releases import OPEN
+from cyme.models.scaling import Scaling
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import QueueVitals
+from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
 
 #: Maximum number of queues that are read afresh, and of guessed queue names that are tried.
 QUEUES_MAX: Final = 20
@@ -181,6 +184,8 @@ class QueueFactFinder(UseCases):
         arguments = self._arguments(app, row.name) if app and kind.has_queue_arguments else {}
         length_max, ttl_ms = arguments.get("x-max-length"), arguments.get("x-message-ttl")
         ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
+        workers_max, group = self._scaling(row.app, row.name)
+        release = self._records.release(row.app)
         return QueueFacts(
             name=row.name,
             app=row.app,
@@ -198,7 +203,21 @@ class QueueFactFinder(UseCases):
             length_max=length_max if isinstance(length_max, int) else None,
             ttl_s=ttl_s,
             rejects=str(arguments.get("x-overflow")).startswith("reject-publish"),
+            workers_max=workers_max,
+            group=group,
+            release=release.number if release and release.state in OPEN else None,
         )
+
+    def _scaling(self, app: str, queue: str) -> tuple[int | None, str]:
+        """Return ``workers_max`` and ``group`` of a queue's facts."""
+        records, now = self._records, self._clock.wall()
+        if pause_of(records, app, now) is not None:
+            return None, ""
+        bounds = (scaling_of(records, app) or Scaling()).at(now).bounds
+        for _, group in group_scalings_of(records, app):
+            if queue in group.queues and (own := group.at(now).bounds):
+                return own.max or (bounds.max if bounds else None), ",".join(group.queues)
+        return bounds.max if bounds else None, ""
 
     def _arguments(self, app: App, name: str) -> Mapping[str, object]:
         """Return the arguments that Cyme or the application declares a queue with."""

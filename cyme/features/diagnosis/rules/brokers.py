@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+from shlex import join, quote
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import Case, Verdict
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import BackendFault, Facts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import UNREACHABLE, StrayQueue
+from cyme.models.records import Broker
 from cyme.text.words import counted, duration, listed
 
 #: The errors of a broker that is short of a resource, each with a reason, a command and advice.
@@ -46,6 +49,9 @@ _SHORT_OF: Final = (
     ),
 )
 
+REDIS_PORT: Final = 6379
+_LOOPBACK: Final = frozenset({"", "localhost", "127.0.0.1", "::1"})
+
 _REPLICA: Final = "read only replica"
 
 _SAME_BROKER: Final = (
@@ -55,6 +61,23 @@ _SAME_BROKER: Final = (
 _SAME_PRIORITIES: Final = (
     "Give the sender and the workers the same priority_steps and sep in broker_transport_options."
 )
+
+
+def address_of(broker: Broker) -> str:
+    """Return the options with which a broker's own tools reach it. They ask for any password."""
+    host = broker.hostname or ""
+    if broker.kind is RABBITMQ:
+        return "" if host in _LOOPBACK else f"-n {quote(f'rabbit@{host}')}"
+    if not host or broker.scheme not in {"redis", "rediss"}:
+        return ""
+    words = ["-h", host, "-p", str(broker.port or REDIS_PORT)]
+    words += ["--tls"] * (broker.scheme == "rediss") + ["--askpass"] * bool(broker.password)
+    return join([*words, *(("--user", broker.userid) if broker.userid else ())])
+
+
+def with_address(facts: Facts, command: str) -> str:
+    program, _, rest = command.partition(" ")
+    return " ".join(filter(None, (program, program and facts.address, rest)))
 
 
 def broker_trouble(facts: Facts) -> Finding | None:
@@ -69,7 +92,7 @@ def broker_trouble(facts: Facts) -> Finding | None:
                 broker=facts.broker,
                 reason=f"{reason}.",
                 evidence=evidence,
-                command=command,
+                command=with_address(facts, command),
                 advice=advice,
             )
     if _REPLICA in facts.failure:
@@ -78,7 +101,7 @@ def broker_trouble(facts: Facts) -> Finding | None:
             broker=facts.broker,
             reason=f"The broker {facts.broker} is a read-only replica and refuses messages.",
             evidence=evidence,
-            command="redis-cli info replication",
+            command=with_address(facts, "redis-cli info replication"),
             advice=(
                 "Put the primary in the broker URL, or use a sentinel:// URL, which follows a "
                 "failover."
@@ -126,7 +149,7 @@ def queue_unreachable(case: Case) -> Verdict:
         broker=case.facts.broker,
         reason=f"RabbitMQ cannot reach the queue {case.queue.name}: its node is down.",
         evidence=(Evidence(case.queue.error),),
-        command="rabbitmqctl cluster_status",
+        command=with_address(case.facts, "rabbitmqctl cluster_status"),
         advice="Start that node. Until then, tasks that are sent to the queue are lost or refused.",
     )
 

@@ -9,7 +9,8 @@ from typing import Final
 from cyme.features.diagnosis.rules.findings import Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, QueueFacts, TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.models.inspection import HeldTask
+from cyme.models.inspection import HeldTask, Holding
+from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.text.words import counted, duration
 from cyme.timers import timer_s
@@ -86,14 +87,39 @@ class Case:
         It ignores the two samples that are a second apart, so that repeated diagnoses agree.
         """
         queue = self.queue
-        if (queue.oldest_s or 0.0) >= _WAITS_S and (queue.out_rate or 0.0) <= (
-            queue.in_rate or 0.0
-        ):
+        if (queue.oldest_s or 0.0) >= _WAITS_S and not self.drains:
             return queue.out_rate is not None or queue.is_growing
-        return queue.is_growing and self.waiting > self._per_minute
+        return queue.is_growing and self.waiting > self.per_minute
 
     @property
-    def _per_minute(self) -> float:
+    def drains(self) -> bool:
+        """Whether tasks wait, and fewer arrive than leave. Long ones do not leave every minute."""
+        arriving = self.queue.in_rate
+        return bool(self.waiting) and (
+            arriving == 0 or (self.queue.out_rate or 0.0) > (arriving or 0.0)
+        )
+
+    @property
+    def may_grow(self) -> bool:
+        """Whether the scaler may still add a worker."""
+        return len(self.running) < (self.queue.workers_max or 0)
+
+    def others_wait(self, *names: str) -> bool:
+        """Return whether tasks of other names wait too, or are overdue and so probably do."""
+        held = (task for each in self.running for task in each.tasks if self.came_by(task))
+        return any(
+            task.holding is Holding.RESERVED and task.name not in names for task in held
+        ) or any(
+            each.queue == self.queue.name
+            and each.name not in names
+            and each.outcomes.arrivals >= SAMPLES_MIN
+            and self.facts.age(each.outcomes.arrived_at) > each.outcomes.longest_gap_s
+            and bool(self.queue.in_rate)
+            for each in self.facts.names
+        )
+
+    @property
+    def per_minute(self) -> float:
         if any(each.is_heard for each in self.workers):
             # Count finished tasks, because a task that left the queue may still wait at a worker.
             return self.queue.per_minute
@@ -108,7 +134,7 @@ class Case:
         if queue.depth_before is not None and queue.depth < queue.depth_before:
             return False
         drains = queue.done_lately > 0 or not any(each.is_heard for each in self.workers)
-        if queue.depth <= self._per_minute and (queue.oldest_s or 0.0) < _WAITS_S:
+        if queue.depth <= self.per_minute and (queue.oldest_s or 0.0) < _WAITS_S:
             return False
         return not (drains and (queue.out_rate or 0.0) > (queue.in_rate or 0.0))
 
@@ -118,6 +144,8 @@ class Case:
 
     def one_more(self, worker: WorkerFacts) -> Remedy:
         """Return the remedy that adds a worker like an existing one."""
+        if (most := self.queue.workers_max) is not None:
+            return Remedy(RemedyAction.SCALE_MAX, worker.app, queue=self.queue.group, size=most + 1)
         size = self.facts.sizes.get(worker.app, len(self.facts.workers))
         return Remedy(
             RemedyAction.SCALE, app=worker.app, instances=(worker.instance,), size=size + 1
@@ -133,6 +161,10 @@ class Case:
             evidence.append(Evidence(waiting, self.queue.age_s))
         if self.reserved:
             evidence.append(Evidence(f"{counted(self.reserved, 'task')} reserved by workers"))
+        if self.queue.release:
+            evidence.append(Evidence(f"release {self.queue.release} is under way"))
+        if most := self.queue.workers_max:
+            evidence.append(Evidence(f"the scaler runs {len(self.running)} of {most} workers"))
         return tuple(evidence)
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from cyme.features.diagnosis.rules.consuming import instance_down
+from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Evidence, Finding, together
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
@@ -35,7 +36,6 @@ class InstanceFacts:
     """
 
     worker: WorkerFacts
-    is_enabled: bool = True
     has_failed: bool = False
 
     @property
@@ -44,7 +44,7 @@ class InstanceFacts:
         if state in STARTING:
             return not self.has_failed and self.worker.state_s <= START_S
         if state is InstanceState.STOPPED:
-            return not self.is_enabled
+            return not self.worker.is_enabled
         return state is InstanceState.STOPPING
 
 
@@ -155,7 +155,7 @@ def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     cluster = Diagnosis(
         findings=tuple(findings), unknown=gaps if facts.silent else (), is_whole=not facts.silent
     )
-    return together([brokers, cluster])
+    return without_effects(together([brokers, cluster]))
 
 
 def _down(findings: Sequence[Finding]) -> set[str]:

@@ -21,6 +21,9 @@ _ALIKE: Final = 0.75
 #: A worker learns of a new queue within this many seconds.
 SETTLED_S: Final = 20.0
 
+#: The scaler wakes an app that has no worker within this many seconds.
+WAKE_S: Final = 60.0
+
 #: Celery's queue for tasks without a route.
 DEFAULT_QUEUE: Final = "celery"
 
@@ -74,6 +77,13 @@ def instance_down(worker: WorkerFacts) -> Finding:
     advice = ""
     if worker.state is InstanceState.DISABLED:
         advice = "Fix the cause before you start it again."
+    if worker.state is InstanceState.STOPPING and worker.is_enabled:
+        task = min(worker.active, key=lambda each: each.began_at or 0.0, default=None)
+        how = f"waits for {task.name if task else 'its tasks'} to end before it restarts"
+        remedy = replace(remedy, action=RemedyAction.RESTART_NOW)
+        advice = (
+            "That ends the task. With the restart order start-first, a new worker runs beside it."
+        )
     if not worker.is_reported:
         how = "has not been reported by its branch yet"
         advice = "This is normal just after an instance is created or moved. Ask again in a moment."
@@ -116,8 +126,10 @@ def not_running(case: Case) -> Verdict:
         return does(names(case.running), "run")
     if not case.queue.depth or case.queue.consumers or case.unmanaged:
         return None
-    if any(each.state in _COMING and each.state_s < SETTLED_S for each in case.workers):
+    if any(_is_coming(each) for each in case.workers):
         return None
+    if case.may_grow and (case.queue.oldest_s or 0.0) < WAKE_S:
+        return f"the scaler starts a worker for {case.queue.name}"
     worst = min(case.workers, key=lambda each: list(_DOWN).index(each.state))
     found = instance_down(worst)
     runs = "is known to run" if worst.state is InstanceState.UNKNOWN else "runs"
@@ -127,6 +139,11 @@ def not_running(case: Case) -> Verdict:
         evidence=(*found.evidence, *case.evidence()),
         instances=names(case.workers),
     )
+
+
+def _is_coming(worker: WorkerFacts) -> bool:
+    restarts = worker.state is InstanceState.STOPPING and worker.is_enabled
+    return (restarts or worker.state in _COMING) and worker.state_s < SETTLED_S
 
 
 def no_consumer(case: Case) -> Verdict:

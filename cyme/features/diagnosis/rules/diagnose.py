@@ -21,6 +21,7 @@ from cyme.features.diagnosis.rules.brokers import (
     key_taken,
     queue_unreachable,
     sent_elsewhere,
+    with_address,
 )
 from cyme.features.diagnosis.rules.case import Case, Rule
 from cyme.features.diagnosis.rules.consuming import (
@@ -32,8 +33,9 @@ from cyme.features.diagnosis.rules.consuming import (
     unknown,
     unread,
 )
+from cyme.features.diagnosis.rules.deviations import deviations
 from cyme.features.diagnosis.rules.doubled_runs import doubled
-from cyme.features.diagnosis.rules.failure_rates import tasks_failing
+from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.holding import (
     consumer_stalled,
@@ -42,6 +44,7 @@ from cyme.features.diagnosis.rules.holding import (
     tasks_held,
 )
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
+from cyme.features.diagnosis.rules.limits import limit_too_low
 from cyme.features.diagnosis.rules.losses import (
     lost_with_worker,
     messages_expire,
@@ -61,7 +64,7 @@ from cyme.features.diagnosis.rules.slots import (
     pool_stalled,
     slots_busy,
     slots_unused,
-    task_hangs,
+    tasks_hang,
 )
 from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
 from cyme.features.diagnosis.rules.watched import discarded, watched_slots_busy
@@ -94,7 +97,7 @@ RULES: Final[tuple[Rule, ...]] = (
 )
 
 #: A finding of these causes names the tasks that hang on its workers.
-_OF_SLOTS: Final = frozenset({Cause.SLOTS_BUSY, Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS})
+_OF_SLOTS: Final = frozenset({Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS})
 
 _OVER: Final = {
     "SUCCESS": "has succeeded",
@@ -126,20 +129,23 @@ def diagnose(facts: Facts) -> Diagnosis:
     states = (f"{each.instance} is {each.state}." for each in idle)
     state = " ".join((*states, *additions_disabled(facts)))
     whole = together([Diagnosis(findings=found, unknown=gaps, state=state), queues])
-    return _of_task(facts, whole) if facts.task else whole
+    return _of_task(facts, whole) if facts.task else without_effects(whole)
 
 
 def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
+    yield from filter(None, [facts.drops.finding(facts.broker, with_address(facts, "redis-cli"))])
     yield from map(backend_down, facts.backends)
     yield from additions_missing(facts)
     for each in facts.unmanaged:
         if found := unmanaged_worker(facts, each):
             yield found
     named = {name for found in of_queues if found.cause in _OF_SLOTS for name in found.instances}
+    hanging: dict[tuple[str, str], list[tuple[WorkerFacts, HeldTask]]] = {}
     for worker in facts.workers:
         if worker.instance not in named and (worker.answer is not None or worker.is_silent):
-            hanging = (task for task in worker.active if hangs(facts, task))
-            yield from (task_hangs(facts, worker, task) for task in hanging)
+            for task in (each for each in worker.active if hangs(facts, each)):
+                hanging.setdefault((worker.app, task.name), []).append((worker, task))
+    yield from (tasks_hang(facts, each) for each in hanging.values())
 
 
 def _of_names(facts: Facts) -> Iterator[Finding]:
@@ -147,9 +153,8 @@ def _of_names(facts: Facts) -> Iterator[Finding]:
     yield from discarded(facts)
     yield from filter(None, [unrouted(facts)])
     yield from (doubled(facts, each) for each in facts.doubled)
-    for each in facts.failing:
-        if found := tasks_failing(each, facts.now):
-            yield found
+    yield from deviations(facts)
+    yield from filter(None, map(limit_too_low, facts.limits))
 
 
 def _of_queue(case: Case) -> Diagnosis:
@@ -210,7 +215,8 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
             state = f"It was never sent. {why_not_sent(failed)} The task was {failed.uuid}."
             return replace(queues, findings=about, state=state)
     return replace(
-        queues, state="No worker has received it: it waits in its queue, or was sent elsewhere."
+        without_effects(queues),
+        state="No worker has received it: it waits in its queue, or was sent elsewhere.",
     )
 
 
@@ -218,14 +224,15 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
     about = tuple(each for each in queues.findings if task.uuid in each.tasks)
     if task.holding is Holding.RESERVED:
         return replace(
-            queues, state=f"{worker.instance} has reserved it, and runs other tasks first."
+            without_effects(queues),
+            state=f"{worker.instance} has reserved it, and runs other tasks first.",
         )
     if task.holding is Holding.SCHEDULED:
         soon = duration(max(0.0, (task.eta or 0.0) - facts.now))
         state = f"{worker.instance} has reserved it, and its ETA is in {soon}."
         return replace(queues, findings=about, state=state)
     if hangs(facts, task) and not any(each.cause is Cause.SUBTASK_DEADLOCK for each in about):
-        about = (task_hangs(facts, worker, task),)
+        about = (tasks_hang(facts, [(worker, task)]),)
     own = tuple(each for each in about if each.cause not in {Cause.SLOTS_BUSY, Cause.TASKS_HELD})
     backends = tuple(map(backend_down, facts.backends))
     return replace(queues, findings=backends + own, state=f"{runs_text(facts, worker, task)}.")

@@ -18,6 +18,7 @@ class Cause(StrEnum):
 
     BROKER_AWAY = "broker-away"
     BROKER_FULL = "broker-full"
+    BROKER_DROPS = "broker-drops"
     RESULT_BACKEND_DOWN = "result-backend-down"
     BRANCH_FAILED = "branch-failed"
     DATABASE_LOST = "database-lost"
@@ -38,7 +39,11 @@ class Cause(StrEnum):
     SLOTS_UNUSED = "slots-unused"
     TASKS_HELD = "tasks-held"
     TASK_HANGS = "task-hangs"
+    WORKER_DIFFERS = "worker-differs"
+    TASK_SLOWER = "task-slower"
+    TASK_FLOODS = "task-floods"
     QUEUE_FULL = "queue-full"
+    LIMIT_TOO_LOW = "limit-too-low"
     SLOTS_BUSY = "slots-busy"
     UNMANAGED_WORKER = "unmanaged-worker"
     QUEUE_SHARED = "queue-shared"
@@ -48,6 +53,7 @@ class Cause(StrEnum):
     SENT_ELSEWHERE = "sent-elsewhere"
     WORKFLOW_BROKEN = "workflow-broken"
     TASKS_FAILING = "tasks-failing"
+    TASKS_STOPPED = "tasks-stopped"
     SCHEDULE_NOT_SENT = "schedule-not-sent"
     BEAT_DOUBLED = "beat-doubled"
     MEMORY_GROWING = "memory-growing"
@@ -58,13 +64,19 @@ class Cause(StrEnum):
     ALERT_UNDELIVERED = "alert-undelivered"
     SCHEDULE_LATE = "schedule-late"
     SCHEDULE_FAILING = "schedule-failing"
+    WAITS_LONGER = "waits-longer"
     QUEUE_DEEP = "queue-deep"
 
 
 _ORDER: Final = {cause: rank for rank, cause in enumerate(Cause)}
 
 #: These are effects of other causes, so they come last, even after uncertain causes.
-_EFFECTS: Final = frozenset({Cause.SCHEDULE_LATE, Cause.SCHEDULE_FAILING, Cause.QUEUE_DEEP})
+_EFFECTS: Final = frozenset(each for each in Cause if _ORDER[each] >= _ORDER[Cause.SCHEDULE_LATE])
+
+
+def stops_a_queue(cause: Cause) -> bool:
+    """Return whether a cause concerns more than single tasks."""
+    return _ORDER[cause] < _ORDER[Cause.QUEUE_SHARED]
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,9 +168,8 @@ class Diagnosis:
 
 def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:
     """Sort causes that stop a queue before those that affect single tasks, and effects last."""
-    rank = _ORDER[finding.cause]
-    is_of_tasks = rank >= _ORDER[Cause.QUEUE_SHARED]
-    return finding.cause in _EFFECTS, is_of_tasks, not finding.is_certain, rank
+    cause = finding.cause
+    return cause in _EFFECTS, not stops_a_queue(cause), not finding.is_certain, _ORDER[cause]
 
 
 def together(parts: Iterable[Diagnosis]) -> Diagnosis:

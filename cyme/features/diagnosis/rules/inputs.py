@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from cyme.features.diagnosis.rules.drops import Drops
+from cyme.features.diagnosis.rules.limits import LimitFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.broker import BrokerKind
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
@@ -33,6 +35,9 @@ class QueueFacts:
         length_max: The ``x-max-length`` that it is declared with.
         rejects: Whether it rejects new messages at that length, and does not drop the oldest.
         ttl_s: The ``x-message-ttl`` that it is declared with, in seconds.
+        workers_max: How many workers the scaler may run for it; None if it is not scaled.
+        group: The queues of its group with commas, if that has a scaling policy of its own.
+        release: The number of its app's release, while that is under way.
     """
 
     name: str
@@ -53,6 +58,9 @@ class QueueFacts:
     length_max: int | None = None
     rejects: bool = False
     ttl_s: float | None = None
+    workers_max: int | None = None
+    group: str = ""
+    release: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,6 +104,8 @@ class WorkerFacts:
     took_s: float | None = None
     done_lately: int = 0
     slots: int | None = None
+    can_terminate: bool = True  # whether its pool can end a single task
+    is_enabled: bool = True
     failures: int = 0
     failure: str = ""
     timeouts: int = 0
@@ -200,45 +210,36 @@ class UnreceivedTask:
     sent_s: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class Tally:
-    """How many tasks succeeded, and how many failed."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunsOnWorker:
+    """The latest run times of a name on a worker; ``app`` is empty if it is unmanaged."""
 
-    succeeded: int = 0
-    failed: int = 0
-
-    @property
-    def ended(self) -> int:
-        return self.succeeded + self.failed
-
-    @property
-    def rate(self) -> float:
-        return self.failed / self.ended if self.ended else 0.0
-
-    def __add__(self, other: Tally) -> Tally:
-        return Tally(self.succeeded + other.succeeded, self.failed + other.failed)
-
-    def __sub__(self, other: Tally) -> Tally:
-        return Tally(self.succeeded - other.succeeded, self.failed - other.failed)
+    worker: str
+    app: str = ""
+    queue: str = ""
+    runs_s: tuple[float, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FailingName:
-    """A name of tasks that failed lately; ``uuid`` and the fields after it are of the last one.
+class NameFacts:
+    """The tasks of one name; ``app`` and ``queue`` are those of the latest.
 
     Attributes:
-        earlier: Its tasks in the hours before ``outcomes`` begin, from the history.
-        app: Empty where the last one failed on a worker that Cyme does not manage.
+        received: How many of the tasks that workers took last from their queue have this name.
+        failed_on: The worker of the latest failure, which raised ``exception``.
+        beat_period_s: The longest time between two runs, if the application's own beat sends it.
     """
 
     name: str
     outcomes: NameOutcomes
-    earlier: Tally = Tally()
-    uuid: str = ""
-    exception: str = ""
-    instance: str = ""
     app: str = ""
     queue: str = ""
+    received: int = 0
+    failed_on: str = ""
+    exception: str = ""
+    runs: tuple[RunsOnWorker, ...] = ()
+    beat_period_s: float | None = None
+    is_limited: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -267,6 +268,7 @@ class Facts:
 
     Attributes:
         now: When this was gathered, seconds since 1970 UTC.
+        address: The options with which the broker's own tools reach it.
         kind: What the broker can do.
         failure: Why it does not answer, in words; empty if it does.
         instances: The instances that are asked about by their names.
@@ -278,6 +280,8 @@ class Facts:
         longest_s: How long the longest of them ran lately, in seconds, by name.
         parents: The ids of tasks that have sent a task which has not begun.
         awaiting: The ids of running tasks whose stacks show that they wait for a result.
+        receiving: The same for those that wait for the network.
+        missed_at: The last time that task events may have been missed.
         strays: Queues with messages where the workers do not look.
         known_tasks: The names of the tasks of the apps on this broker.
         is_watched: Whether the unmanaged workers are the ordinary ones, as under ``cyme watch``.
@@ -288,7 +292,9 @@ class Facts:
 
     now: float
     broker: str = ""
+    address: str = ""
     kind: BrokerKind
+    drops: Drops = field(default_factory=Drops)
     rabbitmq_version: tuple[int, ...] = ()
     failure: str = ""
     failure_s: float = 0.0
@@ -304,9 +310,12 @@ class Facts:
     longest_s: Mapping[str, float] = field(default_factory=dict)
     parents: frozenset[str] = frozenset()
     awaiting: frozenset[str] = frozenset()
+    receiving: frozenset[str] = frozenset()
     not_run: tuple[UnrunTask, ...] = ()
     unreceived: tuple[UnreceivedTask, ...] = ()
-    failing: tuple[FailingName, ...] = ()
+    names: tuple[NameFacts, ...] = ()
+    missed_at: float = 0.0
+    limits: tuple[LimitFacts, ...] = ()
     backends: tuple[BackendFault, ...] = ()
     strays: tuple[StrayQueue, ...] = ()
     known_tasks: frozenset[str] = frozenset()

@@ -1,14 +1,47 @@
-"""Explains the tasks that wait for a limit. That is no fault, unless no worker would run them."""
+"""Explains the tasks that wait for a limit.
+
+That is no fault, unless no worker would run them, or more and more of them wait.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from math import ceil
+from typing import Final
 
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Evidence, Finding, together
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.text.words import counted
+
+#: A limit is too low if the number of its waiting tasks has risen for this many seconds.
+RISING_S: Final = 45.0
+
+#: A rise has ended when that number is below this fraction of its peak.
+_FALLEN_PART: Final = 0.9
+
+#: A proposed rate is this many times the arrivals, so that the waiting tasks get their turn too.
+_HEADROOM: Final = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Rise:
+    """A number has risen from ``first`` at ``since`` to ``peak`` at ``at``."""
+
+    since: float = 0.0
+    first: int = 0
+    at: float = 0.0
+    peak: int = 0
+
+    def after(self, now: float, count: int) -> Rise:
+        if not self.peak or count < _FALLEN_PART * self.peak:
+            return Rise(now, count, now, count)
+        return replace(self, at=now, peak=count) if count > self.peak else self
+
+    @property
+    def per_minute(self) -> float:
+        return 60 * (self.peak - self.first) / (self.at - self.since)
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +50,8 @@ class LimitFacts:
 
     Attributes:
         refusal: Why the broker does not permit limits; empty if it does.
+        rise: Of the waiting tasks; only the event leader knows it, and ``done_lately``.
+        done_lately: How many of the tasks ended within the last minute.
     """
 
     app: str
@@ -24,6 +59,35 @@ class LimitFacts:
     usage: LimitUsage
     consumed: frozenset[str]
     refusal: str = ""
+    rise: Rise = field(default_factory=Rise)
+    done_lately: int = 0
+
+
+def limit_too_low(facts: LimitFacts) -> Finding | None:
+    """More tasks arrive than a limit lets start, and over a minute's work waits."""
+    limit, usage, rise = facts.limit, facts.usage, facts.rise
+    count = usage.waiting_count
+    if rise.at - rise.since < RISING_S or count <= max(facts.done_lately, 2 * usage.ready):
+        return None
+    needed = ceil(_HEADROOM * (rise.per_minute + facts.done_lately))
+    action, size = RemedyAction.LIMIT_RATE, needed
+    if limit.total is not None and usage.in_use >= limit.total:
+        action, size = RemedyAction.LIMIT_TOTAL, _HEADROOM * limit.total
+    elif limit.at_once is not None and (usage.in_use >= limit.at_once or limit.rate is None):
+        action, size = RemedyAction.LIMIT_AT_ONCE, _HEADROOM * limit.at_once
+    return Finding(
+        cause=Cause.LIMIT_TOO_LOW,
+        app=facts.app,
+        queue=max(usage.waiting, key=lambda queue: usage.waiting[queue]),
+        name=limit.task,
+        reason=f"The limit of {limit.task} ({limit}) lets fewer tasks start than arrive.",
+        evidence=(
+            Evidence(f"{count} wait, {rise.per_minute:.0f} more each minute"),
+            Evidence(f"{counted(facts.done_lately, 'task')} done in the last minute"),
+        ),
+        remedy=Remedy(action, app=facts.app, name=limit.task, size=size),
+        advice="Raise the limit only as far as the service behind it allows.",
+    )
 
 
 def with_limits(diagnosis: Diagnosis, limits: Sequence[LimitFacts]) -> Diagnosis:
@@ -40,7 +104,10 @@ def with_limits(diagnosis: Diagnosis, limits: Sequence[LimitFacts]) -> Diagnosis
     whole = together([diagnosis, Diagnosis(findings=tuple(findings))])
     if whole.stuck:  # a reply with findings does not show the state
         served = (each for each in waiting if each.consumed.issuperset(each.usage.waiting))
-        harmless = (f"{_waiting(each)}, which is no fault" for each in served)
+        low = {each.name for each in whole.findings if each.cause is Cause.LIMIT_TOO_LOW}
+        harmless = (
+            f"{_waiting(each)}, which is no fault" for each in served if each.limit.task not in low
+        )
         whole = replace(whole, ruled_out=(*harmless, *whole.ruled_out))
     before = diagnosis.state if whole.stuck or not whole.is_whole else diagnosis.summary
     return replace(whole, state=" ".join([before, *map(_state, waiting)]).strip())

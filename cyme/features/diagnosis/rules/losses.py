@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
+from cyme.features.diagnosis.rules.brokers import with_address
 from cyme.features.diagnosis.rules.case import Case, Verdict
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, UnreceivedTask
@@ -133,7 +134,7 @@ def other_consumer(case: Case) -> Verdict:
             Evidence(f"{consumers}, and Cyme has {counted(len(case.workers), 'worker')} there"),
             _never_received(tasks),
         ),
-        command="rabbitmqctl list_consumers -p VHOST",
+        command=with_address(case.facts, "rabbitmqctl list_consumers -p VHOST"),
         advice="Stop that program. Its unacknowledged messages then return to the queue.",
         tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
         is_certain=False,

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from cyme.features.diagnosis.rules.consuming import near
+from cyme.features.diagnosis.rules.deviations import in_short
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, UnrunTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
@@ -20,6 +21,9 @@ EXPIRED_PART: Final = 0.1
 
 #: Maximum number of task ids that a finding lists.
 TASKS_MAX: Final = 200
+
+#: Maximum number of workflows that one command continues. The finding then names the next ones.
+CONTINUED_MAX: Final = 10
 
 _REFUSED: Final = {
     "ContentDisallowed": (
@@ -139,20 +143,20 @@ def _broken(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
     task = tasks[0]
     if task.is_usual or task.is_revoked:
         return None
+    # The failed members of one chord have the same followers, and need one continue.
+    workflows = {each.followers: each.uuid for each in reversed(tasks) if not each.is_revoked}
+    uuids = tuple(workflows.values())[-CONTINUED_MAX:]
     return _about(
         Cause.WORKFLOW_BROKEN,
         worker,
         tasks,
-        why_not_sent(task),
+        f"{why_not_sent(task)} It raised {in_short(task.exception)}.",
         evidence=(
             Evidence(f"{task.uuid} raised {task.exception} on {worker.instance}", task.at_s),
             *([_count(tasks, "failed in this way")] if len(tasks) > 1 else []),
         ),
-        remedy=Remedy(RemedyAction.RETRY, app=worker.app, task=task.uuid),
-        advice=(
-            "Correct the cause first. A chain continues when the failed task succeeds; a failed "
-            "chord must be sent again. An error callback (link_error) can react to both."
-        ),
+        remedy=Remedy(RemedyAction.CONTINUE, app=worker.app, task=task.uuid, tasks=uuids),
+        advice="Correct the cause first.",
     )
 
 

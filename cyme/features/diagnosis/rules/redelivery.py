@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from cyme.features.diagnosis.rules.brokers import with_address
 from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
@@ -14,6 +15,10 @@ from cyme.text.words import counted, duration
 
 #: RabbitMQ's default ``consumer_timeout``, in seconds.
 CONSUMER_TIMEOUT_S: Final = 1800.0
+
+_RAISE_TIMEOUT: Final = (
+    "rabbitmqctl eval 'application:set_env(rabbit, consumer_timeout, 86400000).'"
+)
 
 #: From this version of RabbitMQ on, that timeout applies to quorum queues alone.
 _QUORUM_TIMEOUT_ONLY: Final = (4, 3)
@@ -61,7 +66,7 @@ def consumer_timeout(case: Case) -> Verdict:
             ),
             *(Evidence(_unacknowledged(case, task)) for task in tasks[:1]),
         ),
-        command="rabbitmqctl eval 'application:set_env(rabbit, consumer_timeout, 86400000).'",
+        command=with_address(case.facts, _RAISE_TIMEOUT),
         advice=(
             "Also set consumer_timeout = 86400000 in rabbitmq.conf, or acknowledge long tasks "
             "early (task_acks_late=False)."
@@ -90,8 +95,9 @@ def visibility_timeout(case: Case) -> Verdict:
         for task in worker.tasks:
             if task.is_acknowledged or not case.came_by(task):
                 continue
-            deliveries = max(often.get(task.uuid, 1), copies[task.uuid])
-            if _held_s(case, task) > limit_s or copies[task.uuid] > 1:
+            # A task that retries itself has two copies for a moment. Its events count only one.
+            deliveries = often.get(task.uuid, 1) if worker.is_heard else copies[task.uuid]
+            if _held_s(case, task) > limit_s or min(deliveries, copies[task.uuid]) > 1:
                 return _redelivered(case, worker, task, deliveries)
     return f"no task exceeds the visibility_timeout of {case.facts.kind.name}"
 

@@ -16,16 +16,24 @@ class RemedyAction(StrEnum):
     RESTART_NOW = "restart-now"
     RESTART_APP = "restart-app"
     SCALE = "scale"
+    SCALE_MAX = "scale-max"
+    LIMIT_AT_ONCE = "limit-at-once"
+    LIMIT_TOTAL = "limit-total"
+    LIMIT_RATE = "limit-rate"
+    TAKE_OVER = "take-over"
     RESUME = "resume"
     CONSUME = "consume"
     DECLARE_AND_CONSUME = "declare-and-consume"
     CANCEL = "cancel"
+    TERMINATE = "terminate"
     RETRY = "retry"
+    CONTINUE = "continue"
     STACK = "stack"
     LOGS = "logs"
     TEST_ALERTS = "test-alerts"
     FAILED_TASKS = "failed-tasks"
     DESCRIBE_INSTANCE = "describe-instance"
+    DESCRIBE_TASK = "describe-task"
     DESCRIBE_APP = "describe-app"
     DESCRIBE_BRANCH = "describe-branch"
     DESCRIBE_QUEUE = "describe-queue"
@@ -38,18 +46,26 @@ _COMMANDS: Final = {
     RemedyAction.RESTART_NOW: "cyme restart {instances} --stop-timeout 0",
     RemedyAction.RESTART_APP: "cyme restart -a {app} --all",
     RemedyAction.SCALE: "cyme scale {app} {size} --like {instances}",
+    RemedyAction.SCALE_MAX: "cyme scale {app} --max {size}{group}",
+    RemedyAction.LIMIT_AT_ONCE: "cyme limit {name} -a {app} --at-once {size}",
+    RemedyAction.LIMIT_TOTAL: "cyme limit {name} -a {app} --total {size}",
+    RemedyAction.LIMIT_RATE: "cyme limit {name} -a {app} --rate {size}/m",
+    RemedyAction.TAKE_OVER: "cyme take-over {app}",
     RemedyAction.RESUME: "cyme resume {queue} -a {app}",
     RemedyAction.CONSUME: "cyme create consumer {instances} {queue}",
     RemedyAction.DECLARE_AND_CONSUME: (
         "cyme create queue {queue} -a {app} && cyme create consumer {instances} {queue}"
     ),
     RemedyAction.CANCEL: "cyme cancel {task}",
+    RemedyAction.TERMINATE: "cyme cancel {tasks} --terminate",
     RemedyAction.RETRY: "cyme retry {task}",
+    RemedyAction.CONTINUE: "cyme continue {continues}",
     RemedyAction.STACK: "cyme stack {task_or_instance}",
     RemedyAction.TEST_ALERTS: "cyme alert-target test",
     RemedyAction.LOGS: "cyme logs {instances}",
     RemedyAction.FAILED_TASKS: "cyme get tasks --state FAILURE --name {name}",
     RemedyAction.DESCRIBE_INSTANCE: "cyme describe instance {instances}",
+    RemedyAction.DESCRIBE_TASK: "cyme describe task {task}",
     RemedyAction.DESCRIBE_APP: "cyme describe app {app}",
     RemedyAction.DESCRIBE_BRANCH: "cyme describe branch {branch}",
     RemedyAction.DESCRIBE_QUEUE: "cyme describe queue {queue} -a {app}",
@@ -63,9 +79,10 @@ class Remedy:
 
     Attributes:
         action: An ``RemedyAction``; a text, so that an action of a later release can be read.
-        task: The id of a task.
+        queue: A queue, or those of a scaled group with commas.
+        task: The id of a task; ``tasks`` has the ids if it takes several.
         name: The name of a task or of a schedule.
-        size: The number of instances that the app is scaled to.
+        size: The number of instances that the app is scaled to, or the value of a limit.
     """
 
     action: str
@@ -76,6 +93,7 @@ class Remedy:
     branch: str = ""
     name: str = ""
     size: int | None = None
+    tasks: tuple[str, ...] = ()
 
     @property
     def command(self) -> str:
@@ -86,6 +104,9 @@ class Remedy:
             instances=instances,
             queue=quote(self.queue),
             task=quote(self.task),
+            tasks=" ".join(map(quote, self.tasks)),
+            continues=" && cyme continue ".join(map(quote, self.tasks)),
+            group=f" --queues {quote(self.queue)}" if self.queue else "",
             task_or_instance=quote(self.task) if self.task else instances,
             branch=quote(self.branch),
             name=quote(self.name),

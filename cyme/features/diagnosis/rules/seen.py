@@ -6,11 +6,12 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from cyme.features.diagnosis.rules.deviations import fails_now_and_then
 from cyme.features.diagnosis.rules.inputs import TroubledTask, UnreceivedTask, UnrunTask
 from cyme.models.inspection import DeliveredTask
 from cyme.models.stacks import Thread
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.outcomes import STEP_S, Outcomes
+from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 
 #: The exception of a task that its worker does not know: ``NotRegistered('shop.mail')``.
@@ -18,6 +19,7 @@ _NOT_REGISTERED: Final = "NotRegistered("
 
 #: The file of Celery in which a task waits for a result.
 _RESULTS: Final = "celery/result.py"
+_NETWORK: Final = ("socket.py", "ssl.py")
 
 #: RabbitMQ closed the channel, because a delivery was not acknowledged in time.
 _TIMEOUT: Final = re.compile(r"delivery acknowledgement on channel \d+ timed out")
@@ -127,18 +129,25 @@ def parents(tasks: Iterable[SeenTask]) -> frozenset[str]:
 
 def awaits_result(threads: Iterable[Thread]) -> bool:
     """Return whether the stacks of a process show that all its tasks wait for results."""
+    return _all_in(threads, (_RESULTS,))
+
+
+def awaits_network(threads: Iterable[Thread]) -> bool:
+    return _all_in(threads, _NETWORK)
+
+
+def _all_in(threads: Iterable[Thread], files: tuple[str, ...]) -> bool:
     running = [each for each in threads if each.runs_a_task]
     return bool(running) and all(
-        any(frame.file.endswith(_RESULTS) for frame in each.frames) for each in running
+        any(frame.file.endswith(files) for frame in each.frames) for each in running
     )
 
 
 def unrun(outcomes: Outcomes, now: float) -> list[UnrunTask]:
     """Return the tasks that were not run or whose followers were not, the newest first."""
     found = []
-    for task in reversed(outcomes.not_run.values()):
+    for task, succeeded in reversed(outcomes.not_run.values()):
         stats = outcomes.by_name.get(task.name)
-        since = (step for step in stats.steps if step.at > task.at - STEP_S) if stats else ()
         is_unknown = task.exception.startswith(_NOT_REGISTERED)
         found.append(
             UnrunTask(
@@ -150,7 +159,8 @@ def unrun(outcomes: Outcomes, now: float) -> list[UnrunTask]:
                 at_s=max(0.0, now - task.at),
                 followers=task.followers,
                 is_revoked=task.kind is TaskEventKind.REVOKED,
-                succeeded_since=sum(step.succeeded for step in since),
+                succeeded_since=max(0, stats.succeeded - succeeded) if stats else 0,
+                is_usual=stats is not None and fails_now_and_then(stats),
             )
         )
     return found

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import ceil
+from math import ceil, inf
 from shlex import quote
+from statistics import mode
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
@@ -16,7 +17,7 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
-from cyme.text.words import counted, does, duration, listed
+from cyme.text.words import counted, does, duration, fine_duration, listed
 
 #: A task may hang if it has run ``LONGER`` times its usual time, ``LONGER_THAN_ALL`` times the
 #: longest recent run of its name, and at least ``LONG_S`` seconds.
@@ -24,8 +25,15 @@ LONGER: Final = 5.0
 LONGER_THAN_ALL: Final = 2.0
 LONG_S: Final = 60.0
 
-#: Maximum number of tasks that a finding lists.
+#: A slot counts as idle if it loses this many seconds between two tasks.
+BETWEEN_S: Final = 0.5
+
+#: A batch is a finding after this many seconds if no task of its name has ever ended.
+UNKNOWN_S: Final = 300.0
+
+#: Maximum numbers of tasks that a finding lists, and that its command ends.
 _SHOWN_MAX: Final = 5
+_ENDED_MAX: Final = 20
 
 _Running = Sequence[tuple[WorkerFacts, HeldTask]]
 
@@ -69,30 +77,33 @@ def _frozen(case: Case, worker: WorkerFacts) -> Finding | None:
     )
 
 
-def _all_busy(case: Case) -> Finding | None:
+def _all_busy(case: Case) -> Verdict:
     facts = case.facts
     running = [(worker, task) for worker in case.consuming for task in worker.active]
     running.sort(key=lambda each: -facts.age(each[1].began_at))
     is_full = all(each.is_busy for each in case.consuming)
     same_s = facts.age(running[-1][1].began_at) if is_full else 0.0
-    is_held_up = same_s >= BUSY_S and _is_held_up(case, running, same_s)
+    is_long = same_s >= BUSY_S and same_s * (1 + ceil(case.waiting / len(running))) >= MINUTE_S
+    is_held_up = is_long and _is_held_up(case, [task for _, task in running], same_s)
     uuids = {task.uuid for _, task in running}
     is_seen_waiting = same_s >= BUSY_S and not uuids.isdisjoint(facts.awaiting)
-    if is_seen_waiting or (is_held_up and uuids <= facts.parents):
+    if is_seen_waiting or (is_long and uuids <= facts.parents):
         return _deadlock(case, running, is_certain=is_seen_waiting and bool(uuids & facts.parents))
+    task_names = list(dict.fromkeys(task.name for _, task in running))
+    slots = _which(sum(each.slots_max or 1 for each in case.consuming))
+    reason = f"{slots} busy with {listed(task_names) or 'short tasks'}"
     if not (is_held_up or case.is_overloaded):
-        return None
-    task_names = listed(list(dict.fromkeys(task.name for _, task in running))) or "short tasks"
-    reason = f"{_which(sum(each.slots_max or 1 for each in case.consuming))} busy with {task_names}"
-    if is_held_up:
-        reason += f" for {duration(same_s)}"
+        return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
+    if not running and (idle := _idle_between_tasks(case)):
+        return idle
+    odd = next((task for _, task in running if is_held_up and _is_odd(facts, task)), None)
+    if odd is None and case.may_grow:
+        return f"the scaler adds workers for {case.queue.name}"
+    reason += f" for {duration(same_s)}" if is_held_up else ""
     reason += f", and {case.waiting} more {'waits' if case.waiting == 1 else 'wait'}."
     if case.queue.is_growing and not is_held_up:
         reason += " Tasks arrive faster than they finish."
-    hanging = next((task for _, task in running if hangs(facts, task)), None)
-    advice = (
-        "" if hanging is None else "The task runs much longer than usual: check where it hangs."
-    )
+    advice = "" if odd is None else f"{odd.name} may hang: check where it waits."
     if is_held_up and (oldest := running[0][1]).name not in facts.usual_s and not advice:
         advice = (
             f"No run of {oldest.name} is known to have ended. If it hangs, "
@@ -100,10 +111,11 @@ def _all_busy(case: Case) -> Finding | None:
         )
     return Finding(
         cause=Cause.SLOTS_BUSY,
+        name=mode(task.name for _, task in running) if running else "",
         reason=reason,
         evidence=_evidence(case, running),
-        remedy=Remedy(RemedyAction.STACK, task=hanging.uuid)
-        if hanging
+        remedy=Remedy(RemedyAction.STACK, task=odd.uuid)
+        if odd
         else case.one_more(case.consuming[0]),
         advice=advice,
         instances=names(case.consuming),
@@ -111,20 +123,40 @@ def _all_busy(case: Case) -> Finding | None:
     )
 
 
-def _is_held_up(case: Case, running: _Running, same_s: float) -> bool:
-    """Return whether the running tasks keep the others waiting for a minute or more.
+def _idle_between_tasks(case: Case) -> Finding | None:
+    """Return the finding that a pool spends most of its time between tasks."""
+    worker, usual_s = case.consuming[0], case.facts.usual_s
+    run_s = max((usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
+    slots = sum(each.slots_max or 1 for each in case.consuming)
+    if case.per_minute * (LONGER * run_s + BETWEEN_S) < slots * MINUTE_S:
+        seen = f"its tasks take {fine_duration(run_s)}, and {case.queue.done_lately} ended lately"
+        return _pool_stalled(case, worker, seen, "its pool is idle between them")
+    return None
 
-    A queue still drains if its tasks take their usual time and that is less than a minute.
+
+def _is_held_up(case: Case, running: Sequence[HeldTask], same_s: float) -> bool:
+    """Return whether long tasks are a fault, and not a batch that takes its time.
+
+    They are if they delay other tasks, or if one of them may hang.
     """
-    facts = case.facts
-    is_ordinary = any(
-        task.name in facts.usual_s
-        and facts.usual_s[task.name] < MINUTE_S
+    facts, queue = case.facts, case.queue
+    is_short = any(
+        facts.usual_s.get(task.name, MINUTE_S) < MINUTE_S
         and facts.age(task.began_at) <= LONGER_THAN_ALL * facts.longest(task.name)
-        for _, task in running
+        for task in running
     )
-    rounds = ceil(case.waiting / len(running))
-    return not is_ordinary and same_s * (1 + rounds) >= MINUTE_S
+    # The rate covers a minute, so until then it includes the batch itself.
+    arrives = queue.is_growing or (same_s > MINUTE_S + BUSY_S and bool(queue.in_rate))
+    delays = arrives or case.others_wait(*(task.name for task in running))
+    is_unknown = same_s >= UNKNOWN_S and any(task.name not in facts.usual_s for task in running)
+    return not is_short and (delays or is_unknown or any(_is_odd(facts, each) for each in running))
+
+
+def _is_odd(facts: Facts, task: HeldTask) -> bool:
+    """Return whether a task runs far longer than usual, or waits long for the network."""
+    if task.name not in facts.usual_s:
+        return task.uuid in facts.receiving and facts.age(task.began_at) >= LONG_S
+    return hangs(facts, task, least_s=BUSY_S)
 
 
 def _which(slots: int) -> str:
@@ -162,18 +194,14 @@ def pool_stalled(case: Case) -> Verdict:
         is_idle = not worker.active and all(each.began_at is None for each in worker.seen)
         has_waited = min(worker.took_s or 0.0, worker.state_s) >= SETTLED_S
         if worker.answer and worker.reserved and is_idle and has_waited and not worker.done_lately:
-            return _pool_stalled(case, worker)
+            seen = f"it runs no task, and received its last one {duration(worker.took_s or 0)} ago"
+            return _pool_stalled(case, worker, seen, "its pool does not accept them")
     return None
 
 
-def _pool_stalled(case: Case, worker: WorkerFacts) -> Finding:
-    seen = [
-        (
-            f"{worker.instance} runs no task, and received its last one "
-            f"{duration(worker.took_s or 0)} ago"
-        )
-    ]
-    why, action, advice = "its pool does not accept them", RemedyAction.RESTART, ""
+def _pool_stalled(case: Case, worker: WorkerFacts, evidence: str, why: str) -> Finding:
+    seen, action = [evidence], RemedyAction.RESTART
+    advice = "If its processes start slowly, raise worker_max_tasks_per_child or remove it."
     if worker.late_starts:
         seen.append(f"it logged 'Timed out waiting for UP message' {worker.late_starts} times")
         why, action = "its pool processes are killed before they have started", RemedyAction.LOGS
@@ -275,27 +303,31 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
     )
 
 
-def hangs(facts: Facts, task: HeldTask) -> bool:
+def hangs(facts: Facts, task: HeldTask, *, least_s: float = LONG_S) -> bool:
     """Return whether a task runs much longer than others of its name."""
     usual_s = facts.usual_s.get(task.name)
     return usual_s is not None and facts.age(task.began_at) > max(
-        LONG_S, LONGER * usual_s, LONGER_THAN_ALL * facts.longest(task.name)
+        least_s, LONGER * usual_s, LONGER_THAN_ALL * facts.longest(task.name)
     )
 
 
-def task_hangs(facts: Facts, worker: WorkerFacts, task: HeldTask) -> Finding:
+def tasks_hang(facts: Facts, running: _Running) -> Finding:
+    """Return one finding for hanging tasks of one name."""
+    (worker, task), uuids = running[0], tuple(each.uuid for _, each in running[:_ENDED_MAX])
+    instances = tuple(dict.fromkeys(each.instance for each, _ in running))
+    remedy = Remedy(RemedyAction.TERMINATE, app=worker.app, tasks=uuids)
+    if not all(each.can_terminate for each, _ in running):
+        remedy = Remedy(RemedyAction.RESTART_NOW, app=worker.app, instances=instances)
     return Finding(
         cause=Cause.TASK_HANGS,
         queue=queue_of(task, worker.queues),
         app=worker.app,
         name=task.name,
-        reason=f"{task.name} runs much longer than usual on {worker.instance}.",
-        evidence=(Evidence(f"{runs_text(facts, worker, task)} ({task.uuid})"),),
-        remedy=worker.remedy(RemedyAction.STACK, task.uuid),
-        advice=(
-            f"The stack shows where it hangs. 'cyme cancel {task.uuid} --terminate' ends it; "
-            "task_time_limit ends such tasks automatically."
-        ),
-        instances=(worker.instance,),
-        tasks=(task.uuid,),
+        reason=f"{task.name} runs much longer than usual on {listed(instances)}.",
+        evidence=tuple(Evidence(runs_text(facts, *each)) for each in running[:_SHOWN_MAX]),
+        remedy=remedy,
+        advice=f"First, 'cyme stack {quote(task.uuid)}' shows where it hangs. task_time_limit ends "
+        "such tasks automatically.",
+        instances=instances,
+        tasks=uuids,
     )

@@ -1,0 +1,279 @@
+"""Rules: what is unusual about the tasks of a name?
+
+Laws:
+
+* a name is compared with its own baselines (``cyme.monitoring.baselines``), and a worker with the
+  others of its queue. No rule has a fixed rate or run time;
+* a batch is unusual too, so a deviation is no finding while its queue drains;
+* a name that only fails is a finding, however long that has lasted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from statistics import median
+from typing import Any, Final
+
+from cyme.features.diagnosis.rules.case import Case
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, RunsOnWorker
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.monitoring.baselines import DAY_S, FACTOR, SAMPLES_MIN, Baseline, Tally
+from cyme.monitoring.outcomes import FAILED, NameOutcomes
+from cyme.text.words import counted, duration, fine_duration, listed
+
+#: Failures stay a finding for this many seconds after the last one.
+FAILING_S: Final = 600.0
+
+#: So many failures are a finding if no task has succeeded lately, unless the usual rate gives
+#: them the probability ``CHANCE_MIN``.
+ONLY_FAILURES_MIN: Final = 3
+CHANCE_MIN: Final = 1e-5
+
+#: Retries are a finding when no task has succeeded for this many seconds.
+RETRYING_S: Final = 30.0
+
+#: Without a backlog, longer runs or waits count after this many seconds, and from one second more.
+#: The rates of a queue need over a minute to show that it drains.
+LASTS_S: Final = 75.0
+LONGER_S: Final = 1.0
+
+#: A worker is slow if its tasks take this many times as long as on the others.
+SLOW_FACTOR: Final = 5.0
+
+#: A name floods a queue from this fraction of its tasks. A burst does so if the queue needs this
+#: many minutes to drain.
+FLOOD_PART: Final = 0.75
+FLOOD_MINUTES: Final = 10.0
+
+#: A periodic task is missing after two periods and this many seconds.
+BEAT_MARGIN_S: Final = 30.0
+
+#: Another name is missing only if it has come around the clock for a day, with no longer gap than
+#: ``GAP_MAX_S``. Otherwise, the end of a batch or of a working day would be a finding.
+GAP_MAX_S: Final = 3600.0
+SILENT_MIN_S: Final = 600.0
+
+_EXCEPTION_CHARS_MAX: Final = 100
+
+
+def deviations(facts: Facts) -> Iterator[Finding]:
+    cases = {each.name: Case.of(facts, each) for each in facts.queues}
+    for name in facts.names:
+        case = cases.get(name.queue)
+        for rule in (_failing, _worker_differs, _slower, _floods, _waits_longer, _stopped):
+            if found := rule(facts, name, case):
+                yield found
+
+
+def fails_now_and_then(stats: NameOutcomes) -> bool:
+    """Return whether both failures and successes are usual for a name."""
+    usual = stats.failing.usual
+    return ONLY_FAILURES_MIN <= usual.outliers < usual.count
+
+
+def _about(name: NameFacts, cause: Cause, reason: str, *seen: str, **more: Any) -> Finding:
+    found = Finding(cause=cause, app=name.app, queue=name.queue, name=name.name, reason=reason)
+    return replace(replace(found, evidence=tuple(map(Evidence, seen))), **more)
+
+
+# --- failures ------------------------------------------------------------------------------------
+
+
+def _failing(facts: Facts, name: NameFacts, _case: Case | None) -> Finding | None:
+    stats, usual = name.outcomes, name.outcomes.failing.usual
+    if stats.last is None or facts.age(stats.failed_at) >= FAILING_S:
+        return None
+    recent, idle_s = stats.failing.recent, facts.age(stats.succeeded_at)
+    by_chance = usual.outliers < usual.count and usual.rate**stats.failures >= CHANCE_MIN
+    remedy = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name)
+    seen = f"{recent.rate:.0%} of the latest tasks have failed, and usually {usual.rate:.0%} do"
+    advice = "Once the cause is corrected, 'cyme retry' runs the failed tasks again."
+    if stats.failures >= ONLY_FAILURES_MIN and idle_s >= FAILING_S and not by_chance:
+        how, seen = "fails every time", f"the last {stats.failures} tasks have failed"
+    elif stats.failing.deviates:
+        how = "fails more often than usual"
+    elif stats.retries >= SAMPLES_MIN and idle_s >= RETRYING_S:
+        how = "is retried repeatedly and never succeeds"
+        seen = f"{stats.retries} retries since the last success"
+        remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=stats.last.uuid)
+        advice = "Until the cause is corrected, retry_backoff and max_retries limit the load."
+    else:
+        return None
+    last = f"the last one, {stats.last.uuid} on {name.failed_on}, raised {name.exception}"
+    return _about(
+        name,
+        Cause.TASKS_FAILING,
+        f"{name.name} {how}: {in_short(name.exception)}.",
+        evidence=(Evidence(seen), Evidence(last, facts.age(stats.failed_at))),
+        remedy=remedy,
+        advice=advice,
+        instances=(name.failed_on,) if name.app else (),
+        tasks=(stats.last.uuid,),
+    )
+
+
+def in_short(exception: str) -> str:
+    return " ".join(exception.split())[:_EXCEPTION_CHARS_MAX] or "an unknown error"
+
+
+# --- workers -------------------------------------------------------------------------------------
+
+
+def _worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Finding | None:
+    """One worker fails or is slow with tasks that the other workers of the queue run well."""
+    for own in name.runs:
+        # The latest runs decide, so that the finding ends soon after the fault.
+        latest = own.runs_s[-SAMPLES_MIN:]
+        others = [each for each in name.runs if each is not own and each.queue == own.queue]
+        theirs = [run_s for each in others for run_s in each.runs_s]
+        if len(latest) < SAMPLES_MIN or len(theirs) < SAMPLES_MIN:
+            continue
+        failures, usual = _failures(own.runs_s), _failures(theirs)
+        if FAILED in latest and failures.exceeds(usual) and usual.rate < failures.rate / FACTOR:
+            why = in_short(name.exception) if name.failed_on == own.worker else "see its log"
+            reason = f"{name.name} fails on {own.worker}, and not on the other workers: {why}."
+            seen = f"{failures.rate:.0%} fail there, and {usual.rate:.0%}"
+            return _differs(name, own, others, reason, seen)
+        usual_s = median(theirs)
+        # A batch with larger inputs reaches the others too.
+        lately_s = max(run_s for each in others for run_s in each.runs_s[-SAMPLES_MIN:])
+        if usual_s >= 0 and min(latest) > max(SLOW_FACTOR * usual_s + LONGER_S, lately_s):
+            reason = f"{name.name} is much slower on {own.worker} than on the other workers."
+            seen = f"it takes {fine_duration(median(latest))} there, and {fine_duration(usual_s)}"
+            return _differs(name, own, others, reason, seen)
+    return None
+
+
+def _failures(runs_s: Sequence[float]) -> Tally:
+    return Tally(len(runs_s), runs_s.count(FAILED))
+
+
+def _differs(
+    name: NameFacts, own: RunsOnWorker, others: Sequence[RunsOnWorker], reason: str, seen: str
+) -> Finding:
+    instances = (own.worker,) if own.app else ()
+    return _about(
+        name,
+        Cause.WORKER_DIFFERS,
+        reason,
+        f"{seen} on {listed([each.worker for each in others])}",
+        queue=own.queue,
+        remedy=Remedy(RemedyAction.RESTART, app=own.app, instances=instances) if own.app else None,
+        advice="If a restart does not help, compare its machine and its settings with theirs.",
+        instances=instances,
+    )
+
+
+# --- run times and waiting times -----------------------------------------------------------------
+
+
+def _is_longer(facts: Facts, times: Baseline) -> bool:
+    """Return whether some times are several times the usual ones, and that is still so."""
+    now_s = times.recent.typical
+    is_current = facts.age(times.outlier_at) < LASTS_S + FACTOR * now_s
+    return times.deviates and is_current and now_s > FACTOR * times.usual.typical
+
+
+def _lasts(times: Baseline, case: Case | None) -> bool:
+    is_felt = times.recent.typical >= times.usual.typical + LONGER_S
+    return is_felt and times.outlier_at - times.since >= LASTS_S and not (case and case.drains)
+
+
+def _compared(times: Baseline) -> str:
+    return f"{fine_duration(times.recent.typical)}, usually {fine_duration(times.usual.typical)}"
+
+
+def _slower(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+    times = name.outcomes.run_s
+    grows = case is not None and (case.is_overloaded or case.queue.is_growing)
+    if not (_is_longer(facts, times) and (grows or _lasts(times, case))):
+        return None
+    # Not the stack of one task, which would have ended before somebody reads this.
+    running = (each for each in facts.workers for task in each.active if task.name == name.name)
+    return _about(
+        name,
+        Cause.TASK_SLOWER,
+        f"{name.name} has become slower: it takes {_compared(times)}.",
+        f"that began {duration(facts.age(times.since))} ago",
+        remedy=next((each.remedy(RemedyAction.STACK) for each in running), None),
+        advice="Look at what it waits for, such as a database or an API, and at the latest "
+        "release. More workers would add to that load.",
+    )
+
+
+def _waits_longer(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+    times = name.outcomes.wait_s
+    if case is None or not (_is_longer(facts, times) and _lasts(times, case) and case.waiting):
+        return None
+    return _about(
+        name,
+        Cause.WAITS_LONGER,
+        f"{name.name} waits longer than it used to: {_compared(times)}.",
+        evidence=case.evidence(f"that began {duration(facts.age(times.since))} ago"),
+        remedy=case.one_more(case.consuming[0]) if case.consuming else None,
+        advice="Tasks of a higher priority, or of another queue of its workers, may come first.",
+    )
+
+
+# --- arrivals ------------------------------------------------------------------------------------
+
+
+def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+    """Unusually many tasks of one name fill a queue, and those of other names wait behind them."""
+    if case is None or not case.waiting or not case.consuming:
+        return None
+    others = [each for each in facts.names if each.queue == name.queue and each is not name]
+    total = name.received + sum(each.received for each in others)
+    stats = name.outcomes
+    usual = [each for each in others if each.outcomes.arrivals >= SAMPLES_MIN]
+    if not usual or name.received < max(SAMPLES_MIN, FLOOD_PART * total):
+        return None
+    is_new = facts.age(stats.first_at) <= (case.queue.oldest_s or 0.0) + LASTS_S
+    is_long = case.waiting > FLOOD_MINUTES * case.per_minute and case.others_wait(name.name)
+    if not ((is_new or stats.pace.deviates) and (case.is_overloaded or is_long)):
+        return None
+    slots = sum(each.slots_max or 1 for each in case.consuming)
+    limit = Remedy(RemedyAction.LIMIT_AT_ONCE, name.app, name=name.name, size=max(1, slots // 2))
+    return _about(
+        name,
+        Cause.TASK_FLOODS,
+        f"{name.name} floods {name.queue}, and other tasks wait behind it.",
+        evidence=case.evidence(
+            f"it is {name.received} of the last {counted(total, 'task')}",
+            f"the queue also has {listed([each.name for each in usual])}",
+        ),
+        remedy=limit if name.app and facts.kind.has_limits else None,
+        advice="A limit lets the other tasks pass. If the tasks are a mistake, stop their sender, "
+        "and remove them with 'cyme cancel --name'.",
+    )
+
+
+def _stopped(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+    """Tasks that should keep coming have stopped, and do not wait anywhere."""
+    stats, period_s = name.outcomes, name.beat_period_s
+    silent_s = facts.age(max(stats.arrived_at, facts.missed_at))
+    if case is None or case.waiting or name.is_limited or stats.arrivals < SAMPLES_MIN // 2:
+        return None
+    stopped = f"No {name.name} has arrived for {duration(facts.age(stats.arrived_at))}"
+    if period_s is not None and silent_s > 2 * period_s + BEAT_MARGIN_S:
+        return _about(
+            name,
+            Cause.TASKS_STOPPED,
+            f"{stopped}: the application's beat has stopped or hangs.",
+            f"its beat_schedule sends the task at least every {duration(period_s)}",
+            remedy=Remedy(RemedyAction.TAKE_OVER, app=name.app),
+            advice="Stop that beat first, and Cyme sends its entries. Or restart the beat.",
+        )
+    is_constant = stats.arrived_at - stats.first_at >= DAY_S and stats.longest_gap_s <= GAP_MAX_S
+    is_silent = max(SILENT_MIN_S, FACTOR * stats.longest_gap_s) < silent_s < DAY_S
+    if not (is_constant and is_silent and name.name in facts.known_tasks):
+        return None
+    return _about(
+        name,
+        Cause.TASKS_STOPPED,
+        f"{stopped}, although it usually comes around the clock.",
+        f"the longest gap before was {duration(stats.longest_gap_s)}",
+        advice="Check the program that sends it, and that program's connection to the broker.",
+    )

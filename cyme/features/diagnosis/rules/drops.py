@@ -1,0 +1,70 @@
+"""Rule: has Redis dropped waiting tasks? It shows that only by comparison with an earlier look."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from math import inf
+from typing import Final
+
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.models.inspection import RedisInfo
+from cyme.text.words import counted
+
+#: A drop stays a finding for this many seconds.
+LATELY_S: Final = 600.0
+
+#: At the first look, a Redis this full has probably just evicted its last key.
+FULL_PART: Final = 0.9
+
+#: Fewer waiting tasks than this were probably done before a restart.
+LOST_MIN: Final = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Drops:
+    """The looks at one Redis so far. The latest was ``at``, when ``depth`` messages waited.
+
+    Attributes:
+        lost: How many waited at the last look before a restart without data, at ``restarted_at``.
+    """
+
+    info: RedisInfo = RedisInfo()
+    at: float = -inf
+    depth: int = 0
+    evicted_at: float = -inf
+    lost: int = 0
+    restarted_at: float = -inf
+
+    def after(self, info: RedisInfo, depth: int, now: float) -> Drops:
+        drops = replace(self, info=info, at=now, depth=depth)
+        is_known = self.at > -inf or info.used_part >= FULL_PART
+        if is_known and info.evicted > self.info.evicted:
+            drops = replace(drops, evicted_at=now)
+        started_at = now - (inf if info.empty_start_s is None else info.empty_start_s)
+        if started_at > self.at + 1 and self.depth >= LOST_MIN:  # the uptime is in whole seconds
+            drops = replace(drops, lost=self.depth, restarted_at=started_at)
+        return drops
+
+    def finding(self, broker: str, tool: str) -> Finding | None:
+        """Return the finding, if any; ``tool`` is ``redis-cli`` with the broker's address."""
+        evicted_s, restarted_s = self.at - self.evicted_at, self.at - self.restarted_at
+        policy = self.info.policy
+        if evicted_s < LATELY_S and policy.startswith("allkeys"):
+            return Finding(
+                cause=Cause.BROKER_DROPS,
+                broker=broker,
+                reason=f"Redis is full and evicts keys ({policy}), so waiting tasks may be lost.",
+                evidence=(Evidence(f"it evicted {counted(self.info.evicted, 'key')}", evicted_s),),
+                command=f"{tool} config set maxmemory-policy volatile-lru",
+                advice="Set that in redis.conf too. Better, give the cache a Redis of its own.",
+            )
+        if restarted_s < LATELY_S and self.info.empty_start_s is not None:
+            return Finding(
+                cause=Cause.BROKER_DROPS,
+                broker=broker,
+                reason="Redis has restarted without its data, so the waiting tasks are lost.",
+                evidence=(Evidence(f"{self.lost} waited shortly before", restarted_s),),
+                command=f"{tool} config set appendonly yes",
+                advice="Set that in redis.conf too, and send the tasks again.",
+            )
+        return None

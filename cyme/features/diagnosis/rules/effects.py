@@ -1,0 +1,51 @@
+"""Makes one finding of a cause and its effects."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from cyme.features.diagnosis.rules.findings import (
+    Cause,
+    Diagnosis,
+    Evidence,
+    Finding,
+    stops_a_queue,
+)
+
+_SLOWING: Final = {Cause.TASK_HANGS, Cause.WORKER_DIFFERS, Cause.TASK_SLOWER, Cause.TASK_FLOODS}
+
+#: Causes, the effects that they explain, and what a cause and its effect have in common.
+_EXPLAINS: Final = (
+    ({Cause.RESULT_BACKEND_DOWN}, {Cause.TASKS_FAILING, Cause.SLOTS_BUSY, *_SLOWING}, "app"),
+    ({Cause.WORKER_DIFFERS, Cause.TASK_ENDS_WORKERS}, {Cause.TASKS_FAILING}, "name"),
+    ({Cause.WORKER_DIFFERS}, {Cause.TASK_SLOWER}, "name"),
+    ({Cause.WORKER_DIFFERS}, {Cause.WORKER_DIFFERS}, "instances"),  # with another name of tasks
+    ({Cause.TASKS_FAILING}, {Cause.SLOTS_BUSY, Cause.TASK_FLOODS, Cause.TASK_SLOWER}, "name"),
+    ({Cause.TASK_SLOWER}, {Cause.TASK_FLOODS}, "queue"),
+    (_SLOWING, {Cause.SLOTS_BUSY}, "queue"),
+    (set(filter(stops_a_queue, Cause)), {Cause.WAITS_LONGER, Cause.QUEUE_DEEP}, "queue"),
+)
+
+
+def without_effects(diagnosis: Diagnosis) -> Diagnosis:
+    """Return a diagnosis in which each effect is evidence of its cause."""
+    findings = dict(enumerate(diagnosis.findings))
+    for number in sorted(findings, reverse=True):
+        effect = findings[number]
+        at = next((n for n, each in findings.items() if _explains(each, effect)), None)
+        if at is not None:
+            seen = (*findings[at].evidence, Evidence(effect.reason.removesuffix(".")))
+            findings[at] = replace(findings[at], evidence=seen)
+            del findings[number]
+    return replace(diagnosis, findings=tuple(findings.values()))
+
+
+def _explains(cause: Finding, effect: Finding) -> bool:
+    return cause is not effect and any(
+        cause.cause in causes
+        and effect.cause in effects
+        and getattr(cause, shared)
+        and getattr(cause, shared) == getattr(effect, shared)
+        for causes, effects, shared in _EXPLAINS
+    )
