@@ -32,7 +32,7 @@ from cyme.api.metrics import Meter, MetricsResource
 from cyme.api.mutes import MutesResource
 from cyme.api.openapi import DescriptionResource
 from cyme.api.operations import ASYNC_SEGMENT, SLASH_IN_NAME, ApiRequest, Route, routes_of
-from cyme.api.page_files import ROOT, PageResource, is_page, is_visit
+from cyme.api.page.files import ROOT, PageResource, is_page, is_visit
 from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
 from cyme.api.releases import ReleasesResource

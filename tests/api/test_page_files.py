@@ -4,7 +4,7 @@ import gzip
 import re
 from importlib import resources
 
-from cyme.api.page_files import page_files
+from cyme.api.page.files import page_files
 
 #: What would make markup of data, or load what is not the page's own.
 BARRED_IN_MODULES = (

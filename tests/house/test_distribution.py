@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import cyme
-from cyme.api.page_files import page_files
+from cyme.api.page.files import page_files
 from cyme.build import commit
 from tests.house.checkout import ROOT
 

@@ -1,4 +1,4 @@
-/* The types of parameters.js, which the branch generates (cyme/api/page_parameters.py). */
+/* The types of parameters.js, which the branch generates (cyme/api/page/parameters.py). */
 
 export interface Parameter {
   name: string;

@@ -16,10 +16,10 @@ from pathlib import Path
 
 import falcon
 
-from cyme.api import page_parameters
 from cyme.api.compression import accepts_gzip
 from cyme.api.conditions import send_tag
 from cyme.api.operations import ApiRequest
+from cyme.api.page import parameters
 from cyme.errors import InvalidRequest
 
 ROOT = "/admin"
@@ -88,7 +88,7 @@ def page_files() -> Mapping[str, PageFile]:
         for each in sorted(room.rglob("*"))
         if each.suffix in _TYPES
     }
-    files[page_parameters.PATH] = PageFile(_TYPES[".js"], page_parameters.parameters_module())
+    files[parameters.PATH] = PageFile(_TYPES[".js"], parameters.parameters_module())
     styles = _IMPORT.sub(
         lambda name: files[f"css/{name[1].decode()}"].content, files[STYLES].content
     )
