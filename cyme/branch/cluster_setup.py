@@ -154,6 +154,7 @@ def node_settings(
         ),
         seed=secrets.randbits(_SEED_BITS),
         joins=tuple(f"tcp://{peer}" for peer in settings.join),
+        is_alone=settings.alone,
         known=known.branches,
         policy=OwnershipPolicy(takeover_s=settings.takeover_s),
         size_of=wire.size_of,

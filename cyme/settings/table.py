@@ -77,6 +77,12 @@ class Settings:
         default_text="the branches found on this network or known from earlier runs",
         default=(),
     )
+    alone: bool = setting(
+        kinds.switch,
+        "Do not wait for other branches at the start, unless --join or an earlier run names one. "
+        "They can still join later.",
+        default=False,
+    )
     bind: Address = setting(
         kinds.peer,
         "The address that this branch listens on for other branches: an address of this machine, "

@@ -99,6 +99,7 @@ class DevBranch:
         options = (
             f"127.0.0.1:{_free_port(port)}",
             *("--id", _ID, "--instance-dir", str(self.directory), "--stop-workers-at-exit"),
+            "--alone",
             *("--log-size", "0"),  # the command and the worker keep the log open
         )
         prctl = ctypes.CDLL(None).prctl

@@ -34,14 +34,17 @@ GREETED_MAX = 24
 class Joining:
     """Decides which addresses to greet, and when.
 
-    ``joins`` are the addresses that the user named.
+    ``joins`` are the addresses that the user named. ``is_alone`` skips the wait for beacons.
 
     Attributes:
         known: The ids of the branches of the last life that have not appeared yet, by endpoint. An
             id is empty if an earlier version saved it.
     """
 
-    def __init__(self, joins: Sequence[str], known: Mapping[str, str]) -> None:
+    def __init__(
+        self, joins: Sequence[str], known: Mapping[str, str], *, is_alone: bool = False
+    ) -> None:
+        self._alone_s = 0.0 if is_alone else JOIN_ALONE_S
         self._joins = list(dict.fromkeys(joins))
         self.known = dict(islice(known.items(), KNOWN_MAX))
         self._greet_at = float("-inf")
@@ -50,7 +53,7 @@ class Joining:
 
     def start(self, now: float) -> None:
         waits = self._joins or self.known
-        self._ends_at = now + (JOIN_S if waits else JOIN_ALONE_S)
+        self._ends_at = now + (JOIN_S if waits else self._alone_s)
 
     def forget(self, branch: str) -> None:
         self.known = {endpoint: id_ for endpoint, id_ in self.known.items() if id_ != branch}

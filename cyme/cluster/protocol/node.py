@@ -59,6 +59,7 @@ class NodeSettings:
         boot: The number of this life of the branch, from 1. It is never reused.
         seed: The seed of all the node's random choices.
         joins: The endpoints that the user named. They are greeted indefinitely.
+        is_alone: Whether the user expects no other branch, so that the start awaits no beacon.
         known: The branches that were known at the end of the last life, by their endpoints.
         size_of: Estimates the bytes that an item takes in a message.
     """
@@ -68,6 +69,7 @@ class NodeSettings:
     profile: Profile
     seed: int
     joins: tuple[str, ...] = ()
+    is_alone: bool = False
     known: Mapping[str, str] = field(default_factory=dict)
     policy: OwnershipPolicy = field(default_factory=OwnershipPolicy)
     size_of: Callable[[Item], int] = lambda _item: 400
@@ -91,7 +93,7 @@ class Node:
         self._actions: list[NodeAction] = []
         self._random = Random(settings.seed)  # noqa: S311 - not used for secrets
         self.cluster = ClusterState(me, records, fenced=bool(settings.known))
-        self._joining = Joining(settings.joins, settings.known)
+        self._joining = Joining(settings.joins, settings.known, is_alone=settings.is_alone)
         self._pings = Pings(me)
         self._calls = CallTable(me)
         self._outbox = GossipOutbox(me, settings.size_of)
