@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import AbstractContextManager
 from typing import Protocol
 
@@ -27,9 +27,18 @@ class WorkerSurveys(Protocol):
         """Return the queues, the registered tasks and the statistics of workers."""
 
     def holdings(
-        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+        self,
+        broker: Broker,
+        nodes: Sequence[str],
+        *,
+        plain: Set[str] = frozenset(),
+        timeout_s: float,
     ) -> Mapping[str, Holdings]:
-        """Return the tasks that workers have taken and not ended."""
+        """Return the tasks that workers have taken and not ended.
+
+        The ``plain`` workers get only Celery's commands, because they would log an error for
+        Cyme's.
+        """
 
     def outcomes(
         self, broker: Broker, nodes: Sequence[str], since_s: float, *, timeout_s: float

@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 
 from cyme.errors import CymeError
@@ -40,7 +40,12 @@ class FakeSurveys:
         return {node: self.workers[node] for node in nodes if node in self.workers}
 
     def holdings(
-        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+        self,
+        broker: Broker,
+        nodes: Sequence[str],
+        *,
+        plain: Set[str] = frozenset(),
+        timeout_s: float,
     ) -> Mapping[str, Holdings]:
         return {node: self.held[node] for node in nodes if node in self.held}
 

@@ -5,7 +5,7 @@ Each question has its own connection, so that a silent worker delays no poll of 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import fields
 from typing import Any, TypeGuard
 from uuid import uuid4
@@ -61,15 +61,21 @@ class CelerySurveys:
         }
 
     def holdings(
-        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+        self,
+        broker: Broker,
+        nodes: Sequence[str],
+        *,
+        plain: Set[str] = frozenset(),
+        timeout_s: float,
     ) -> Mapping[str, Holdings]:
-        held = PendingCommand(HELD_COMMAND, {}, frozenset(nodes))
-        self._ask(broker, [held], timeout_s)
+        held = PendingCommand(HELD_COMMAND, {}, frozenset(nodes) - plain)
+        if held.nodes:
+            self._ask(broker, [held], timeout_s)
         found = {
             node: _holdings(answer) for node, answer in held.answers.items() if _is_result(answer)
         }
         # The others lack the command, and are asked with those of Celery.
-        if others := sorted(held.answers.keys() - found.keys()):
+        if others := sorted((held.answers.keys() - found.keys()) | (plain & set(nodes))):
             asked = questions(("active", "reserved", "scheduled", "stats"), others)
             self._ask(broker, asked, timeout_s)
             for node, replies in complete_replies(asked).items():

@@ -233,9 +233,12 @@ class CancelRun(UseCases):
         return unread
 
     def _ask_workers(self, search: CancelSearch) -> None:
+        plain = {node for node in self._nodes if not self._unmanaged_workers.is_managed(node)}
         self._holdings = self._ask(
             list(self._nodes),
-            lambda broker, nodes: self._surveys.holdings(broker, nodes, timeout_s=ANSWER_S),
+            lambda broker, nodes: self._surveys.holdings(
+                broker, nodes, plain=plain, timeout_s=ANSWER_S
+            ),
         )
         for node, holdings in self._holdings.items():
             search.add_held(node, holdings)
