@@ -23,13 +23,11 @@ from cyme.api.inputs import (
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, accepted, operation
 from cyme.api.replies import Ok, cooperatively, created, ok_with, path_of, reply
 from cyme.api.streaming.frames import EventReply
-from cyme.api.workers import InstanceReply, instance_changes, instance_reply
+from cyme.api.workers import InstanceReply, instance_changes, instance_reply, stats_shown
 from cyme.controller.results import FreshStatus, Written
 from cyme.errors import InvalidRequest
-from cyme.models.access import Clearance
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance
-from cyme.text.masking import harmless_options
 
 #: Timeout of a move, which waits for a worker to start on another branch, in seconds.
 MOVE_TIMEOUT_S = 60.0
@@ -40,12 +38,6 @@ _PREFER = {
     "Prefer": "With wait=N the branch answers once the worker runs, or after N seconds. With "
     "respond-async it answers at once."
 }
-
-#: Fields of a worker's broker statistics that every caller may see, and that no caller may see.
-_BROKER_STATS = frozenset(
-    {"connect_timeout", "heartbeat", "hostname", "insist", "port", "transport", "virtual_host"}
-)
-_BROKER_STATS_SECRET = frozenset({"alternates", "login_method", "uri_prefix"})
 
 _ONE = "/{app}/instances/{name}"
 
@@ -164,7 +156,7 @@ class InstancesResource(Resource):
     def show_stats(self, req: ApiRequest, app: str, name: str) -> Mapping[str, Any]:
         """Show the output of ``celery inspect stats`` for an instance's worker."""
         stats = self._service.workers.stats(app, name, timeout_s=CALL_TIMEOUT_S)
-        return _without_secrets(stats, req.caller.clearance)
+        return stats_shown(stats, req.caller.clearance)
 
     @operation("Show the concurrency limits of an instance", f"GET {_ONE}/autoscale")
     def show_limits(self, req: ApiRequest, app: str, name: str) -> Limits:
@@ -317,21 +309,3 @@ def _idempotency_key(req: ApiRequest) -> str | None:
             "Idempotency-Key", f"must have 1 to {IDEMPOTENCY_KEY_CHARS_MAX} characters"
         )
     return key
-
-
-def _without_secrets(stats: Mapping[str, Any], clearance: Clearance) -> Mapping[str, Any]:
-    """Return a worker's statistics without the secrets of its broker connection.
-
-    Transports accept passwords and keys in their options, in the user name and in the URLs of
-    alternate brokers. Viewers see only harmless fields. Callers without a token see masked options.
-    """
-    broker = stats.get("broker")
-    if not isinstance(broker, Mapping):
-        return stats
-    names = broker.keys() - _BROKER_STATS_SECRET
-    if clearance is Clearance.NONE:
-        names &= _BROKER_STATS
-    shown = {name: value for name, value in broker.items() if name in names}
-    if clearance is not Clearance.ALL and isinstance(shown.get("transport_options"), Mapping):
-        shown["transport_options"] = harmless_options(shown["transport_options"])
-    return {**stats, "broker": shown}

@@ -164,7 +164,7 @@ class TasksResource(Resource):
 
     @operation("Show the result of a task", "GET /{app}/query/{task}/result")
     def show_result(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
-        _check_may_read(req, task)
+        self._check_may_read(req, app, task)
         outcome = self._service.tasks.outcome(app, task, timeout_s=CALL_TIMEOUT_S)
         return _result(task, self._shown(req, app, outcome))
 
@@ -172,12 +172,22 @@ class TasksResource(Resource):
         "Wait for a task and show its result", "GET /{app}/query/{task}/wait", takes=WaitParameters
     )
     def wait(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
-        _check_may_read(req, task)
+        self._check_may_read(req, app, task)
         wait_s = req.given["timeout"]
         outcome = self._service.tasks.wait(app, task, wait_s=wait_s)
         if not outcome.state.is_final:
             raise StillWaiting(task, outcome.state, wait_s)
         return _result(task, self._shown(req, app, outcome))
+
+    def _check_may_read(self, req: ApiRequest, app: str, task: str) -> None:
+        """Allow viewers to read only the results of queued URLs.
+
+        An application may keep the results of its own tasks in the same backend, and viewers can
+        see the ids of all tasks. A task sent to watched workers has an id like a queued URL's.
+        """
+        find, unmanaged = self._service.find, self._service.unmanaged_workers
+        if origin_hint(task) is None or unmanaged.is_watched(find.broker_of(find.app(app))):
+            require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
 
     def _shown(self, req: ApiRequest, app: str, outcome: TaskOutcome) -> TaskOutcome:
         """Return an outcome; in an error, the app's secrets are masked as in its workers' logs."""
@@ -254,16 +264,6 @@ def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
         until=moment_meant(given.get("until"), now),
         cursor=given.get("cursor"),
     )
-
-
-def _check_may_read(req: ApiRequest, task: str) -> None:
-    """Allow viewers to read only the results of queued URLs.
-
-    An application may keep the results of its own tasks in the same backend, and viewers can see
-    the ids of all tasks.
-    """
-    if origin_hint(task) is None:
-        require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
 
 
 def _result(task: str, outcome: TaskOutcome) -> TaskResultReply:

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from typing import Annotated, Any
 
 import msgspec
 
+from cyme.api.inputs import Text, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.api.task_actions import Seconds
+from cyme.api.workers import stats_shown
+from cyme.features.watching.rules import COMMANDS
+from cyme.models.access import Clearance
+from cyme.models.worker_spec import CONCURRENCY_MAX
+from cyme.text.masking import harmless_options, masked_settings
 
 
 class UnmanagedTaskReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,7 +34,7 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     not registered. ``failures`` counts its failed tasks by exception class; ``discarded`` of them
     are messages that it could not run. ``problems`` has all that is wrong, in sentences. It
     runs ``busy`` tasks, and ``running`` has the oldest eight. ``is_watched`` is true under
-    ``cyme watch``.
+    ``cyme watch``. ``load`` has the load averages of its machine.
     """
 
     node: str
@@ -47,6 +55,55 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     is_watched: bool
     busy: int | None
     running: Sequence[UnmanagedTaskReply]
+    load: Sequence[float]
+
+
+class TakenTaskReply(UnmanagedTaskReply, frozen=True, kw_only=True):
+    """A task that a worker has taken and not ended, without its arguments."""
+
+    eta: datetime | None
+    queue: str
+    is_acknowledged: bool
+    pid: int | None
+
+
+class WorkerDetailsReply(msgspec.Struct, frozen=True, kw_only=True):
+    """A watched worker's answers to ``celery inspect``. ``registered`` has each task's limits.
+
+    In ``conf``, a caller who may see no secrets gets only numbers and flags. Other callers get
+    masks for the settings whose names suggest a secret, and for the passwords in URLs.
+    """
+
+    node: str
+    stats: Mapping[str, Any]
+    queues: Sequence[Mapping[str, Any]]
+    registered: Mapping[str, Mapping[str, str]]
+    active: Sequence[TakenTaskReply]
+    reserved: Sequence[TakenTaskReply]
+    scheduled: Sequence[TakenTaskReply]
+    revoked: Sequence[str]
+    conf: Mapping[str, Any]
+
+
+class ControlParameters(msgspec.Struct, kw_only=True):
+    """One of Celery's commands, and the parameters that it takes."""
+
+    command: Annotated[str, msgspec.Meta(description=f"one of {', '.join(COMMANDS)}")]
+    n: Annotated[int, whole(1, CONCURRENCY_MAX)] | None = None
+    max: Annotated[int, whole(1, CONCURRENCY_MAX)] | None = None
+    min: Annotated[int, whole(0, CONCURRENCY_MAX)] | None = None
+    queue: Text | None = None
+    task: Text | None = None
+    rate: Text | None = None
+    hard: Seconds | None = None
+    soft: Seconds | None = None
+
+
+class ControlReply(msgspec.Struct, frozen=True):
+    """A worker's answer to a command."""
+
+    node: str
+    answer: str
 
 
 class UnmanagedWorkersResource(Resource):
@@ -55,3 +112,25 @@ class UnmanagedWorkersResource(Resource):
         """Ask every broker for its workers, and list those that no branch has started."""
         found = self._service.unmanaged_workers.list()
         return [reply(UnmanagedWorkerReply, each) for each in found]
+
+    @operation("Show the details of a watched worker", "GET /cluster/unmanaged-workers/{node}")
+    def show_watched(self, req: ApiRequest, node: str) -> WorkerDetailsReply:
+        details = self._service.watched_workers.details(node)
+        sees_texts = req.clearance is Clearance.ALL
+        return reply(
+            WorkerDetailsReply,
+            details,
+            stats=stats_shown(details.stats, req.clearance),
+            conf=masked_settings(details.conf if sees_texts else harmless_options(details.conf)),
+        )
+
+    @operation(
+        "Send a command to a watched worker",
+        "POST /cluster/unmanaged-workers/{node}/control",
+        takes=ControlParameters,
+    )
+    def control_watched(self, req: ApiRequest, node: str) -> ControlReply:
+        """Send one of Celery's commands. Its effect lasts until the worker restarts."""
+        given, workers = dict(req.given), self._service.watched_workers
+        command = given.pop("command")
+        return ControlReply(node, workers.control(node, command, given, caller=req.caller))

@@ -1,7 +1,7 @@
 """Refuses the requests that would harm the workers of ``cyme watch``, or would not reach them.
 
 The watched app has the workers' queues, and neither their code nor their declarations. An instance
-of it would discard their tasks. A task sent through it would declare a queue in the wrong way.
+of it would discard their tasks. A schedule or a queued URL would declare a queue in the wrong way.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _HARMLESS = frozenset({"GET", "HEAD", "DELETE"})
 
 
 class WatchedAppGuard:
-    """Middleware that lets a caller change only the watched app itself and its queues."""
+    """Middleware that lets a caller change only the watched app, its queues and its tasks."""
 
     def __init__(self, watching: Watching) -> None:
         self._watching = watching
@@ -38,11 +38,11 @@ class WatchedAppGuard:
             raise Conflict(
                 f"The queue {queue!r} is not paused: a pause does not reach "
                 f"{listed(self._watching.nodes(queue)) or 'workers'}, which Cyme only watches. "
-                f"'celery -A APP control cancel_consumer {queue}' does, and add_consumer ends it."
+                f"'cyme control WORKER cancel_consumer queue={queue}' does, until add_consumer."
             )
-        if noun == "queue" or not (req.method in _HARMLESS or noun in {"", "queues"}):
+        if noun == "queue" or not (req.method in _HARMLESS or noun in {"", "queues", "tasks"}):
             raise Conflict(
                 f"Cyme only watches {listed(self._watching.nodes()) or 'the workers'}, and does "
-                f"not have their code. So the app {app!r} cannot run instances, send tasks or "
-                "apply limits. Create an app with celery_app for that, or use 'cyme adopt'."
+                f"not have their code. So the app {app!r} cannot run instances, schedules or "
+                "shared limits. Create an app with celery_app for that, or use 'cyme adopt'."
             )

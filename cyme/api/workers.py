@@ -26,10 +26,17 @@ from cyme.models.records import PARAMETERS, App, Broker, Instance, WorkerSpec, e
 from cyme.models.scaling import Mark
 from cyme.models.status import ChangeState, InstanceState, change_in
 from cyme.service.service import Service
+from cyme.text.masking import harmless_options
 from cyme.text.urls import MASK, has_one_password, masked, masked_in, normal, restored
 
 _BROKERS_CACHED_MAX = 512
 _BROKER_FIELDS = ("hostname", "port", "userid", "password", "virtual_host")
+
+#: Fields of a worker's broker statistics that every caller may see, and that no caller may see.
+_BROKER_STATS = frozenset(
+    {"connect_timeout", "heartbeat", "hostname", "insist", "port", "transport", "virtual_host"}
+)
+_BROKER_STATS_SECRET = frozenset({"alternates", "login_method", "uri_prefix"})
 
 #: Texts in which the passwords of URLs are masked.
 _MASKED_TEXTS = ("result_backend", "arguments", "extra_config")
@@ -175,6 +182,24 @@ def spec_shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
     if spec.labels is not None:
         shown["labels"] = dict(spec.labels)
     return shown
+
+
+def stats_shown(stats: Mapping[str, Any], clearance: Clearance) -> Mapping[str, Any]:
+    """Return a worker's statistics without the secrets of its broker connection.
+
+    Transports accept passwords and keys in their options, in the user name and in the URLs of
+    alternate brokers. Viewers see only harmless fields. Callers without a token see masked options.
+    """
+    broker = stats.get("broker")
+    if not isinstance(broker, Mapping):
+        return stats
+    names = broker.keys() - _BROKER_STATS_SECRET
+    if clearance is Clearance.NONE:
+        names &= _BROKER_STATS
+    shown = {name: value for name, value in broker.items() if name in names}
+    if clearance is not Clearance.ALL and isinstance(shown.get("transport_options"), Mapping):
+        shown["transport_options"] = harmless_options(shown["transport_options"])
+    return {**stats, "broker": shown}
 
 
 def _env_shown(spec: WorkerSpec, clearance: Clearance) -> Mapping[str, str] | None:

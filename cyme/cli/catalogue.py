@@ -24,6 +24,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "logs": Entry("Show the logs of workers, from all branches."),
         "events": Entry("Show or follow the events of the cluster."),
         "watch": Entry("Monitor the workers of a broker that Cyme did not start."),
+        "inspect": Entry("Show the details of a watched worker.", "control"),
         "wait": Entry("Wait until an instance, a task or a queue is in a state."),
     },
     "Create and change": {
@@ -41,6 +42,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "start": Entry("Start instances.", "run"),
         "stop": Entry("Stop instances; they stay stopped until they are started.", "run"),
         "restart": Entry("Restart the workers of instances, gracefully.", "run"),
+        "control": Entry("Resize, limit or shut down a watched worker."),
         "start-all": Entry("Start all instances of a branch.", "run"),
         "restart-all": Entry("Restart all instances of a branch.", "run"),
         "shutdown-all": Entry("Stop all instances of a branch.", "run"),

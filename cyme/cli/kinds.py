@@ -374,6 +374,7 @@ UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unma
     number("slots", wide=True),
     number("pid", wide=True),
     number("uptime_s", "UP", figures.age, wide=True),
+    column("load", write=lambda load: " ".join(f"{each:.2f}" for each in load), wide=True),
     column("broker", wide=True, flexible=True),
     column("problems", write=" ".join, flexible=True, folds=True),
 ))  # fmt: skip

@@ -278,6 +278,15 @@ class Client(Apps):
         """Return the workers on the cluster's brokers that no branch has started."""
         return self._calls.infos("GET", "/cluster/unmanaged-workers/")
 
+    def inspect(self, node: str) -> Info:
+        """Return the details of a worker under ``cyme watch``."""
+        return self._calls.info("GET", path_of("cluster", "unmanaged-workers", node))
+
+    def control(self, node: str, command: str, **parameters: object) -> Info:
+        """Send one of Celery's commands to a worker under ``cyme watch``."""
+        path = path_of("cluster", "unmanaged-workers", node, "control")
+        return self._calls.info("POST", path, members={"command": command, **parameters})
+
     def stack(self, uuid: str) -> Info:
         """Return where in its code a running task is."""
         return self._calls.info("GET", path_of("cluster", "tasks", uuid, "stack"))

@@ -133,6 +133,7 @@ class WorkerEvent:
     period_s: float | None = None
     pid: int | None = None
     release: str = ""  # the release of the code that it runs; empty if it does not report one
+    load: tuple[float, ...] = ()  # the load averages of its machine
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -53,6 +53,7 @@ class UnmanagedWorker:
         is_watched: Whether a branch watches it (``--watch``), so that it is an ordinary worker.
         busy: How many tasks it runs; ``running`` has the oldest of them.
         lasting_queues: Its queues that outlive it, so neither broadcasts nor its direct queue.
+        load: The load averages of its machine over 1, 5 and 15 minutes, from its heartbeat.
     """
 
     node: str
@@ -73,6 +74,7 @@ class UnmanagedWorker:
     busy: int | None = None
     running: tuple[HeldTask, ...] = ()
     lasting_queues: tuple[str, ...] = ()
+    load: tuple[float, ...] = ()
 
     @property
     def answers(self) -> bool:

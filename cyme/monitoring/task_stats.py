@@ -99,6 +99,7 @@ class HeardWorker:
     is_heard: bool
     active: int
     seen_at: float
+    load: tuple[float, ...] = ()
 
 
 @dataclass(slots=True)
@@ -108,6 +109,7 @@ class _Worker:
     active: int = 0
     period_s: float = PERIOD_S_DEFAULT
     heartbeat_at: float = 0.0
+    load: tuple[float, ...] = ()
     release: str = ""
     #: Whether it sends task events; None until it has had a task.
     sends_events: bool | None = None
@@ -239,7 +241,7 @@ class TaskLedger:
         worker = self._worker(event.node, now)
         worker.online = event.online
         worker.period_s = event.period_s or worker.period_s
-        worker.heartbeat_at = now
+        worker.heartbeat_at, worker.load = now, event.load
         worker.release = event.release or worker.release
         if event.pid is not None:
             worker.record_process(event.pid, now)
@@ -340,6 +342,7 @@ class TaskLedger:
                 is_heard=is_up and each.sends_events is not False,
                 active=each.active,
                 seen_at=each.seen_at,
+                load=each.load,
             )
             for node, each in self._workers.items()
         ]

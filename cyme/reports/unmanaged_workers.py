@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Final
 
@@ -56,6 +56,7 @@ class _Survey:
     profiles: Mapping[str, WorkerProfile]
     #: The last queues of watched workers that were asked and did not answer.
     silent: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    is_expired: bool = False
 
     def queues_of(self, node: str) -> tuple[str, ...]:
         return self.profiles[node].queues if node in self.profiles else self.silent.get(node, ())
@@ -96,6 +97,9 @@ class UnmanagedWorkers(UseCases):
             broker, self._default_broker, self._records.namespace_of
         )
 
+    def is_watched_app(self, app: str) -> bool:
+        return app == self._watched_app
+
     def watched_on(self, key: str) -> Mapping[str, frozenset[str]]:
         """Return the queues of each watched worker on the broker of a key, without waiting."""
         namespace_of, broker = self._records.namespace_of, self._default_broker
@@ -123,6 +127,11 @@ class UnmanagedWorkers(UseCases):
         due = [plan for plan in plans if self._is_due(plan)]
         for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=TIMEOUT_S)
 
+    def expire(self, broker: Broker) -> None:
+        """Let the next ``refresh`` survey a broker, because one of its workers has changed."""
+        if (survey := self._latest.get(broker)) is not None:
+            self._latest[broker] = replace(survey, is_expired=True)
+
     def is_managed(self, node: str) -> bool:
         """Return whether a branch has started the worker of a node name."""
         name, _, branch = node.partition("@")
@@ -134,7 +143,11 @@ class UnmanagedWorkers(UseCases):
     def _is_due(self, plan: BrokerPlan) -> bool:
         survey = self._latest.get(plan.broker)
         period_s = WATCHED_SURVEY_S if self.is_watched(plan.broker) else SURVEY_S
-        if survey is None or not 0 <= self._clock.wall() - survey.at < period_s:
+        if (
+            survey is None
+            or survey.is_expired
+            or not 0 <= self._clock.wall() - survey.at < period_s
+        ):
             return True
         return any(
             node not in survey.asked if each.is_up else node in survey.profiles
@@ -226,6 +239,7 @@ class UnmanagedWorkers(UseCases):
             busy=None if profile.running is None else len(running),
             running=tuple(running[:RUNNING_MAX]),
             lasting_queues=profile.lasting_queues if is_watched else (),
+            load=heard.load if heard is not None and heard.is_up else (),
         )
 
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:

@@ -60,6 +60,7 @@ from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
 from cyme.features.watching.duty import Watching
+from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.greenlets.background_pool import BackgroundPool
 from cyme.greenlets.deadlines import Deadlines
 from cyme.models.access import Caller
@@ -187,11 +188,11 @@ class Service:
 
     def _build_task_features(self, parts: Parts, context: Context) -> None:
         applications, reports, telemetry = self.applications, self.task_reports, self.telemetry
-        gateway, cancelled = parts.gateway, parts.cancelled
+        gateway, cancelled, unmanaged = parts.gateway, parts.cancelled, self.unmanaged_workers
         self.tasks = Tasks(context, applications, reports, telemetry, gateway)
-        self.task_sending = TaskSending(context, applications, telemetry, gateway)
+        self.task_sending = TaskSending(context, applications, telemetry, gateway, unmanaged)
         self.limits = AppLimits(context, parts.limit_reader)
-        self.task_limits = TaskLimits(context, applications, parts.brokers)
+        self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
         new_run = partial(
             CancelRun,
             context,
@@ -232,6 +233,7 @@ class Service:
         self.watching = Watching(
             context, self.apps, self.queues, unmanaged, brokers, parts.watched_app
         )
+        self.watched_workers = WatchedWorkers(context, unmanaged, brokers)
         self.twins = Twins(context, applications, parts.machine, parts.surveys)
         self.adoptions = Adoptions(
             context,

@@ -71,6 +71,21 @@ def masked_value(value: object, secrets: Collection[str]) -> object:
     return value
 
 
+def masked_settings(value: object) -> object:
+    """Return JSON with the secrets masked that their names or their places in URLs reveal."""
+    match value:
+        case Mapping():
+            return {
+                name: MASK
+                if is_secret_name(name) and not _is_harmless(name, each)
+                else masked_settings(each)
+                for name, each in value.items()
+            }
+        case list():
+            return [masked_settings(each) for each in value]
+    return masked_value(value, ())
+
+
 def harmless_options(options: Mapping[str, object]) -> dict[str, object]:
     """Return the options of a transport with every value masked that could be a secret."""
     return {name: value if _is_harmless(name, value) else MASK for name, value in options.items()}

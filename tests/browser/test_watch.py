@@ -69,3 +69,35 @@ def test_watched_workers_are_rows_under_a_prefix(start_branch, open_page, axe, r
         expect(row).to_be_visible(timeout=WORKER_MS)
         expect(page.get_by_text("No instance yet")).to_have_count(0)
         page.goto("about:blank")  # so that the page does not see its proxy end
+
+
+@pytest.mark.redis
+@pytest.mark.timeout(240)
+def test_a_worker_shows_its_details_and_takes_commands(
+    start_branch, open_page, axe, redis_url, tmp_path
+):
+    branch = start_branch("--watch", "--broker", redis_url)
+    with started_by_hand(tmp_path, redis_url):
+        page = open_page(branch, "/admin/instances", alone=True)
+        page.get_by_role("button", name=re.compile("old-")).click(timeout=WORKER_MS)
+        details = page.get_by_role("dialog", name=re.compile("^old-"))
+        for tab, text in (
+            ("Pool", "max-concurrency"),
+            ("Broker", "127.0.0.1"),
+            ("Tasks", "Reserved"),
+            ("Limits", "Rate limit"),
+            ("Settings", "broker_url"),
+            ("System", "maxrss"),
+            ("Queues", "orders"),
+        ):
+            details.get_by_role("button", name=tab).click()
+            expect(details).to_contain_text(text, timeout=WORKER_MS)
+        assert violations(page, axe) == []
+        details.get_by_role("button", name="Send a command").click()
+        form = page.get_by_role("dialog", name=re.compile("^Send a command"))
+        form.get_by_label("Command").select_option("add_consumer")
+        form.get_by_role("button", name="Send").click()
+        expect(form).to_contain_text("required for add_consumer")
+        form.get_by_label("Queue").fill("mails")
+        form.get_by_role("button", name="Send").click()
+        expect(details.get_by_role("heading", name="mails")).to_be_visible(timeout=WORKER_MS)

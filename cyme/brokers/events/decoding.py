@@ -79,6 +79,7 @@ class RawEvent(msgspec.Struct, gc=False):
     active: int | None = None
     freq: float | None = None
     pid: int | None = None
+    loadavg: tuple[float, ...] | None = None
     release: str | None = None
     eta: Any = None
     expired: Any = None
@@ -249,7 +250,8 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
         return None
     active = None if raw.active is None else min(max(0, raw.active), RETRIES_MAX)
     release = (raw.release or "")[:RELEASE_CHARS_MAX]
-    return WorkerEvent(node, at, online, active, _positive(raw.freq), raw.pid, release)
+    load = tuple(_positive(each) or 0.0 for each in (raw.loadavg or ())[:3])
+    return WorkerEvent(node, at, online, active, _positive(raw.freq), raw.pid, release, load)
 
 
 def _positive(number: float | None) -> float | None:

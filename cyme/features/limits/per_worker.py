@@ -17,6 +17,7 @@ from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.peers.remote import remote
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 #: What workers report and accept of a task, as Celery names it.
 LIMITS: Final = ("rate_limit", "time_limit", "soft_time_limit")
@@ -48,6 +49,7 @@ class TaskType:
 class TaskLimits(UseCases):
     _applications: Applications
     _brokers: Brokers
+    _unmanaged_workers: UnmanagedWorkers
 
     def list(self, app: str, *, timeout_s: float) -> Sequence[TaskType]:
         """Return the tasks of an app's application, with their limits as running workers report."""
@@ -77,7 +79,7 @@ class TaskLimits(UseCases):
         lists = [answer for answer in answers if isinstance(answer, list)]
         for lines in lists:
             for line in lines:
-                name, limits = _read(str(line))
+                name, limits = limits_in(str(line))
                 found.setdefault(name, []).append(limits)
         return tuple(_task_type(name, limits, len(lists)) for name, limits in sorted(found.items()))
 
@@ -164,6 +166,10 @@ class TaskLimits(UseCases):
             yield from ask(asked, command, arguments, timeout_s=answer_s).values()
 
     def _nodes(self, app: str) -> Mapping[Broker, Sequence[str]]:
+        if self._unmanaged_workers.is_watched_app(app):
+            workers = self._unmanaged_workers.known_here(self._default_broker)
+            watched = [each.node for each in workers if each.answers]
+            return {self._default_broker: watched} if watched else {}
         nodes: dict[str, tuple[Broker, list[str]]] = {}
         for instance in self._records.instances_of(app):
             if self._find.effective(instance).is_enabled is not False:
@@ -173,7 +179,7 @@ class TaskLimits(UseCases):
         return dict(nodes.values())
 
 
-def _read(line: str) -> tuple[str, Mapping[str, str]]:
+def limits_in(line: str) -> tuple[str, Mapping[str, str]]:
     """Read how ``celery inspect registered`` writes a task: ``name [rate_limit=10/m ...]``."""
     found = _REGISTERED.fullmatch(line)
     assert found is not None

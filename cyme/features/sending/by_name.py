@@ -20,6 +20,7 @@ from cyme.models.records import App
 from cyme.models.tasks import TaskRequest
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 #: Maximum number of suggestions for an unknown task name.
 PROPOSED_MAX = 3
@@ -27,6 +28,12 @@ PROPOSED_MAX = 3
 #: Rate limit for the events of sent tasks: the burst size, and events per second.
 RECORDED_AT_ONCE = 50
 RECORDED_PER_S = 0.1
+
+#: A task for watched workers goes to Celery's default queue unless the caller names another.
+USUAL_QUEUE = "celery"
+#: Cyme does not know the options of a watched queue. On RabbitMQ, a queue that it created with
+#: other options would keep the workers from starting. The sender never creates an exclusive queue.
+_UNDECLARED = json.dumps({"exclusive": True})
 
 
 def id_of(sending: Sending, task: str) -> str:
@@ -40,6 +47,7 @@ class TaskSending(UseCases):
     _applications: Applications
     _telemetry: TaskMonitor
     _gateway: TaskGateway
+    _unmanaged_workers: UnmanagedWorkers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -80,6 +88,9 @@ class TaskSending(UseCases):
         self._applications.insist_on(record, timeout_s)
         now = self._clock.wall()
         source = self._applications.source_of(record)
+        is_watched = self._unmanaged_workers.is_watched_app(app)
+        if is_watched and queue is None and self._records.queue(app, USUAL_QUEUE):
+            queue = USUAL_QUEUE
         request = TaskRequest(
             # An id that a branch generates identifies the result as one that Cyme keeps.
             id=self._gateway.new_id() if source is None else str(uuid4()),
@@ -132,6 +143,10 @@ class TaskSending(UseCases):
     def _send_plainly(self, app: App, request: TaskRequest, timeout_s: float) -> None:
         queue = self._find.destination(app.name, request.queue)
         broker = self._find.broker_of(app)
+        if self._unmanaged_workers.is_watched_app(app.name):
+            known = sorted(self._unmanaged_workers.watched_tasks(broker))
+            _check_among(known, request.name, "no watched worker has the")
+            queue = replace(queue, options=_UNDECLARED)
         self._gateway.send_task(
             request,
             broker=broker,
@@ -149,15 +164,18 @@ class TaskSending(UseCases):
         if known and name not in known:
             self._applications.insist_on(app, timeout_s, is_to_be_current=True)
             known = self._names(app)
-        if known and name not in known:
-            near = difflib.get_close_matches(name, known, PROPOSED_MAX, 0.5)
-            last = name.rpartition(".")[2]
-            near += [each for each in known if each.endswith(f".{last}") and each not in near]
-            proposed = f"; did you mean {' or '.join(near[:PROPOSED_MAX])}?" if near else ""
-            raise InvalidRequest.of(
-                "name", f"the application of {app.name!r} has no task {name!r}{proposed}"
-            )
+        _check_among(known, name, f"the application of {app.name!r} has no")
 
     def _names(self, app: App) -> Sequence[str]:
         application = self._records.application(None, app)
         return () if application is None else application.tasks
+
+
+def _check_among(known: Sequence[str], name: str, lack: str) -> None:
+    """Refuse a task that workers would discard. Any name passes if no task is known."""
+    if known and name not in known:
+        near = difflib.get_close_matches(name, known, PROPOSED_MAX, 0.5)
+        last = name.rpartition(".")[2]
+        near += [each for each in known if each.endswith(f".{last}") and each not in near]
+        proposed = f"; did you mean {' or '.join(near[:PROPOSED_MAX])}?" if near else ""
+        raise InvalidRequest.of("name", f"{lack} task {name!r}{proposed}")

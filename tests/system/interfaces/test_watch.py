@@ -29,6 +29,29 @@ def pay():
     os.stat("mended")
 """
 
+WITHOUT_CYME = """
+import os, time
+from celery import Celery
+from kombu import Queue
+
+app = Celery("shop")
+url = os.environ["CELERY_BROKER_URL"]
+app.conf.update(
+    result_backend="rpc://" if url.startswith("amqp") else url,
+    task_queues=[Queue("orders", max_priority=5)],
+    worker_pool_restarts=True,
+    payment={"host": "bank", "pwd": "hunter2", "hook": "https://ada:hunter2@bank/"},
+)
+
+@app.task(name="add")
+def add(one, other):
+    return one + other
+
+@app.task(name="nap")
+def nap():
+    time.sleep(600)
+"""
+
 FLEET = """
 [apps.shop]
 celery_app = "shop"
@@ -38,9 +61,9 @@ instances.w1 = { pool = "solo" }
 
 
 @contextmanager
-def plain_worker(room, url):
-    (room / "shop.py").write_text(SHOP)
-    words = ["-A", "shop", "worker", "-n", "plain@box", "-Q", "orders", "-c", "1"]
+def plain_worker(room, url, code=SHOP, options=("-c", "1")):
+    (room / "shop.py").write_text(code)
+    words = ["-A", "shop", "worker", "-n", "plain@box", "-Q", "orders", *options]
     process = subprocess.Popen(
         [sys.executable, "-m", "celery", *words, "--without-mingle"],
         cwd=room,
@@ -83,6 +106,81 @@ def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, 
             worker.wait(60)
         app.send_task("pay", queue="orders")
     eventually(lambda: "No worker consumes from orders." in cyme("status", code=None).out, 60)
+
+
+@pytest.mark.rare
+@pytest.mark.timeout(300)
+def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, broker_url):
+    branch = start_branch("--watch", "--broker", broker_url)
+    cyme, data = partial(Cyme(), "--url", branch.url), partial(Cyme().data, "--url", branch.url)
+    control, inspect = partial(cyme, "control", "plain@box"), partial(data, "inspect", "plain@box")
+
+    def send(*words):
+        return cyme("send", "watched", *words, "--queue", "orders").out.strip()
+
+    def ids(part):
+        return [each["uuid"] for each in inspect(part)]
+
+    def state(uuid):
+        return branch.member(f"/cluster/tasks/{uuid}/", "state")
+
+    def processes():
+        return set(inspect("stats")["pool"]["processes"])
+
+    options = ("--autoscale", "1,1", "-E", "--logfile", "plain.log")
+    with plain_worker(room, broker_url, WITHOUT_CYME, options) as worker:
+        eventually(lambda: data("get", "queues")["items"], 90)
+        assert send("add", "2", "3", "--wait") == "5"
+        assert "did you mean add?" in cyme("send", "watched", "ad", "--queue=orders", code=2).err
+        if broker_url.startswith("amqp"):  # Cyme would create the queue with the wrong options
+            cyme("create", "queue", "lost", "-a", "watched")
+            assert "does not exist" in cyme("send", "watched", "add", "--queue=lost", code=None).err
+        assert len(eventually(lambda: data("get", "unmanaged")["items"][0]["load"], 30)) == 3
+
+        running = send("nap")
+        eventually(lambda: ids("active") == [running], 30)
+        reserved, scheduled = send("add", "1", "1"), send("nap", "--countdown", "500")
+        eventually(lambda: (ids("reserved"), ids("scheduled")) == ([reserved], [scheduled]), 30)
+        cyme("cancel", scheduled)
+        assert inspect("revoked") == [scheduled]
+        cyme("cancel", running, "--terminate", code=8)  # a plain worker does not confirm it
+        eventually(lambda: (state(running), state(reserved)) == ("REVOKED", "SUCCESS"), 60)
+        assert "cyme_" not in (room / "plain.log").read_text()
+
+        details = inspect()
+        assert details["stats"]["total"] == {"add": 2, "nap": 1}
+        assert details["queues"][0]["max_priority"] == 5
+        assert details["conf"]["worker_pool_restarts"] is True
+        assert "hunter2" not in str(details)
+
+        control("add_consumer", "queue=mails")
+        eventually(lambda: "mails" in branch.get("/watched/queues/"), 30)
+        control("cancel_consumer", "queue=mails")
+        eventually(lambda: [each["name"] for each in inspect("queues")] == ["orders"], 30)
+
+        control("rate_limit", "task=add", "rate=100/s")
+        assert "Invalid rate" in control("rate_limit", "task=add", "rate=soon", code=5).err
+        assert "pool_restart" in control("time_limit", "task=nap", "hard=2", "soft=1").out
+        assert inspect("registered")["add"] == {"rate_limit": "100/s"}
+        assert [each["soft_time_limit"] for each in branch.get("/watched/tasks/")] == [None, 1]
+
+        control("autoscale", "max=3", "min=2")
+        eventually(lambda: len(processes()) == 2, 30)
+        before = processes()
+        control("pool_restart")
+        eventually(lambda: send("add", "1", "1") and processes() - before, 60)
+        limited = send("nap")
+        eventually(lambda: state(limited) == "FAILURE", 30)
+        assert "autoscale" in control("pool_grow", code=5).err
+
+        assert b'celery_worker_up{hostname="plain@box"} 1.0' in branch.ask("GET", "/metrics").body
+        control("shutdown", "--yes")
+        assert worker.wait(60) == 0
+    with plain_worker(room, broker_url, WITHOUT_CYME):
+        eventually(lambda: not control("pool_grow", "n=2", code=None).code, 90)
+        eventually(lambda: len(processes()) == 3, 30)
+        control("pool_shrink")
+        eventually(lambda: len(processes()) == 2, 30)
 
 
 @pytest.mark.rare

@@ -4,7 +4,7 @@
    workers.summary()   workers.tiles(tile)      the Overview's lead, and two of its tiles */
 
 import { h, write } from "../../dom.js";
-import { count, duration, NOTHING, plural } from "../../format.js";
+import { count, duration, figure, NOTHING, plural } from "../../format.js";
 import { link, panel, stateBadge } from "../../parts.js";
 import { figureColumn } from "../../table/columns.js";
 import { shortTable } from "../../table/table-short.js";
@@ -13,13 +13,13 @@ import { shortTable } from "../../table/table-short.js";
 const POLL_MS = 5000;
 
 export function watchedWorkers(context, { changed = () => {}, test = (_worker) => true } = {}) {
-  const { api, href, go, live, signal } = context;
-  const tasksOf = (row) => href("tasks", { q: row.node });
+  const { api, href, live, signal } = context;
+  const open = (row) => import("../../instances/watched-worker.js").then((its) => its.openWorker(context, row.node));
   const table = shortTable({
     label: "Workers",
     key: (row) => row.node,
-    columns: columns(href, tasksOf),
-    open: (row) => go(tasksOf(row)),
+    columns: columns(href),
+    open,
     tone: (row) => (row.problems.length ? "warn" : ""),
   });
   table.node.hidden = true;
@@ -69,13 +69,15 @@ export function watchedWorkers(context, { changed = () => {}, test = (_worker) =
   };
 }
 
-function columns(href, tasksOf) {
+function columns(href) {
+  // The row handles the click. The button lets a keyboard reach it.
+  const name = (row) => h("button", { type: "button", class: "button small" }, row.node);
   const failed = (row) => Object.values(row.failures).reduce((sum, each) => sum + each, 0);
   const slots = (row) => (row.slots === null ? NOTHING : `${count(row.busy)} / ${row.slots}`);
   const running = (row) =>
     row.running.flatMap((task, at) => [at > 0 && ", ", link(task.name, href("tasks", task.uuid))]);
   return [
-    { id: "name", label: "Name", head: true, value: (row) => row.node, render: (row) => link(row.node, tasksOf(row)) },
+    { id: "name", label: "Name", head: true, value: (row) => row.node, render: name },
     {
       id: "state",
       label: "State",
@@ -98,6 +100,7 @@ function columns(href, tasksOf) {
     },
     figureColumn("taken", "Begun", (row) => row.taken, count, { hide: "narrow" }),
     figureColumn("failed", "Failed", failed, count),
+    figureColumn("load", "Load", (row) => row.load[0] ?? null, figure, { hide: "medium" }),
     figureColumn("up", "Uptime", (row) => row.uptime_s, duration, { hide: "medium" }),
   ];
 }

@@ -1,0 +1,120 @@
+"""Use cases of one watched worker: read its details, and send it Celery's commands.
+
+Cyme keeps no record of such a worker, so a change lasts until the worker restarts. Instances are
+refused: their supervisor would undo the change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cyme.brokers.answers import QUESTIONS, held_tasks
+from cyme.brokers.monitor import Brokers
+from cyme.controller.use_cases import UseCases
+from cyme.errors import Conflict, DeadlineExceeded
+from cyme.features.limits.per_worker import LIMITS, limits_in
+from cyme.features.watching.rules import arguments_of
+from cyme.models.access import Caller, Role, require
+from cyme.models.inspection import TASKS_MAX, HeldTask, Holding
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+
+#: A worker has this long to answer one question, and to perform a command, in seconds.
+ANSWER_S: Final = 2.0
+COMMAND_S: Final = 10.0
+
+#: A worker copies the time limits of its tasks when it connects, and when its pool restarts.
+_LATER: Final = "; Celery applies them after pool_restart"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerDetails:
+    """A worker's answers. ``stats`` and ``conf`` may contain secrets."""
+
+    node: str
+    stats: Mapping[str, Any]
+    queues: Sequence[Mapping[str, Any]]
+    registered: Mapping[str, Mapping[str, str]]  # the limits of each task
+    active: Sequence[HeldTask]
+    reserved: Sequence[HeldTask]
+    scheduled: Sequence[HeldTask]
+    revoked: Sequence[str]
+    conf: Mapping[str, Any]
+
+
+class WatchedWorkers(UseCases):
+    _unmanaged_workers: UnmanagedWorkers
+    _brokers: Brokers
+
+    def details(self, node: str) -> WorkerDetails:
+        self._check(node)
+        stats = self._ask(node, "stats", {})
+        queues = _list(self._ask(node, "active_queues", {}))
+        registered = _list(self._ask(node, "registered", {"taskinfoitems": list(LIMITS)}))
+        return WorkerDetails(
+            node=node,
+            stats=_map(stats),
+            queues=[_map(each) for each in queues],
+            registered=dict(limits_in(str(line)) for line in registered),
+            active=self._tasks(node, Holding.ACTIVE),
+            reserved=self._tasks(node, Holding.RESERVED),
+            scheduled=self._tasks(node, Holding.SCHEDULED),
+            revoked=[str(each) for each in _list(self._ask(node, "revoked", {}))[-TASKS_MAX:]],
+            conf=_map(self._ask(node, "conf", {})),
+        )
+
+    def control(
+        self, node: str, command: str, given: Mapping[str, object], *, caller: Caller
+    ) -> str:
+        """Send a command of ``rules.COMMANDS``, and return the worker's answer.
+
+        Raises:
+            Conflict: The worker refuses the command.
+        """
+        require(caller, Role.OPERATOR, "control workers")
+        arguments = arguments_of(command, given)
+        self._check(node)
+        self._ask(node, "ping", {})  # so that a mistyped name is no success of ``shutdown``
+        if command == "shutdown":  # a worker does not answer to it
+            self._brokers.control(self._default_broker).shutdown([node], timeout_s=0.0)
+            answer = {"ok": "it ends when its running tasks have finished"}
+        else:
+            answer = _map(self._ask(node, command, arguments, COMMAND_S))
+        if "error" in answer:
+            raise Conflict(f"The worker {node} refused {command}: {answer['error']}")
+        words = " ".join([command, *(f"{name}={value}" for name, value in arguments.items())])
+        self._writes.record("worker.controlled", caller, f"{words} sent to {node}", node=node)
+        self._unmanaged_workers.expire(self._default_broker)
+        return f"{answer.get('ok', '')}{_LATER if command == 'time_limit' else ''}"
+
+    def _check(self, node: str) -> None:
+        if not self._unmanaged_workers.is_watched(self._default_broker):
+            raise Conflict("This branch watches no workers. Start one with 'cyme watch'.")
+        if self._unmanaged_workers.is_managed(node):
+            name = node.partition("@")[0]
+            raise Conflict(f"{node} is the worker of the instance {name!r}; use that instance.")
+
+    def _tasks(self, node: str, holding: Holding) -> Sequence[HeldTask]:
+        reply = self._ask(node, holding.value, QUESTIONS[holding.value])
+        return held_tasks(reply, holding)[:TASKS_MAX]
+
+    def _ask(
+        self, node: str, command: str, arguments: Mapping[str, object], timeout_s: float = ANSWER_S
+    ) -> object:
+        control = self._brokers.control(self._default_broker)
+        answers = control.ask([node], command, arguments, timeout_s=timeout_s)
+        if node not in answers:
+            raise DeadlineExceeded(
+                f"No worker named {node!r} answered to {command} within {timeout_s:g} s. It may be "
+                "busy or gone."
+            )
+        return answers[node]
+
+
+def _map(answer: object) -> dict[str, Any]:
+    return answer if isinstance(answer, dict) else {}
+
+
+def _list(answer: object) -> list[Any]:
+    return answer if isinstance(answer, list) else []

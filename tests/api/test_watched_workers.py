@@ -1,0 +1,76 @@
+"""The details and the remote control of a watched worker, and the tasks sent to it."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.service.service import Service
+from tests.api.branch import OPERATOR, VIEWER
+
+NODE = "celery@box"
+ONE = f"/cluster/unmanaged-workers/{NODE}/"
+
+TASK = {"id": "t1", "name": "pay", "args": ["argument"], "kwargs": {}}
+ANSWERS = {
+    "ping": {"ok": "pong"},
+    "pool_grow": {"ok": "pool will grow"},
+    "stats": {"broker": {"hostname": "h", "transport_options": {"key": "s3cret"}}},
+    "active_queues": [{"name": "celery"}],
+    "registered": ["pay [rate_limit=1/s]"],
+    "active": [TASK],
+    "reserved": [TASK],
+    "scheduled": [{"request": TASK}],
+    "revoked": ["t2"],
+    "conf": {"task_acks_late": True, "bank": "unnamed", "bank_token": "named"},
+}
+
+
+@pytest.fixture
+def watching(branch):
+    branch.service = Service(replace(branch.service.parts, watched_app="watched"))
+    branch.surveys.workers[NODE] = WorkerProfile(
+        queues=("celery",), lasting_queues=("celery",), registered=("pay",)
+    )
+    branch.controls.answers |= {command: {NODE: answer} for command, answer in ANSWERS.items()}
+    branch.service.watching.step()
+    branch.controls.calls.clear()
+    return branch
+
+
+def test_only_a_token_shows_texts_of_settings_and_none_shows_arguments(watching):
+    for reply in (watching.closed.get(ONE, headers=VIEWER), watching.client.get(ONE)):
+        assert reply.json["conf"]["task_acks_late"] is True
+        assert not any(word in reply.text for word in ("named", "s3cret", "argument"))
+    reply = watching.closed.get(ONE, headers=OPERATOR)
+    assert reply.json["conf"]["bank"] == "unnamed"
+    assert not any(word in reply.text for word in ('"named', "argument"))
+
+
+def test_a_command_needs_an_operator_and_is_recorded(watching):
+    path = f"{ONE}control/?command=pool_grow&n=2"
+    assert watching.closed.post(path, headers=VIEWER).status_code == 403
+    assert watching.controls.calls == []
+    assert watching.closed.post(path, headers=OPERATOR).json["answer"] == "pool will grow"
+    assert "pool_grow n=2 sent to celery@box" in watching.journal.recent(1)[0].reason
+
+
+def test_the_shutdown_of_a_mistyped_worker_fails(watching):
+    reply = watching.client.post("/cluster/unmanaged-workers/celery@bx/control/?command=shutdown")
+    assert reply.status_code == 504
+
+
+def test_the_worker_of_an_instance_is_refused(watching):
+    watching.client.put("/foo/instances/i1/")
+    reply = watching.client.post("/cluster/unmanaged-workers/i1@branch1/control/?command=shutdown")
+    assert (reply.status_code, watching.controls.calls) == (409, [])
+
+
+def test_a_branch_without_watch_controls_no_foreign_worker(branch):
+    assert branch.client.post(f"{ONE}control/?command=shutdown").status_code == 409
+
+
+def test_a_task_goes_to_celerys_queue_and_viewers_cannot_read_its_result(watching):
+    uuid = watching.client.post("/watched/tasks/?name=pay").json["uuid"]
+    assert [each.queue for each in watching.service.parts.gateway.requests] == ["celery"]
+    assert watching.closed.get(f"/watched/query/{uuid}/result/", headers=VIEWER).status_code == 403
