@@ -44,6 +44,11 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "memory a follower, KB": "median <= 25",
     },
     workers.tasks: {"Cyme, us beside Flower, us": "median <= 0.33"},
+    workers.watch: {
+        "Cyme, us beside Flower, us": "median <= 0.2",
+        "Cyme in all, % beside Flower in all, %": "median <= 0.2",
+        "tasks that Cyme missed": "max <= 0",
+    },
     task_cost.cost: {
         "Cyme, us beside plain -E -l INFO, us": "median <= 1.05",
         "Cyme lean, us beside plain -E, us": "median <= 1",

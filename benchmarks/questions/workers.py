@@ -16,10 +16,12 @@ from itertools import count
 from threading import Event, Thread
 from typing import Any
 
+import psutil
 from celery import Celery
 
 from benchmarks.load import loading
 from benchmarks.run import APP, ROOT, BenchmarkFailed, Run, used_s
+from cyme.branch.registry import running
 from cyme.client import App, Client, Instance
 from cyme.supervisor.rules.running import WORKS
 
@@ -169,16 +171,37 @@ def tasks(run: Run) -> None:
 
     Processor time for one of the same tasks, without that for idling.
     """
+    (branch,) = run.branches("one")
+    _naps(run, branch.client, pool="threads").instances.add("one", queues=["naps"], wait_s=60)
+    _beside_flower(run, branch.process)
+
+
+def watch(run: Run) -> None:
+    """What does 'cyme watch' take for the tasks of a plain worker, beside Flower?
+
+    Needs --broker. As the question 'tasks', at 200 tasks a second.
+    """
+    if not run.broker:
+        raise BenchmarkFailed("Name the broker of the plain worker with --broker.")
+    run.start("-m", "celery", "-A", "benchmarks.naps", "worker", "--pool=threads")
+    state = run.directory / "state"
+    _beside_flower(run, run.start("-m", "cyme.cli", "watch", "--port=0", "--state-dir", state))
+    # A monitor that misses tasks would look cheap.
+    (branch,) = running(state)
+    with Client(str(branch.url), token=branch.token) as client:
+        seen = client.calls.value("GET", "/cluster/tasks/count/")["count"]
+    run.add("tasks that Cyme missed", len((run.directory / "ended").read_text().split()) - seen)
+
+
+def _beside_flower(run: Run, branch: psutil.Process) -> None:
     if find_spec("flower") is None:
         raise BenchmarkFailed("Flower is not installed: pip install -e .[benchmarks]")
     rounds, window_s = run.either((5, 30.0), (2, 8.0))
-    (branch,) = run.branches("one")
-    _naps(run, branch.client, pool="threads").instances.add("one", queues=["naps"], wait_s=60)
     flower = ("celery", "-A", "benchmarks.naps", "flower", "--address=127.0.0.1", "--port=0")
     followers = {
-        "Cyme, us": branch.process,
-        "Flower, us": run.start("-m", *flower),
-        "a receiver that does nothing, us": run.start("-m", "benchmarks.naps"),
+        "Cyme": branch,
+        "Flower": run.start("-m", *flower),
+        "a receiver that does nothing": run.start("-m", "benchmarks.naps"),
     }
     time.sleep(10.0)  # all have connected and come to rest
     for _ in range(rounds):
@@ -186,6 +209,9 @@ def tasks(run: Run) -> None:
         with _sending(run, 200.0, 0.0, 0.0) as sent:
             busy = used_s(window_s, followers.values())
         for name, with_tasks_s, without_s in zip(followers, busy, idle, strict=True):
-            run.add(name, 1e6 * (with_tasks_s - without_s) / len(sent))
+            run.add(f"{name}, us", 1e6 * (with_tasks_s - without_s) / len(sent))
+            run.add(f"{name} at rest, %", 100.0 * without_s / window_s)
+            run.add(f"{name} in all, %", 100.0 * with_tasks_s / window_s)
     for peer in list(followers)[1:]:
-        run.compare("Cyme, us", peer)
+        run.compare("Cyme, us", f"{peer}, us")
+    run.compare("Cyme in all, %", "Flower in all, %")

@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from hashlib import sha256
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 import psutil
 
@@ -66,6 +66,7 @@ class DevBranch:
         kept = {name: value for name, value in environ.items() if not name.startswith("CYME_")}
         self._environ = {**kept, FILE_VARIABLE: str(self._file)}
         self._process: subprocess.Popen[bytes] | None = None
+        self._reading: subprocess.Popen[bytes] | None = None
 
     @contextmanager
     def reserved(self) -> Iterator[None]:
@@ -94,27 +95,22 @@ class DevBranch:
         """Write the file of ``cyme.inside.dev``, so that the branch loads the application again."""
         replace_file(self._file, json.dumps({"terminal": terminal}))
 
-    def start(self, port: int | None) -> registry.RunningBranch:
-        """Start the branch, and return it when it is ready."""
+    def start(self, port: int | None, app: Mapping[str, object]) -> registry.RunningBranch:
+        """Start the branch, and return it when it is ready.
+
+        Meanwhile the settings of ``app`` are read. Create that app only after ``has_read_ahead``.
+        """
         options = (
             f"127.0.0.1:{_free_port(port)}",
             *("--id", _ID, "--instance-dir", str(self.directory), "--stop-workers-at-exit"),
             "--alone",
             *("--log-size", "0"),  # the command and the worker keep the log open
         )
-        prctl = ctypes.CDLL(None).prctl
+        self.directory.mkdir(mode=0o700, exist_ok=True)
+        reader = [sys.executable, "-m", "cyme.branch.read_ahead", str(self.directory)]
         with (self.home / "branch.log").open("wb") as log:
-            self._process = subprocess.Popen(  # noqa: S603 - Cyme's own program
-                self._command(*options),
-                cwd=self.home,
-                env=self._environ,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,  # away from the terminal's Ctrl-C
-                # The branch also stops if this process is killed.
-                preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGTERM),  # noqa: PLW1509 - no thread runs yet
-            )
+            self._process = self._spawn(self._command(*options), log)
+            self._reading = self._spawn([*reader, json.dumps(app)], log)
         deadline = time.monotonic() + START_S
         while (running := self._registered()) is None:
             self.check()
@@ -122,6 +118,9 @@ class DevBranch:
                 raise CommandFailed(f"The branch did not start in {START_S:g} s.", Exit.TIMED_OUT)
             time.sleep(POLL_S)
         return running
+
+    def has_read_ahead(self) -> bool:
+        return self._reading is None or self._reading.poll() is not None
 
     def check(self) -> None:
         """Raise ``CommandFailed`` if the branch has ended."""
@@ -135,6 +134,8 @@ class DevBranch:
 
     def end_loads(self) -> None:
         """End the programs that load the application. They may hang in code that has changed."""
+        if self._reading is not None:
+            self._reading.kill()  # its reader ends with it
         for each in self._marked():
             with suppress(psutil.Error):
                 if any(word.startswith("cyme.inside.programs.") for word in each.cmdline()):
@@ -153,7 +154,8 @@ class DevBranch:
             self._process.kill()  # first, or it would start the others again
             self._kill()
             with suppress(subprocess.TimeoutExpired):
-                self._process.wait(KILL_S)
+                for each in filter(None, (self._process, self._reading)):
+                    each.wait(KILL_S)
                 subprocess.run(  # noqa: S603 - Cyme's own program
                     self._command("broker", "stop"),
                     cwd=self.home,
@@ -163,6 +165,20 @@ class DevBranch:
                     timeout=BROKER_STOP_S,
                     check=False,
                 )
+
+    def _spawn(self, command: list[str], log: BinaryIO) -> subprocess.Popen[bytes]:
+        prctl = ctypes.CDLL(None).prctl
+        return subprocess.Popen(  # noqa: S603 - Cyme's own program
+            command,
+            cwd=self.home,
+            env=self._environ,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            start_new_session=True,  # away from the terminal's Ctrl-C
+            # The program also stops if this process is killed.
+            preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGTERM),  # noqa: PLW1509 - no thread runs yet
+        )
 
     def _command(self, *words: str) -> list[str]:
         cluster = ("--cluster", self._cluster, "--state-dir", str(self._state))

@@ -44,6 +44,8 @@ STARTING_POLL_S: Final = 0.1
 RUNNING_POLL_S: Final = 1.0
 #: The command explains a wait for the worker that takes longer than this, in seconds.
 PATIENCE_S: Final = 3.0
+#: The same for the first load of the application.
+SLOW_LOAD_S: Final = 15.0
 #: The time for an interrupted request to end, in seconds.
 INTERRUPTED_S: Final = 20.0
 
@@ -84,6 +86,7 @@ class DevLoop:
 
     _facts: dict[str, str] = field(default_factory=dict)
     _request: futures.Future[Any] | None = None
+    _has_app: bool = False
     _count: int = 0  # of instances so far
     _exists: bool = False  # whether the latest of them does
     _is_expected: bool = False  # whether a worker should run
@@ -105,28 +108,33 @@ class DevLoop:
     def run(self) -> None:
         """Run until an exception ends it, such as ``KeyboardInterrupt``."""
         self._began = time.monotonic()
-        parameters = {
-            "celery_app": self.found.celery_app,
-            "workdir": str(self.found.workdir),
-            "python": self.python,
-            "show_arguments": True,
-            "arguments": f"--include={MODULE} --without-mingle -E",
-            # A debugger needs the terminal for itself, and the main thread.
-            **({"pool": "solo", "max_concurrency": 1} if self.terminal else {}),
-        }
-        self.calls.ask("PUT", path_of(self.app), members=parameters)
         while True:
             try:
+                if not self._has_app:
+                    self._create_app()
                 self._start()
                 self._wait_until(lambda: False)
             except _Saved as saved:
                 self.transcript.note(f"{saved} changed; reloading")
                 self._stop()
 
+    def _create_app(self) -> None:
+        """Create the app when its settings are stored, or the branch would load it once more."""
+        explain_at = time.monotonic() + SLOW_LOAD_S
+        self._wait_until(lambda: self.branch.has_read_ahead() or time.monotonic() > explain_at)
+        if not self.branch.has_read_ahead():
+            self.transcript.note("The application is still loading.", Paint.BUSY)
+            self._wait_until(self.branch.has_read_ahead)  # the loader has the deadline
+        parameters = app_parameters(self.found, self.python, self.terminal)
+        self.calls.ask("PUT", path_of(self.app), members=parameters)
+        self._has_app = True
+
     def _stop(self) -> None:
         self._began, self._is_expected, self._is_running = time.monotonic(), False, False
         if self._exists:  # the new code may lack its queues, and the branch would refuse them
             self._put_instance({"is_enabled": False, "queues": []})
+        if not self.branch.has_read_ahead():
+            self.branch.end_loads()
         # The next request would share the load that this one waits for.
         while self._request and not self._request.done():
             self.branch.end_loads()
@@ -280,6 +288,18 @@ class DevLoop:
         error = _FULL_OUTPUT.sub("", error).replace("set the parameter python", "set --python")
         self.transcript.note(f"The application does not load: {error}", Paint.BAD)
         self.transcript.note("Tasks wait in their queues. Save a file to try again.")
+
+
+def app_parameters(found: Found, python: str, terminal: str | None) -> Mapping[str, object]:
+    return {
+        "celery_app": found.celery_app,
+        "workdir": str(found.workdir),
+        "python": python,
+        "show_arguments": True,
+        "arguments": f"--include={MODULE} --without-mingle -E",
+        # A debugger needs the terminal for itself, and the main thread.
+        **({"pool": "solo", "max_concurrency": 1} if terminal else {}),
+    }
 
 
 def _limits(settings: Mapping[str, Mapping[str, str]]) -> Mapping[str, int | None]:

@@ -21,7 +21,7 @@ from cyme.models.inspection import TASKS_MAX, HeldTask, Holding
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 #: A worker has this long to answer one question, and to perform a command, in seconds.
-ANSWER_S: Final = 2.0
+ANSWER_S: Final = 5.0
 COMMAND_S: Final = 10.0
 
 #: A worker copies the time limits of its tasks when it connects, and when its pool restarts.

@@ -47,6 +47,12 @@ def pause(word):
     return word
 """
 BEAT = 'app.conf.beat_schedule = {"sum": {"task": "shop.add", "schedule": 1, "args": (2, 3)}}\n'
+NOTE_PARENT = """
+import psutil
+if "cyme.inside.programs.reader" in psutil.Process().cmdline():
+    with open("../readers", "a") as file:
+        print(psutil.Process().parent().cmdline(), file=file)
+"""
 
 
 class Dev:
@@ -104,11 +110,13 @@ def dev(room):
 
 
 def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
-    dev.start({"shop.py": SHOP + BEAT})
+    dev.start({"shop.py": SHOP + BEAT + NOTE_PARENT})
     dev.shows(r"application +shop:app \(from shop.py\)")
     dev.shows(r"info +adding\n(.*\n)*?.*SUCCESS +shop.add\(2, 3\) in [\d.]+ s: 5\n")
     assert "redis://" not in dev.output  # a file is no place for the broker's password
     dev.interrupt()
+    (reader,) = (dev.room / "readers").read_text().splitlines()
+    assert "read_ahead" in reader  # the branch has used these settings, and has not read them again
     assert {each.name for each in dev.project.iterdir()} <= {"shop.py", "__pycache__"}
 
 
