@@ -16,13 +16,13 @@ from itertools import count
 from threading import Event, Thread
 from typing import Any
 
-import psutil
 from celery import Celery
 
 from benchmarks.load import loading
-from benchmarks.run import APP, ROOT, BenchmarkFailed, Run, used_s
+from benchmarks.run import APP, ROOT, BenchmarkFailed, Branch, Run, used_s
 from cyme.branch.registry import running
 from cyme.client import App, Client, Instance
+from cyme.monitoring.history.history import WRITE_S
 from cyme.supervisor.rules.running import WORKS
 
 
@@ -83,7 +83,8 @@ def _sending(run: Run, per_s: float, shortest_s: float, longest_s: float) -> Ite
     sent: list[float] = []
 
     def send() -> None:
-        while not over.wait(1.0 / per_s):
+        began = time.monotonic()
+        while not over.wait(began + (len(sent) + 1) / per_s - time.monotonic()):
             sent.append(random.uniform(shortest_s, longest_s))
             app.send_task("benchmarks.naps.nap", (len(sent), sent[-1]), queue="naps")
 
@@ -173,7 +174,7 @@ def tasks(run: Run) -> None:
     """
     (branch,) = run.branches("one")
     _naps(run, branch.client, pool="threads").instances.add("one", queues=["naps"], wait_s=60)
-    _beside_flower(run, branch.process)
+    _beside_flower(run, branch)
 
 
 def watch(run: Run) -> None:
@@ -183,35 +184,54 @@ def watch(run: Run) -> None:
     """
     if not run.broker:
         raise BenchmarkFailed("Name the broker of the plain worker with --broker.")
-    run.start("-m", "celery", "-A", "benchmarks.naps", "worker", "--pool=threads")
+    run.start("-m", "celery", "-A", "benchmarks.naps", "worker", "--concurrency=2")
     state = run.directory / "state"
-    _beside_flower(run, run.start("-m", "cyme.cli", "watch", "--port=0", "--state-dir", state))
-    # A monitor that misses tasks would look cheap.
-    (branch,) = running(state)
-    with Client(str(branch.url), token=branch.token) as client:
-        seen = client.calls.value("GET", "/cluster/tasks/count/")["count"]
-    run.add("tasks that Cyme missed", len((run.directory / "ended").read_text().split()) - seen)
+    process = run.start("-m", "cyme.cli", "watch", "--port=0", "--state-dir", state)
+    run.wait_until(lambda: running(state), "the branch runs")
+    (found,) = running(state)
+    _beside_flower(run, Branch(Client(str(found.url), token=found.token), process))
 
 
-def _beside_flower(run: Run, branch: psutil.Process) -> None:
+def _beside_flower(run: Run, branch: Branch) -> None:
     if find_spec("flower") is None:
         raise BenchmarkFailed("Flower is not installed: pip install -e .[benchmarks]")
     rounds, window_s = run.either((5, 30.0), (2, 8.0))
     flower = ("celery", "-A", "benchmarks.naps", "flower", "--address=127.0.0.1", "--port=0")
     followers = {
-        "Cyme": branch,
+        "Cyme": branch.process,
         "Flower": run.start("-m", *flower),
         "a receiver that does nothing": run.start("-m", "benchmarks.naps"),
     }
-    time.sleep(10.0)  # all have connected and come to rest
-    for _ in range(rounds):
-        idle = used_s(window_s, followers.values())
+    (ended := run.directory / "ended").touch()
+
+    def used() -> list[float]:
+        return [sum(each.cpu_times()[:2]) for each in followers.values()]
+
+    def seen() -> int:
+        return int(branch.client.calls.value("GET", "/cluster/tasks/count/")["count"])
+
+    def round_of_tasks() -> int:
+        before = len(ended.read_text().split())
         with _sending(run, 200.0, 0.0, 0.0) as sent:
-            busy = used_s(window_s, followers.values())
-        for name, with_tasks_s, without_s in zip(followers, busy, idle, strict=True):
-            run.add(f"{name}, us", 1e6 * (with_tasks_s - without_s) / len(sent))
-            run.add(f"{name} at rest, %", 100.0 * without_s / window_s)
-            run.add(f"{name} in all, %", 100.0 * with_tasks_s / window_s)
+            time.sleep(window_s)
+        run.wait_until(lambda: len(ended.read_text().split()) >= before + len(sent), "all end")
+        time.sleep(WRITE_S)  # the history's last write belongs to these tasks
+        return len(sent)
+
+    with _sending(run, 2.0, 0.0, 0.0):
+        run.wait_until(seen, "Cyme sees a task", period_s=0.5)
+    round_of_tasks()  # all have connected and warmed up
+    expected = seen()
+    for _ in range(rounds):
+        idle = [each / window_s for each in used_s(window_s, followers.values())]
+        began, before = time.monotonic(), used()
+        count = round_of_tasks()
+        took_s, expected = time.monotonic() - began, expected + count
+        for name, share, then, now in zip(followers, idle, before, used(), strict=True):
+            run.add(f"{name}, us", 1e6 * (now - then - share * took_s) / count)
+            run.add(f"{name} at rest, %", 100.0 * share)
+            run.add(f"{name} in all, %", 100.0 * (now - then) / took_s)
+    run.add("tasks that Cyme missed", expected - seen())  # or it would look cheap
     for peer in list(followers)[1:]:
         run.compare("Cyme, us", f"{peer}, us")
     run.compare("Cyme in all, %", "Flower in all, %")

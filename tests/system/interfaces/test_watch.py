@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 from celery import Celery
 
+from cyme.client import Client
 from tests.branch.running import start_refused
 from tests.system.branches import clean_environment
 from tests.system.command import Cyme
@@ -176,11 +177,19 @@ def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, b
         assert b'celery_worker_up{hostname="plain@box"} 1.0' in branch.ask("GET", "/metrics").body
         control("shutdown", "--yes")
         assert worker.wait(60) == 0
-    with plain_worker(room, broker_url, WITHOUT_CYME):
-        eventually(lambda: not control("pool_grow", "n=2", code=None).code, 90)
-        eventually(lambda: len(processes()) == 3, 30)
-        control("pool_shrink")
-        eventually(lambda: len(processes()) == 2, 30)
+
+
+@pytest.mark.rare
+@pytest.mark.redis
+@pytest.mark.timeout(300)
+def test_the_pool_of_a_plain_worker_grows_and_shrinks(start_branch, room, redis_url):
+    branch = start_branch("--watch", "--broker", redis_url)
+    with Client(branch.url) as client, plain_worker(room, redis_url, WITHOUT_CYME):
+        eventually(client.unmanaged_workers, 90)
+        client.control("plain@box", "pool_grow", n=2)
+        eventually(lambda: len(client.inspect("plain@box").stats["pool"]["processes"]) == 3, 30)
+        client.control("plain@box", "pool_shrink")
+        eventually(lambda: len(client.inspect("plain@box").stats["pool"]["processes"]) == 2, 30)
 
 
 @pytest.mark.rare
