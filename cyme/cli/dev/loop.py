@@ -162,8 +162,10 @@ class DevLoop:
             self.transcript.note(f"The worker cannot start: {error_text(exc)}", Paint.BAD)
             return
         self._is_expected, self._explain_at = True, time.monotonic() + PATIENCE_S
-        # This loads the application once more. After a save, the new worker goes first.
-        if not is_first or self._send_schedules(own):
+        # This loads the application once more, which slows the worker's own load. So the worker
+        # goes first, unless its first task would be a periodic one.
+        awaits_beat = is_first and any("beat_schedule" in each for each in application["doubts"])
+        if not awaits_beat or self._send_schedules(own):
             self._wait_until(lambda: self._is_running)
             if error := self._send_schedules(own):
                 self.transcript.note(f"Periodic tasks are not sent: {error}", Paint.BUSY)
