@@ -42,7 +42,7 @@ from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.load import CeleryLoadProbe
 from cyme.brokers.control.surveys import CelerySurveys
-from cyme.brokers.events.listeners import CeleryEventListener
+from cyme.brokers.events.listeners import GATHER_S, WATCHED_GATHER_S, CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
@@ -221,6 +221,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             kept_s=settings.task_history_days * DAY_S,
             bytes_max=settings.task_history_bytes,
         )
+    gather_s = WATCHED_GATHER_S if settings.watch else GATHER_S
     parts = Parts(
         records=records,
         supervisor=supervisor,
@@ -242,7 +243,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         alerts=lambda: alerts.firing(),  # noqa: PLW0108 - as above
         alert_targets=alert_targets,
         machine=LocalMachine(),
-        event_listeners=partial(CeleryEventListener, branch_id, TimeSlices()),
+        event_listeners=partial(CeleryEventListener, branch_id, TimeSlices(), gather_s=gather_s),
         cancelled=cancelled_tasks,
         known_applications=known,
         task_history=history,

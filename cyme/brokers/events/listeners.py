@@ -28,6 +28,8 @@ RECEIVE_TIMEOUT_S: Final = 45.0
 #: The pause after a round that left no backlog, in seconds. It lets events arrive in batches,
 #: because waking up costs more than reading an event.
 GATHER_S: Final = 0.05
+#: The same under ``--watch``. Plain workers send small batches, and no release waits for them.
+WATCHED_GATHER_S: Final = 0.2
 
 RETRY_S_FIRST: Final = 1.0
 RETRY_S_MAX: Final = 10.0
@@ -40,7 +42,15 @@ class CeleryEventListener(PeriodicTask):
         slices: The time slices that all listeners of the branch share.
     """
 
-    def __init__(self, branch_id: str, slices: TimeSlices, broker: Broker, sink: EventSink) -> None:
+    def __init__(
+        self,
+        branch_id: str,
+        slices: TimeSlices,
+        broker: Broker,
+        sink: EventSink,
+        *,
+        gather_s: float = GATHER_S,
+    ) -> None:
         super().__init__(
             self._listen, period_s=self._next_retry_s, what="listening to events", is_due=True
         )
@@ -48,6 +58,7 @@ class CeleryEventListener(PeriodicTask):
         self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), slices)
         self._broker = broker
         self._sink = sink
+        self._gather_s = gather_s
         self._retry_s = RETRY_S_FIRST
 
     def _next_retry_s(self) -> float:
@@ -65,7 +76,7 @@ class CeleryEventListener(PeriodicTask):
                     has_more = self._source.receive()
                 self._retry_s = RETRY_S_FIRST
                 if not has_more:
-                    gevent.sleep(GATHER_S)
+                    gevent.sleep(self._gather_s)
         except gevent.Timeout:
             reason = "it does not answer"
         except Exception as exc:
