@@ -109,9 +109,17 @@ function views({ stats, queues, registered, active, reserved, scheduled, revoked
       table(
         "Registered tasks",
         ["Task", "Rate limit", "Soft time limit", "Time limit"],
-        Object.entries(registered).map(([name, each]) => [name, each.rate_limit, each.soft_time_limit, each.time_limit]),
+        Object.entries(registered).map(([name, each]) => [
+          name,
+          each.rate_limit,
+          each.soft_time_limit,
+          each.time_limit,
+        ]),
       ),
-    Settings: () => [h("p", {}, "Only operators with a token see texts. Secrets stay masked."), pairs("Settings", conf)],
+    Settings: () => [
+      h("p", {}, "Only operators with a token see texts. Secrets stay masked."),
+      pairs("Settings", conf),
+    ],
     System: () => pairs("Use of resources", typeof rusage === "object" ? rusage : {}),
   };
 }
