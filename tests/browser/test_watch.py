@@ -81,6 +81,7 @@ def test_a_worker_shows_its_details_and_takes_commands(
         page = open_page(branch, "/admin/instances", alone=True)
         page.get_by_role("button", name=re.compile("old-")).click(timeout=WORKER_MS)
         details = page.get_by_role("dialog", name=re.compile("^old-"))
+        page.watch.allow("reply: POST .*/control/: 400")
         for tab, text in (
             ("Pool", "max-concurrency"),
             ("Broker", "127.0.0.1"),
