@@ -78,7 +78,7 @@ export function openWorker(context, node) {
 
 function views({ stats, queues, registered, active, reserved, scheduled, revoked, conf }, href) {
   const { pool, autoscaler, broker, rusage, total, ...others } = stats;
-  const taskLink = (uuid) => link(uuid, href("tasks", uuid));
+  const taskLink = (uuid) => link(uuid, href("tasks", "-", uuid));
   const tasks = (title, rows) =>
     table(
       title,

@@ -75,7 +75,7 @@ function columns(href) {
   const failed = (row) => Object.values(row.failures).reduce((sum, each) => sum + each, 0);
   const slots = (row) => (row.slots === null ? NOTHING : `${count(row.busy)} / ${row.slots}`);
   const running = (row) =>
-    row.running.flatMap((task, at) => [at > 0 && ", ", link(task.name, href("tasks", task.uuid))]);
+    row.running.flatMap((task, at) => [at > 0 && ", ", link(task.name, href("tasks", "-", task.uuid))]);
   return [
     { id: "name", label: "Name", head: true, value: (row) => row.node, render: name },
     {
