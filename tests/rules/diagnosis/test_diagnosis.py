@@ -221,7 +221,7 @@ STUCK = {
     ),
     "a pool is idle between quick tasks": (
         facts(
-            worker("w1", reserved()), depth=400, usual_s={"mail": 0.02},
+            worker("w1", active(0.01), reserved()), depth=400, usual_s={"mail": 0.02},
             queue={"is_growing": True, "per_minute": 40.0},
         ),
         Cause.SLOTS_UNUSED, "its pool is idle between them", "cyme restart w1",

@@ -94,7 +94,7 @@ def _all_busy(case: Case) -> Verdict:
     reason = f"{slots} busy with {listed(task_names) or 'short tasks'}"
     if not (is_held_up or case.is_overloaded):
         return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
-    if not running and (idle := _idle_between_tasks(case)):
+    if not is_long and (idle := _idle_between_tasks(case)):
         return idle
     odd = next((task for _, task in running if is_held_up and _is_odd(facts, task)), None)
     if odd is None and case.may_grow:
@@ -128,7 +128,9 @@ def _idle_between_tasks(case: Case) -> Finding | None:
     worker, usual_s = case.consuming[0], case.facts.usual_s
     run_s = max((usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
     slots = sum(each.slots_max or 1 for each in case.consuming)
-    if case.per_minute * (LONGER * run_s + BETWEEN_S) < slots * MINUTE_S:
+    of_queue = (each for each in case.facts.names if each.queue == case.queue.name)
+    is_slower = any(each.outcomes.run_s.recent.outliers for each in of_queue)
+    if not is_slower and case.per_minute * (LONGER * run_s + BETWEEN_S) < slots * MINUTE_S:
         seen = f"its tasks take {fine_duration(run_s)}, and {case.queue.done_lately} ended lately"
         return _pool_stalled(case, worker, seen, "its pool is idle between them")
     return None
