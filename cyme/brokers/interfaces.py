@@ -39,6 +39,25 @@ class QueueStatus:
         return self.error == MISSING
 
 
+@dataclass(frozen=True, slots=True)
+class BrokerView:
+    """The observed state of a broker.
+
+    Attributes:
+        up: Whether it answers; None before the first attempt.
+        since: Since when (monotonic seconds).
+        reason: Why it is down, in words; empty when it is not.
+        fault: A short form of ``reason``; empty if there is none.
+        revived: Whether it was down before; its workers may still be reconnecting.
+    """
+
+    up: bool | None
+    since: float
+    reason: str = ""
+    revived: bool = False
+    fault: str = ""
+
+
 class Control(Protocol):
     """Remote control of the workers on one broker; calls are made one after the other.
 

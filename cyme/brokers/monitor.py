@@ -20,7 +20,7 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from gevent.pool import Group
 
-from cyme.brokers.interfaces import Control
+from cyme.brokers.interfaces import BrokerView, Control
 from cyme.brokers.keys import broker_key
 from cyme.brokers.measures import BrokerMeasures
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded
@@ -50,25 +50,6 @@ PAUSE_S = 0.001
 
 #: The connection to a broker is closed after this many seconds without use.
 IDLE_CLOSE_S = 60.0
-
-
-@dataclass(frozen=True, slots=True)
-class BrokerView:
-    """The observed state of a broker.
-
-    Attributes:
-        up: Whether it answers; None before the first attempt.
-        since: Since when (monotonic seconds).
-        reason: Why it is down, in words; empty when it is not.
-        fault: A short form of ``reason``; empty if there is none.
-        revived: Whether it was down before; its workers may still be reconnecting.
-    """
-
-    up: bool | None
-    since: float
-    reason: str = ""
-    revived: bool = False
-    fault: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,7 @@ from ast import literal_eval
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
+from shlex import join
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 from cyme.models.broker import RABBITMQ
@@ -19,6 +20,7 @@ from cyme.models.records import Broker
 
 _TLS_PREFIX = "ssl_"
 _MASTER_NAME = "master_name"
+_LOOPBACK = frozenset({"", "localhost", "127.0.0.1", "::1"})
 
 #: The ``ssl`` module's numbers for the names that Celery and redis-py accept.
 _REQUIREMENTS = {
@@ -82,6 +84,18 @@ def result_url(broker: Broker) -> str:
     verifies = any(name.startswith(_TLS_PREFIX) for name in names)
     needed = f"ssl_cert_reqs={'required' if verifies else 'none'}"
     return urlunsplit(parts._replace(query="&".join(filter(None, (parts.query, needed)))))
+
+
+def tool_options(broker: Broker) -> str:
+    """Return the options with which a broker's own tools reach it. They ask for any password."""
+    host = broker.hostname or ""
+    if broker.kind is RABBITMQ:
+        return "" if host in _LOOPBACK else join(["-n", f"rabbit@{host}"])
+    if not host or broker.scheme not in {"redis", "rediss"}:
+        return ""
+    words = ["-h", host, "-p", str(broker.port)]
+    words += ["--tls"] * (broker.scheme == "rediss") + ["--askpass"] * bool(broker.password)
+    return join([*words, *(("--user", broker.userid) if broker.userid else ())])
 
 
 def _is_moved(broker: Broker, name: str) -> bool:

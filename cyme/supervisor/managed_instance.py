@@ -9,7 +9,8 @@ from math import inf
 
 from gevent import Greenlet
 
-from cyme.brokers.monitor import BrokerView, PollAnswer, Watched
+from cyme.brokers.interfaces import BrokerView
+from cyme.brokers.monitor import PollAnswer, Watched
 from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue

@@ -20,7 +20,8 @@ from math import inf
 import gevent
 
 from cyme.application.known import LoadedApplications
-from cyme.brokers.monitor import Brokers, BrokerView
+from cyme.brokers.interfaces import BrokerView
+from cyme.brokers.monitor import Brokers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record

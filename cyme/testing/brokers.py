@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from cyme.brokers.monitor import BrokerView
+from cyme.brokers.interfaces import BrokerView
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import ProcessState, Report, RunningTasks

@@ -38,6 +38,7 @@ WAITING = frozenset({"/events", "/{app}/query/{task}/wait"})
 NAMES = {
     "app": "foo",
     "name": "i1",
+    "node": "celery@host",
     "number": "1",
     "queue": "q",
     "queues": "q",

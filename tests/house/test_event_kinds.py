@@ -59,5 +59,5 @@ def _subjects(kinds):
     return {kind.partition(".")[0] for kind in kinds} & {
         *("instance", "app", "queue", "branch", "cluster", "broker", "token", "session"),
         *("schedule", "schedules", "scaling", "release", "limit"),
-        *("alert", "task", "tasks"),
+        *("alert", "task", "tasks", "worker"),
     }

@@ -37,6 +37,7 @@ FOREIGN_FLAGS = {
     "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl
+    *("--askpass", "--tls", "--user"),  # of redis-cli
     "--strict",  # of kubernetes-validate
     "--beat", "--loader", "--max-tasks-per-child", "--time-limit", "--without-heartbeat",
     "--apply-to", "--autoscale", "--branches", "--cacert", "--concurrency", "--config",

@@ -3,7 +3,7 @@
 import json
 from types import SimpleNamespace
 
-from cyme.brokers.monitor import BrokerView
+from cyme.brokers.interfaces import BrokerView
 from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources, Thresholds
 from cyme.features.alerts.targets import AlertTargets

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.brokers.monitor import BrokerView
+from cyme.brokers.interfaces import BrokerView
 from cyme.errors import ProtocolError, StorageUnavailable
 from cyme.features.alerts import duty as monitor
 from cyme.features.alerts.facts import Thresholds

@@ -5,8 +5,8 @@ from uuid import UUID
 
 import pytest
 
+from cyme.brokers.urls import tool_options
 from cyme.features.diagnosis.rules.alerting import conditions_of
-from cyme.features.diagnosis.rules.brokers import address_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.doubled_runs import comes_every
 from cyme.features.diagnosis.rules.findings import Cause
@@ -358,7 +358,7 @@ def test_a_disabled_addition_is_named_and_is_no_finding():
     ],
 )
 def test_the_command_of_a_broker_has_its_address_and_no_password(url, address):
-    assert address_of(Broker(url)) == address
+    assert tool_options(Broker(url)) == address
 
 
 def test_one_command_continues_each_broken_workflow_once():

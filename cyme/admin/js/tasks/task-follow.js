@@ -157,7 +157,7 @@ export class TaskFollow {
           ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
           : null,
         seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
-        seen.workflow.total > 1 ? ["Workflow", this.#workflow(seen)] : null,
+        seen.workflow?.total > 1 ? ["Workflow", this.#workflow(seen)] : null,
         seen.children?.length
           ? [
               "Child tasks",

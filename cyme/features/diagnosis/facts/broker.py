@@ -18,6 +18,7 @@ from gevent.pool import Group
 from cyme.application.launch import pool_of, result_backend_of
 from cyme.application.released import released_app
 from cyme.brokers.interfaces import Inspections
+from cyme.brokers.urls import tool_options
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
@@ -27,7 +28,6 @@ from cyme.features.diagnosis.facts.limits import LimitFactFinder
 from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.facts.queues import QUEUES_MAX, QueueFactFinder
-from cyme.features.diagnosis.rules.brokers import address_of
 from cyme.features.diagnosis.rules.case import BUSY_S, Case
 from cyme.features.diagnosis.rules.drops import Drops
 from cyme.features.diagnosis.rules.inputs import (
@@ -231,7 +231,7 @@ class BrokerFactFinder(UseCases):
         return Facts(
             now=now,
             broker=asked.broker.masked_url,
-            address=address_of(asked.broker),
+            address=tool_options(asked.broker),
             kind=asked.broker.kind,
             drops=self._drops_after(asked, inspection.redis, queues),
             missed_at=ledger.missed_at,
@@ -277,7 +277,7 @@ class BrokerFactFinder(UseCases):
         return Facts(
             now=now,
             broker=url,
-            address=address_of(broker),
+            address=tool_options(broker),
             kind=broker.kind,
             failure=failure,
             failure_s=now - since,

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import re
-from shlex import join, quote
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import Case, Verdict
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import BackendFault, Facts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import UNREACHABLE, StrayQueue
-from cyme.models.records import Broker
 from cyme.text.words import counted, duration, listed
 
 #: The errors of a broker that is short of a resource, each with a reason, a command and advice.
@@ -49,9 +46,6 @@ _SHORT_OF: Final = (
     ),
 )
 
-REDIS_PORT: Final = 6379
-_LOOPBACK: Final = frozenset({"", "localhost", "127.0.0.1", "::1"})
-
 _REPLICA: Final = "read only replica"
 
 _SAME_BROKER: Final = (
@@ -61,18 +55,6 @@ _SAME_BROKER: Final = (
 _SAME_PRIORITIES: Final = (
     "Give the sender and the workers the same priority_steps and sep in broker_transport_options."
 )
-
-
-def address_of(broker: Broker) -> str:
-    """Return the options with which a broker's own tools reach it. They ask for any password."""
-    host = broker.hostname or ""
-    if broker.kind is RABBITMQ:
-        return "" if host in _LOOPBACK else f"-n {quote(f'rabbit@{host}')}"
-    if not host or broker.scheme not in {"redis", "rediss"}:
-        return ""
-    words = ["-h", host, "-p", str(broker.port or REDIS_PORT)]
-    words += ["--tls"] * (broker.scheme == "rediss") + ["--askpass"] * bool(broker.password)
-    return join([*words, *(("--user", broker.userid) if broker.userid else ())])
 
 
 def with_address(facts: Facts, command: str) -> str:

@@ -37,7 +37,7 @@ export function mount(root, context) {
   }));
   const workflow = link("Workflow", href("tasks", app, uuid, "workflow"), { class: "button" });
   const refresh = (state) => {
-    workflow.hidden = !(follow.sighting?.workflow.total > 1);
+    workflow.hidden = !(follow.sighting?.workflow?.total > 1);
     log.update(follow.sighting);
     const name = follow.sighting?.name;
     if (name) write(root.querySelector("h1"), name);
