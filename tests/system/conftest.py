@@ -60,6 +60,14 @@ def broker_url(request):
     return request.getfixturevalue(f"{request.param}_url")
 
 
+@pytest.fixture(params=BROKERS)
+def empty_broker_url(request):
+    """Yield each broker in turn, without the queues and exchanges that other tests have left."""
+    server = servers.rabbitmq if request.param == "rabbitmq" else servers.redis_database
+    with server() as url:
+        yield url
+
+
 @pytest.fixture
 def open_post(request, start_branch, room, redis_url):
     """Yield a function that starts a branch with a :class:`PostOffice` on a kind of broker."""

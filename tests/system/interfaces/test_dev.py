@@ -112,7 +112,7 @@ def dev(room):
 def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
     dev.start({"shop.py": SHOP + BEAT + NOTE_PARENT})
     dev.shows(r"application +shop:app \(from shop.py\)")
-    dev.shows(r"info +adding\n(.*\n)*?.*SUCCESS +shop.add\(2, 3\) in [\d.]+ s: 5\n")
+    dev.shows(r"info +shop.add: adding\n(.*\n)*?.*SUCCESS +shop.add\(2, 3\) in [\d.]+ s: 5\n")
     assert "redis://" not in dev.output  # a file is no place for the broker's password
     dev.interrupt()
     (reader,) = (dev.room / "readers").read_text().splitlines()

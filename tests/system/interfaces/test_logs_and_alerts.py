@@ -126,6 +126,7 @@ def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_reported(
             "reason": alert.json["reason"],
             "since": alert.json["since"],
             "holds": True,
+            "is_muted": False,
         }
     ]
     words = b2.ask("GET", "/foo/instances/w2/log/").body.decode()

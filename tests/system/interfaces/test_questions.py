@@ -25,6 +25,7 @@ from tests.waiting import eventually
 DRY_RUNS = {
     "apply": ("-f {room}/fleet.toml", "w9"),
     "cancel": ("-a shop --name shop.later", "1 task"),
+    "continue": ("{failed}", "1"),
     "deploy": ("shop workdir={room}/idle", "idle"),
     "drain": ("branch1", "w1"),
     "rebalance": ("", "branch2"),

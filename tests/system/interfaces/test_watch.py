@@ -81,15 +81,16 @@ def plain_worker(room, url, code=SHOP, options=("-c", "1")):
 
 @pytest.mark.rare
 @pytest.mark.timeout(300)
-def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, broker_url):
-    branch = start_branch("--watch", "--broker", broker_url)
+def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, empty_broker_url):
+    url = empty_broker_url
+    branch = start_branch("--watch", "--broker", url)
     cyme = partial(Cyme(), "--url", branch.url)
 
     def rows(*words):
         return Cyme().data("--url", branch.url, "get", *words)["items"]
 
-    with Celery(broker=broker_url) as app:
-        with plain_worker(room, broker_url) as worker:
+    with Celery(broker=url) as app:
+        with plain_worker(room, url) as worker:
             eventually(lambda: rows("queues"), 90)
             (row,) = eventually(lambda: [each for each in rows("workers") if each["slots"]], 60)
             assert (row["name"], row["queues"][0]) == ("plain@box", "orders")
@@ -111,8 +112,9 @@ def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, 
 
 @pytest.mark.rare
 @pytest.mark.timeout(300)
-def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, broker_url):
-    branch = start_branch("--watch", "--broker", broker_url)
+def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, empty_broker_url):
+    url = empty_broker_url
+    branch = start_branch("--watch", "--broker", url)
     cyme, data = partial(Cyme(), "--url", branch.url), partial(Cyme().data, "--url", branch.url)
     control, inspect = partial(cyme, "control", "plain@box"), partial(data, "inspect", "plain@box")
 
@@ -129,11 +131,11 @@ def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, b
         return set(inspect("stats")["pool"]["processes"])
 
     options = ("--autoscale", "1,1", "-E", "--logfile", "plain.log")
-    with plain_worker(room, broker_url, WITHOUT_CYME, options) as worker:
+    with plain_worker(room, url, WITHOUT_CYME, options) as worker:
         eventually(lambda: data("get", "queues")["items"], 90)
         assert send("add", "2", "3", "--wait") == "5"
         assert "did you mean add?" in cyme("send", "watched", "ad", "--queue=orders", code=2).err
-        if broker_url.startswith("amqp"):  # Cyme would create the queue with the wrong options
+        if url.startswith("amqp"):  # Cyme would create the queue with the wrong options
             cyme("create", "queue", "lost", "-a", "watched")
             assert "does not exist" in cyme("send", "watched", "add", "--queue=lost", code=None).err
         assert len(eventually(lambda: data("get", "unmanaged")["items"][0]["load"], 30)) == 3

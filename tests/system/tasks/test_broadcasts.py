@@ -16,8 +16,6 @@ from tests.waiting import eventually
 pytestmark = [
     pytest.mark.rare,
     pytest.mark.slow,
-    pytest.mark.rabbitmq,
-    pytest.mark.redis,
     pytest.mark.timeout(300),
 ]
 
@@ -76,9 +74,9 @@ class Newsroom:
         return sorted(each["alias"] or each["name"] for each in asked.get(node, ()))
 
 
-@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
-def test_each_worker_runs_a_broadcast_once(request, branches, tmp_path, broker):
-    url, (branch, _) = request.getfixturevalue(f"{broker}_url"), branches
+def test_each_worker_runs_a_broadcast_once(branches, tmp_path, empty_broker_url):
+    url, (branch, _) = empty_broker_url, branches
+    broker = url.partition(":")[0]
     (tmp_path / "news.py").write_text(APPLICATION.format(url=url))
     app, room = broker, Newsroom(url, tmp_path)
     names = plain, named, late = [f"{broker}-{each}" for each in ("plain", "named", "late")]
