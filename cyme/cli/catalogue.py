@@ -19,8 +19,6 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "describe": Entry("Show the details of an object."),
         "status": Entry("Show the health of the cluster and its problems."),
         "why": Entry("Find out why a queue is stuck, and how to fix it."),
-        "mute": Entry("Accept a finding or an alert for a time."),
-        "unmute": Entry("End a mute.", "mute"),
         "stack": Entry("Show where in its code a running task is.", "why"),
         "top": Entry("Watch branches, instances and queues, live."),
         "logs": Entry("Show the logs of workers, from all branches."),
@@ -38,6 +36,8 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "scale": Entry("Set the number of instances of an app."),
         "autoscale": Entry("Show or set the limits of an instance's concurrency.", "scale"),
         "limit": Entry("Limit a task over all workers: at a time, in a period, per tenant."),
+        "mute": Entry("Accept a finding or an alert for a time."),
+        "unmute": Entry("End a mute.", "mute"),
     },
     "Run": {
         "dev": Entry("Run the project in this directory, and reload it at each save."),

@@ -10,6 +10,7 @@ from cyme.text.urls import (
     MASK,
     check,
     has_one_password,
+    is_address,
     masked,
     masked_in,
     normal,
@@ -189,3 +190,7 @@ KNOWN = "rediss://u:p@ss@h/0?ssl_keyfile=/key"
 )
 def test_what_was_masked_is_as_before_or_unknown(text, known, password, after):
     assert restored(text, known, password) == after
+
+
+def test_an_address_is_no_host_name():
+    assert [is_address(each) for each in ("10.0.0.1", "::1", "mq", "10.0.0")] == [1, 1, 0, 0]

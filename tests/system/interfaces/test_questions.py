@@ -218,7 +218,8 @@ def test_every_dry_run_and_every_command_that_looks_is_tried():
     found.remove("adopt")
     assert found == DRY_RUNS.keys(), "add a line to DRY_RUNS with which the new command would act"
     asked = {line.split()[0] for line in QUESTIONS}
-    assert SECTIONS["Look"].keys() - asked == {"top"}, "which needs a terminal, and asks as 'get'"
+    # 'top' needs a terminal, and asks as 'get'. The others need plain workers (test_watch.py).
+    assert SECTIONS["Look"].keys() - asked == {"top", "watch", "inspect"}
 
 
 @pytest.mark.rare
