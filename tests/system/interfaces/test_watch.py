@@ -113,8 +113,7 @@ def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, 
 @pytest.mark.rare
 @pytest.mark.timeout(300)
 def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, empty_broker_url):
-    url = empty_broker_url
-    branch = start_branch("--watch", "--broker", url)
+    url, branch = empty_broker_url, start_branch("--watch", "--broker", empty_broker_url)
     cyme, data = partial(Cyme(), "--url", branch.url), partial(Cyme().data, "--url", branch.url)
     control, inspect = partial(cyme, "control", "plain@box"), partial(data, "inspect", "plain@box")
 
