@@ -19,6 +19,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from hashlib import sha256
 
+from cyme.brokers.keys import channel_name
 from cyme.brokers.urls import result_url, settled, worker_settings
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application, ApplicationSource, FindApplication, no_application
@@ -42,6 +43,7 @@ from cyme.models.trust import unconfirmed
 from cyme.models.worker_options import read_arguments
 from cyme.models.worker_settings import read_settings
 from cyme.models.workers import Launch
+from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.additions import DISABLED_VARIABLE
 from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE
 
@@ -112,6 +114,7 @@ class WorkerDefaults:
     failed_tasks: bool = True  # whether they keep the messages of failed tasks for retries
     cancelled_tasks: str | None = None  # absolute path of the file that names cancelled tasks
     limits: str | None = None  # absolute path of the directory with the limits of each app
+    channels: str = ""  # absolute path of the directory with the local channels
 
 
 def explicit_spec(instance: Instance | None, app: App | None) -> WorkerSpec:
@@ -135,7 +138,8 @@ def effective_spec(
     own = explicit_spec(instance, app)
     application = lookup(instance, app) or Application()
     usual = replace(DEFAULT_SPEC, pool=application.pool or DEFAULT_SPEC.pool)
-    spec = replace(own.over(usual), broker=_broker_of(own, default_broker, application))
+    broker = _broker_of(own, default_broker, application)
+    spec = replace(own.over(usual), broker=broker and _of_app(broker, instance, app))
     limits = application.autoscale or (application.concurrency or 0,)
     if own.min_concurrency is None and own.max_concurrency is None and max(limits):
         least = max(1, min(limits)) if pool_of(spec).can_autoscale else max(limits)
@@ -154,9 +158,18 @@ def broker_of(
     """Return the broker of an instance, or of an app alone, with its connection options."""
     specs = [record.spec for record in (instance, app) if record is not None]
     if not any(spec.celery_app or spec.extra_config for spec in specs):
-        return next((spec.broker for spec in specs if spec.broker is not None), default_broker)
-    own = explicit_spec(instance, app)
-    return _broker_of(own, default_broker, lookup(instance, app)) or default_broker
+        broker = next((spec.broker for spec in specs if spec.broker is not None), None)
+    else:
+        broker = _broker_of(explicit_spec(instance, app), default_broker, lookup(instance, app))
+    return _of_app(broker or default_broker, instance, app)
+
+
+def _of_app(broker: Broker, instance: Instance | None, app: App | None) -> Broker:
+    """Return a relayed broker with the name of its app, and any other as it is."""
+    if not broker.kind.is_relayed:
+        return broker
+    name = instance.app if instance is not None else app.name if app is not None else ""
+    return replace(broker, options=replace(broker.options, app=name))
 
 
 def _broker_of(
@@ -315,6 +328,7 @@ def launch_of(
         "env": env,
         # A worker asks for messages in another way where one of its queues is of this type.
         **({"quorum": True} if any(_is_quorum(queue, application) for queue in queues) else {}),
+        **({"local_channel": True} if broker.kind.is_relayed else {}),
     }
     return Launch(
         instance=instance.name,
@@ -331,6 +345,7 @@ def launch_of(
             **_with_broker(env, spec, application),
             **(SETS_BACKEND if _sets_backend(spec) else {}),
             **_declarations(consumed, named),
+            **(_local_channel(spec, broker, defaults) if broker.kind.is_relayed else {}),
             **({} if defaults.failed_tasks else {"CYME_KEEP_FAILED_TASKS": "0"}),
             **({} if cancelled is None else {"CYME_CANCELLED_TASKS": cancelled}),
             **({} if limits is None else {"CYME_LIMITS": f"{limits}/{instance.app}.json"}),
@@ -345,9 +360,10 @@ def usual_settings(spec: WorkerSpec, application: Application | None) -> Mapping
     if application is None:
         return {**_RETRY_SETTINGS, **({} if spec.celery_app is None else _PROCESS_START)}
     ours = {**_RETRY_SETTINGS, **(_PROCESS_START if pool_of(spec).name == "prefork" else {})}
+    reached = {} if spec.broker is not None and spec.broker.kind.is_relayed else _REACHED
     return {
         **{name: value for name, value in ours.items() if name not in application.said},
-        **{name: value for name, value in _REACHED.items() if name in application.said},
+        **{name: value for name, value in reached.items() if name in application.said},
     }
 
 
@@ -417,6 +433,18 @@ def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
         DISABLED_VARIABLE: ",".join(spec.disabled_additions or ()),
     }
     return {**env_map(spec), **{name: value for name, value in ours.items() if value}}
+
+
+def _local_channel(spec: WorkerSpec, broker: Broker, defaults: WorkerDefaults) -> Mapping[str, str]:
+    """Return the variables of a worker on a relayed broker, where ``rpc://`` reaches no branch."""
+    path = f"{defaults.channels}/{channel_name(broker)}"
+    variables = {local_channel.VARIABLE: path}
+    backend = result_backend_of(spec, defaults.default_broker, defaults.default_result_backend)
+    if (backend or RPC_BACKEND).startswith(RPC_BACKEND):
+        variables["CYME_RESULT_BACKEND"] = f"file://{path}/{local_channel.RESULTS}"
+        if spec.celery_app is None:
+            variables[BACKEND_VARIABLE] = "disabled://"
+    return variables
 
 
 def _with_broker(

@@ -125,6 +125,11 @@ class ApplicationLoader:
                 f"The application {source.celery_app!r} cannot run on its own broker: {reason}, "
                 "or set the parameter broker"
             )
+        if lack := answer.get("lack_of_transport"):
+            raise WorkerStartFailed(
+                f"The application {source.celery_app!r} cannot use its broker: {lack}. Correct the "
+                f"broker's URL, or install its driver for {source.python}."
+            )
         self._checked[source] = application, repr(dict(answer))
         return application
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from cyme.application.launch import (
+    broker_of,
     effective_spec,
     explicit_spec,
     result_backend_of,
@@ -117,7 +118,13 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
             f"{default_broker.masked_url}. For programs that send tasks, set CELERY_BROKER_URL to "
             "that URL, with its password."
         )
-    if application.left_out:
+    kind = broker_of(None, app, default_broker, lambda *_: application).kind
+    if kind.is_relayed:
+        found.append(
+            f"The broker is {kind.name}, so Cyme reaches it through the application. There, "
+            f"{'; '.join(kind.restrictions)}."
+        )
+    elif application.left_out:
         found.append(
             f"Cyme connects to the broker without {', '.join(application.left_out)}, because "
             "their values are Python objects."

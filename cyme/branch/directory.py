@@ -33,6 +33,8 @@ WORKERS_DIR = "workers"  # a subdirectory, so instance names cannot clash with t
 DETACHED_LOG_FILE = "cyme-branch.log"
 APPLICATIONS_DIR = "applications"  # the settings and output of loaded applications
 CANCELLED_TASKS_FILE = "cancelled-tasks"  # read by workers
+CHANNELS_DIR = "channels"  # the local channel of each app on a relayed broker
+MOMENTS_FILE = "moments.json"  # how far the schedules on such brokers are sent
 LIMITS_DIR = "limits"  # a file for each app with limits, read by its workers
 
 _ID_CHANCE_BYTES = 2

@@ -17,10 +17,16 @@ from cyme.application.loader import ApplicationLoader
 from cyme.branch import logs
 from cyme.branch.base import Base
 from cyme.branch.cluster_setup import ClusterSetup
-from cyme.branch.directory import APPLICATIONS_DIR, CANCELLED_TASKS_FILE, LIMITS_DIR, WORKERS_DIR
+from cyme.branch.directory import (
+    APPLICATIONS_DIR,
+    CANCELLED_TASKS_FILE,
+    CHANNELS_DIR,
+    LIMITS_DIR,
+    WORKERS_DIR,
+)
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
+from cyme.brokers.interfaces import ProbeOf
 from cyme.brokers.monitor import Brokers
-from cyme.brokers.queues.probe import KombuProbe
 from cyme.cluster.liveness_check import LivenessCheck
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.settings import Settings
@@ -63,7 +69,11 @@ def start_applications(base: Base) -> KnownApplications:
 
 
 def start_supervisor(
-    base: Base, cluster: ClusterSetup, brokers: Brokers, applications: KnownApplications
+    base: Base,
+    cluster: ClusterSetup,
+    brokers: Brokers,
+    applications: KnownApplications,
+    probe_of: ProbeOf,
 ) -> Supervisor:
     """Start the supervisor, its monitors and the rotation of logs."""
     settings, lifetimes, records = base.settings, base.lifetimes, base.records
@@ -78,6 +88,7 @@ def start_supervisor(
         failed_tasks=not settings.forget_failed_tasks,
         cancelled_tasks=str(base.directory / CANCELLED_TASKS_FILE),
         limits=str(base.directory / LIMITS_DIR),
+        channels=str(base.directory / CHANNELS_DIR),
     )
 
     def tend_logs() -> None:
@@ -143,7 +154,7 @@ def start_supervisor(
         can_start=lambda name: all(
             each.has_fallback for each in applications.failures() if name in each.instances
         ),
-        probe_of=partial(KombuProbe, branch_id=base.branch_id),
+        probe_of=probe_of,
         brokers=brokers,
         records=records,
         journal=base.journal,

@@ -15,8 +15,10 @@ import sys
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import partial
+from typing import cast
 
 import psutil
+from gevent.event import AsyncResult
 
 from cyme.api.app import create_app
 from cyme.api.streaming.broadcaster import Broadcaster
@@ -30,7 +32,9 @@ from cyme.branch.directory import (
     ADOPTIONS_FILE,
     ALERT_TARGETS_FILE,
     CANCELLED_TASKS_FILE,
+    CHANNELS_DIR,
     LIMITS_DIR,
+    MOMENTS_FILE,
     MUTES_FILE,
     TASKS_FILE,
     WORKERS_DIR,
@@ -45,11 +49,16 @@ from cyme.brokers.control.load import CeleryLoadProbe
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.events.listeners import GATHER_S, WATCHED_GATHER_S, CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
+from cyme.brokers.interfaces import QueueProbe
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.limits import KombuLimitReader
 from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.brokers.queues.probe import KombuProbe
+from cyme.brokers.relay import Relay
+from cyme.brokers.relayed.channels import PRUNE_PERIOD_S, ChannelDirectories
+from cyme.brokers.relayed.queues import RelayedProbe
+from cyme.brokers.schedules.interfaces import Lease
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.features.adoption.file import AdoptionFile
@@ -62,6 +71,7 @@ from cyme.features.diagnosis.duty import DiagnosisWatch
 from cyme.features.limits.duty import LimitFiles
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.schedules.beat import FOLLOW_S
+from cyme.features.schedules.cluster_lease import ClusterLeases
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_watch import RunWatch
 from cyme.features.watching import duty as watching
@@ -117,6 +127,16 @@ class _Parts:
     diagnoses: DiagnosisWatch
     runs: RunWatch
     scheduler: Scheduler
+
+
+class _Later:
+    """Stands for a part that is built after its users. An early call waits for it."""
+
+    def __init__(self) -> None:
+        self.part = AsyncResult()
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self.part.get(), name)
 
 
 def start_branch(
@@ -176,10 +196,25 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     def serialize(body: object, broker: Broker) -> Serialized:
         return service.own_serializers.serialize(body, broker)  # it is made below
 
-    gateway = CeleryTaskGateway(branch_id, base.database, clock, base.interpreter, serialize)
+    def probe_of(broker: Broker) -> QueueProbe:
+        return (
+            RelayedProbe(broker, relay) if broker.kind.is_relayed else KombuProbe(broker, branch_id)
+        )
+
+    def lease_at(broker: Broker) -> Lease:
+        if broker.kind.is_relayed:
+            return leases.lease_of(broker)
+        return lease_of(settings.cluster, branch_id, broker)
+
+    relay = cast(Relay, later := _Later())
+    channels = ChannelDirectories(base.directory / CHANNELS_DIR)
+    base.lifetimes.run(PeriodicTask(channels.prune, period_s=PRUNE_PERIOD_S, what="pruning files"))
+    leases = ClusterLeases(base.directory / MOMENTS_FILE, cluster.peers, relay, clock)
+    leases.load()
+    gateway = CeleryTaskGateway(branch_id, base.database, clock, base.interpreter, serialize, relay)
     base.lifetimes.run(gateway)
     brokers = Brokers(
-        partial(CeleryControl, branch_id=branch_id, serialize=serialize),
+        partial(CeleryControl, branch_id=branch_id, serialize=serialize, relay=relay),
         clock,
         base.journal,
         interval_s=settings.sup_interval_s,
@@ -191,14 +226,14 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     base.lifetimes.step("", adoptions.load)
     base.lifetimes.run(LimitFiles(base.directory / LIMITS_DIR, records))
     known = start_applications(base)
-    supervisor = start_supervisor(base, cluster, brokers, known)
+    supervisor = start_supervisor(base, cluster, brokers, known, probe_of)
 
     def leads(broker: Broker) -> bool:
         return service.telemetry.collecting.leader(broker) == branch_id
 
-    inspections = CeleryInspections(branch_id, serialize)
+    inspections = CeleryInspections(branch_id, serialize, relay)
     queues = QueueMonitor(
-        probe_of=partial(KombuProbe, branch_id=branch_id),
+        probe_of=probe_of,
         records=records,
         leads=leads,
         clock=clock,
@@ -230,6 +265,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         supervisor=supervisor,
         brokers=brokers,
         gateway=gateway,
+        channels=channels,
         journal=base.journal,
         members=cluster.members,
         peers=cluster.peers,
@@ -247,15 +283,15 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         alert_targets=alert_targets,
         mutes=mutes,
         machine=LocalMachine(),
-        event_listeners=partial(CeleryEventListener, branch_id, TimeSlices(), gather_s=gather_s),
+        event_listeners=partial(
+            CeleryEventListener, branch_id, TimeSlices(), gather_s=gather_s, relay=relay
+        ),
         cancelled=cancelled_tasks,
         known_applications=known,
         task_history=history,
         inspections=inspections,
-        load_probe_of=partial(
-            CeleryLoadProbe, branch_id, serialize, partial(KombuProbe, branch_id=branch_id)
-        ),
-        surveys=CelerySurveys(branch_id, serialize),
+        load_probe_of=partial(CeleryLoadProbe, branch_id, serialize, probe_of, relay=relay),
+        surveys=CelerySurveys(branch_id, serialize, relay),
         foreign_workers=LocalForeignWorkers(),
         adoption_file=adoptions,
         browser=KombuBrowser(branch_id),
@@ -264,6 +300,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         on_run_by_hand=lambda *args: scheduler.note_run_by_hand(*args),  # noqa: PLW0108 - as above
     )
     service = Service(parts)
+    later.part.set(service.relay)
     base.lifetimes.at_end(partial(service.stop, PART_STOP_TIMEOUT_S))
     diagnoses = DiagnosisWatch(service.diagnoses, queues, service.telemetry.collecting, clock)
     runs = RunWatch(
@@ -278,7 +315,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         records=records,
         members=cluster.members,
         peers=cluster.peers,
-        lease_of=partial(lease_of, settings.cluster, branch_id),
+        lease_of=lease_at,
         clock=clock,
         journal=base.journal,
         default_broker=default_broker,

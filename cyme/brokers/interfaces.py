@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from cyme.errors import Conflict
 from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker, Queue
 from cyme.models.scaling import WorkerLoad
@@ -37,6 +38,19 @@ class QueueStatus:
     @property
     def is_missing(self) -> bool:
         return self.error == MISSING
+
+    def may_purge(self, queue: str, count_max: int) -> bool:
+        """Return whether the queue exists. Raises ``Conflict`` if it may have too many messages."""
+        if self.is_missing:
+            return False
+        if self.depth is None:
+            raise Conflict(f"Nothing was removed from the queue {queue!r}: {self.error}.")
+        if self.depth > count_max:
+            raise Conflict(
+                f"The queue {queue!r} now has {self.depth} messages, many more than you expected, "
+                "so nothing was removed. Check the queue, and purge it with the current count."
+            )
+        return True
 
 
 @dataclass(frozen=True, slots=True)

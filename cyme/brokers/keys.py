@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ast import literal_eval
 from collections.abc import Callable
+from hashlib import sha256
 
 from cyme.models.records import Broker, BrokerOptions
 from cyme.text.urls import parts_of
@@ -29,7 +30,9 @@ def queues_at(access: Access, namespace_of: Callable[[str], str] = str) -> tuple
         namespace_of: Returns one key for all host names of a broker.
     """
     key, options = access
-    return namespace_of(key), repr(literal_eval(options.transport).get("global_keyprefix", ""))
+    return namespace_of(key), options.app or repr(
+        literal_eval(options.transport).get("global_keyprefix", "")
+    )
 
 
 def shares_queues(one: Broker, other: Broker, namespace_of: Callable[[str], str] = str) -> bool:
@@ -44,4 +47,9 @@ def heard_at(broker: Broker) -> tuple[object, ...]:
     """Return the options that, with the broker's key, decide where workers publish events."""
     transport = literal_eval(broker.options.transport)
     prefixes = (transport.get("global_keyprefix"), transport.get("fanout_prefix"))
-    return (broker.options.event_exchange, *map(repr, prefixes))
+    return (broker.options.event_exchange, *map(repr, prefixes), broker.options.app)
+
+
+def channel_name(broker: Broker) -> str:
+    """Return the name of a relayed broker's local channel. A new password does not change it."""
+    return f"{broker.options.app}-{sha256(broker_key(broker).encode()).hexdigest()[:8]}"

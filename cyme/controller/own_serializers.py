@@ -7,6 +7,7 @@ that. Nothing is deserialized there: Cyme's workers answer, and send events, in 
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Final
 
 import gevent
@@ -73,10 +74,11 @@ class OwnSerializers(UseCases):
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:
         """Return the app, or instance, whose application has the options of a broker."""
         default, lookup, found = self._default_broker, self._records.application, None
+        options = replace(broker.options, app="")
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
                 application = lookup(instance, app)
-                if application is not None and application.broker_options == broker.options:
+                if application is not None and application.broker_options == options:
                     if broker_key(broker_of(instance, app, default, lookup)) == broker_key(broker):
                         return app, instance
                     found = found or (app, instance)  # its workers may be on their earlier broker

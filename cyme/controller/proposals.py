@@ -191,7 +191,7 @@ class Judge:
         check_name("schedule", before.name)
         check_followed(before, changes)
         spec = effective_spec(None, app, self._default_broker, self._records.application)
-        if not before.task and spec.broker is not None and not spec.broker.kind.has_leases:
+        if not before.task and spec.broker is not None and not spec.broker.kind.has_schedules:
             raise spec.broker.kind.refusal("Schedules")
         after = self._changed_schedule(before, changes, timezone=self.zone_of(app), now=now)
         if not before.task or after.queue != before.queue:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ast import literal_eval
 from dataclasses import dataclass, field
+from functools import lru_cache
 from urllib.parse import parse_qsl, quote, unquote
 
 from cyme.errors import NotSupported
@@ -18,6 +19,8 @@ class BrokerKind:
     """
 
     name: str  # for messages
+    #: The branch does not open it. It uses the local channel and the application's interpreter.
+    is_relayed: bool = False
     counts_consumers: bool = False  # of a queue, including the unmanaged workers
     shows_messages: bool = False  # without delivering them
     #: Asking for a queue that does not exist leaves an error in the broker's log.
@@ -27,8 +30,9 @@ class BrokerKind:
     enforces_prefetch: bool = False  # elsewhere a worker keeps to its prefetch count by itself
     #: It closes the channel of a worker that does not acknowledge a task in time.
     has_consumer_timeout: bool = False
-    #: It delivers a task again after a time, even if a worker still has it.
-    has_visibility_timeout: bool = False
+    #: It delivers a task again after a time, even if a worker still has it. This is Kombu's
+    #: default for that time, in seconds; 0 if it has none.
+    visibility_timeout_s: float = 0.0
     has_identity: bool = False  # Cyme can find out whether two host names lead to it
     has_nodes: bool = False  # its other host names may work while one is down
     has_leases: bool = False  # so that only one branch sends the runs of schedules
@@ -39,6 +43,22 @@ class BrokerKind:
     def refusal(self, feature: str) -> NotSupported:
         """Return the error for a feature, named in the plural, that this kind cannot support."""
         return NotSupported(f"{feature} need RabbitMQ, Redis or Valkey; the broker is {self.name}.")
+
+    @property
+    def has_schedules(self) -> bool:
+        return self.has_leases or self.is_relayed
+
+    @property
+    def restrictions(self) -> list[str]:
+        """What a relayed broker allows less than RabbitMQ and Redis, each as a clause."""
+        lacks = {
+            "limits are refused": not self.has_limits,
+            "peek and cancel do not see the tasks that wait in queues": self.is_relayed,
+            "a scheduled run may be sent twice during a partition": not self.has_leases,
+            "a takeover cannot ask the worker first": self.is_relayed,
+            "workers that Cyme did not start stay unseen": self.is_relayed,
+        }
+        return [clause for clause, applies in lacks.items() if applies]
 
 
 RABBITMQ = BrokerKind(
@@ -58,12 +78,16 @@ REDIS = BrokerKind(
     name="Redis",
     shows_messages=True,
     has_queue_order=True,
-    has_visibility_timeout=True,
+    visibility_timeout_s=3600.0,
     has_identity=True,
     has_leases=True,
     has_limits=True,
     stores_results=True,
 )
+SQS = BrokerKind(name="Amazon SQS", is_relayed=True, visibility_timeout_s=1800.0)
+
+#: The branch opens these itself, if it has their drivers, because their remote control works.
+_CONTROLLED = frozenset({"gcpubsub", "librabbitmq", "pgmq", "qpid"})
 
 #: The URL schemes of each kind, with their default ports.
 _DEFAULT_PORTS = {
@@ -72,6 +96,22 @@ _DEFAULT_PORTS = {
 }
 _KINDS = {scheme: kind for kind, ports in _DEFAULT_PORTS.items() for scheme in ports}
 _SOCKET = "+socket"
+
+WITH_PROVIDER = "with a credential provider"
+WITH_TWO_URLS = "with different URLs for reading and writing"
+
+
+@lru_cache(maxsize=256)
+def _kind_of(scheme: str, obstacle: str = "") -> BrokerKind:
+    if scheme == "sqs":
+        return SQS
+    kind = _KINDS.get(scheme)
+    if kind is None:
+        return BrokerKind(name=f"{scheme}://", is_relayed=scheme not in _CONTROLLED)
+    if obstacle:
+        name, timeout_s = f"{kind.name} {obstacle}", kind.visibility_timeout_s
+        return BrokerKind(name=name, is_relayed=True, visibility_timeout_s=timeout_s)
+    return kind
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,6 +130,10 @@ class BrokerOptions:
     accepts: tuple[str, ...] = ("json",)  # what workers and Cyme read (``accept_content``)
     control_exchange: str = "celery"
     event_exchange: str = "celeryev"
+    #: Why only the application can open a broker that is usually not relayed, as "with ...".
+    obstacle: str = ""
+    #: The app of a relayed broker. Its credentials may lead to other queues than another app's.
+    app: str = ""
 
 
 PLAIN = BrokerOptions()
@@ -133,7 +177,8 @@ class Broker:
 
     @property
     def kind(self) -> BrokerKind:
-        return _KINDS.get(self.scheme) or BrokerKind(name=f"{self.scheme}://")
+        has_provider = "credential_provider=" in self.url
+        return _kind_of(self.scheme, WITH_PROVIDER if has_provider else self.options.obstacle)
 
     @property
     def ranks_queues(self) -> bool:
@@ -150,7 +195,7 @@ class Broker:
     def port(self) -> int | None:
         """The port, or the scheme's default one; None for a Unix socket."""
         parts = parts_of(self.url)
-        default = _DEFAULT_PORTS.get(self.kind, {}).get(self.scheme)
+        default = _DEFAULT_PORTS.get(_kind_of(self.scheme), {}).get(self.scheme)
         return parts.port or (None if parts.scheme.endswith(_SOCKET) else default)
 
     @property
@@ -174,7 +219,7 @@ class Broker:
         if parts.scheme.endswith(_SOCKET):  # the path is that of the socket
             return dict(parse_qsl(parts.query)).get("virtual_host", "0")
         path = unquote(parts.path[1:])
-        return path or ("/" if self.kind is RABBITMQ else "0")
+        return path or ("/" if _kind_of(self.scheme) is RABBITMQ else "0")
 
     @property
     def masked_url(self) -> str:

@@ -44,17 +44,22 @@ SAFE_BROKER_SCHEMES = frozenset({
     "sentinel",
 })  # fmt: skip
 
-#: Broker schemes of SQL databases.
-OTHER_BROKER_SCHEMES = frozenset({"pgmq"})
+#: Broker schemes that may use files, or the credentials of the machine.
+OTHER_BROKER_SCHEMES = frozenset({
+    "azureservicebus", "azurestoragequeues", "confluentkafka", "consul", "etcd", "filesystem",
+    "kafka", "pgmq", "pyro", "slmq", "sqla", "sqlalchemy", "sqs", "zookeeper",
+})  # fmt: skip
 
 BROKER_SCHEMES = SAFE_BROKER_SCHEMES | OTHER_BROKER_SCHEMES
 
-#: Broker schemes without Celery's remote control, which Cyme needs to poll and scale workers and to
-#: change their queues. These Kombu transports cannot broadcast, except for one that loses replies.
-UNCONTROLLED_BROKER_SCHEMES = frozenset({
-    "azureservicebus", "azurestoragequeues", "confluentkafka", "consul", "etcd", "filesystem",
-    "kafka", "pyro", "slmq", "sqla", "sqlalchemy", "sqs", "zookeeper",
-})  # fmt: skip
+#: Brokers on which no worker can run, each with the reason.
+_UNUSABLE_BROKERS = {
+    "memory": "memory:// works only inside one process; name a real broker",
+    "rediscluster": (
+        "Kombu has no transport for rediscluster://; use redis:// with a hash tag as the prefix of "
+        'all keys, as in broker_transport_options = {"global_keyprefix": "{celery}"}'
+    ),
+}
 
 #: Result backends that only store the data that they get, or store nothing.
 SAFE_BACKEND_SCHEMES = frozenset({"disabled", "redis", "rediss", "rpc", "sentinel"})
@@ -117,6 +122,11 @@ def check_spec(
         faults += exc.faults
     if spec.celery_app is None:
         faults += _faults_without_application(spec)
+    if effective.broker and effective.broker.kind.is_relayed and _changes_user(spec):
+        detail = (
+            f"--uid cannot be used on {effective.broker.kind.name}; run the branch as that user"
+        )
+        faults.append(Fault("arguments", detail))
     if minimum > maximum:
         detail = f"{minimum} is greater than max_concurrency, {maximum}"
         faults.append(Fault("min_concurrency", detail))
@@ -147,6 +157,11 @@ def _faults_without_application(spec: WorkerSpec) -> list[Fault]:
     return faults
 
 
+def _changes_user(spec: WorkerSpec) -> bool:
+    """Only the user of the branch can use the local channel."""
+    return any(word.partition("=")[0] == "--uid" for word in (spec.arguments or "").split())
+
+
 def check_options(spec: WorkerSpec, application: Application | None) -> None:
     """Check that Celery or the application knows each ``celery worker`` option of a spec."""
     if application is not None or spec.celery_app is None:
@@ -156,15 +171,7 @@ def check_options(spec: WorkerSpec, application: Application | None) -> None:
 
 def uncontrolled(url: str) -> str:
     """Return why workers cannot be managed over a broker, empty if they can."""
-    schemes = _schemes(url)
-    if "memory" in schemes:
-        return "memory:// works only inside one process; name a real broker"
-    for scheme in sorted(UNCONTROLLED_BROKER_SCHEMES.intersection(schemes)):
-        return (
-            f"{scheme}:// has no remote control, which Cyme needs to manage workers; use RabbitMQ, "
-            "Redis or Valkey"
-        )
-    return ""
+    return next(filter(None, map(_UNUSABLE_BROKERS.get, _schemes(url))), "")
 
 
 def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:

@@ -19,6 +19,7 @@ ADDITIONS = {
     "handover": "a successor starts only after the last task of this worker",
     "heartbeat-reads": "a pool of greenlets takes at most ten tasks a second on RabbitMQ",
     "limits": "the worker ignores limits",
+    "local-channel": "a worker on a relayed broker, such as SQS, cannot be supervised",
     "queues": "the worker consumes only from the queues that -Q can name",
     "refused-messages": "messages that the worker refuses are not kept or reported",
     "release": "the worker does not report the commit of its code",

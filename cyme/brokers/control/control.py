@@ -28,7 +28,14 @@ from cyme.brokers.connection.declarations import (
     is_broadcast,
 )
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
+from cyme.brokers.control.mailbox import (
+    Mailbox,
+    PendingCommand,
+    ask_by_relay,
+    complete_replies,
+    questions,
+)
+from cyme.brokers.relay import Relay
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker, Queue
@@ -55,8 +62,10 @@ class CeleryControl:
         branch_id: str,
         wait_s: float = TIMEOUT_S,
         serialize: Serialize = by_stock_serializer,
+        relay: Relay | None = None,
     ) -> None:
         self._broker = broker
+        self._relay = relay if broker.kind.is_relayed else None
         self._serialize = serialize
         self._name = f"cyme-{branch_id}"
         self._timeout_s = wait_s
@@ -150,7 +159,8 @@ class CeleryControl:
             finally:
                 leave(connection, DROP_S)
 
-        self._calls.make(check, timeout_s)
+        if self._relay is None:  # else only the worker can try the declaration
+            self._calls.make(check, timeout_s)
 
     def close(self) -> None:
         self._drop(CLOSE_TIMEOUT_S)
@@ -179,6 +189,9 @@ class CeleryControl:
         return answer
 
     def _ask(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+        if self._relay is not None:
+            ask_by_relay(self._relay, self._broker, commands, timeout_s)
+            return
         try:
             serialize = serializer_for(self._broker, self._serialize)
         except NotSupported as exc:

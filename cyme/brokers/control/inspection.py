@@ -22,10 +22,17 @@ from cyme.brokers.answers import QUESTIONS, answer_of
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
+from cyme.brokers.control.mailbox import (
+    Mailbox,
+    PendingCommand,
+    ask_by_relay,
+    complete_replies,
+    questions,
+)
 from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import unacknowledged
+from cyme.brokers.relay import Relay
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.inspection import Inspection, RedisInfo, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
@@ -39,8 +46,10 @@ T = TypeVar("T")
 class CeleryInspections:
     """The ``Inspections`` port."""
 
-    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
-        self._serialize = serialize
+    def __init__(
+        self, branch_id: str, serialize: Serialize = by_stock_serializer, relay: Relay | None = None
+    ) -> None:
+        self._serialize, self._relay = serialize, relay
         self._name = f"cyme-{branch_id}-why"
         self._id = uuid4().hex
         self._slots: set[int] = set()
@@ -51,7 +60,7 @@ class CeleryInspections:
             found = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
-        return replace(found, workers=_answers(asked))
+        return replace(found or Inspection(), workers=_answers(asked))
 
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
@@ -79,8 +88,11 @@ class CeleryInspections:
         commands: Sequence[PendingCommand],
         then: Callable[[Connection], T],
         timeout_s: float,
-    ) -> T:
-        """Ask workers, all at a time, and then do something with the connection."""
+    ) -> T | None:
+        """Ask workers, all at a time, and then do something with any connection."""
+        if self._relay is not None and broker.kind.is_relayed:
+            ask_by_relay(self._relay, broker, commands, timeout_s)
+            return None
         serialize = serializer_for(broker, self._serialize)
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
@@ -106,6 +118,8 @@ class CeleryInspections:
         self, broker: Broker, search: StraySearch, *, timeout_s: float
     ) -> Sequence[StrayQueue]:
         found: list[StrayQueue] = []
+        if self._relay is not None and broker.kind.is_relayed:
+            return found
         # Return a partial result after a timeout, or if the user lacks permission.
         with (
             suppress(CymeError),

@@ -22,7 +22,14 @@ from cyme.brokers.answers import (
 from cyme.brokers.connection.calls import HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.mailbox import Mailbox, PendingCommand, complete_replies, questions
+from cyme.brokers.control.mailbox import (
+    Mailbox,
+    PendingCommand,
+    ask_by_relay,
+    complete_replies,
+    questions,
+)
+from cyme.brokers.relay import Relay
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -38,8 +45,10 @@ _PROFILE = ("active_queues", "registered", "stats", "active")
 class CelerySurveys:
     """The ``WorkerSurveys`` port."""
 
-    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
-        self._serialize = serialize
+    def __init__(
+        self, branch_id: str, serialize: Serialize = by_stock_serializer, relay: Relay | None = None
+    ) -> None:
+        self._serialize, self._relay = serialize, relay
         self._name = f"cyme-{branch_id}-survey"
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -99,6 +108,9 @@ class CelerySurveys:
         }
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+        if self._relay is not None and broker.kind.is_relayed:
+            ask_by_relay(self._relay, broker, commands, timeout_s)
+            return
         serialize = serializer_for(broker, self._serialize)
         connection = connection_to(broker, self._name)
         mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize)

@@ -12,6 +12,8 @@ from cyme.brokers.events.amqp import EventQueue
 from cyme.brokers.events.decoding import Intake
 from cyme.brokers.events.redis import RedisSubscription
 from cyme.brokers.events.time_slices import TimeSlices
+from cyme.brokers.relay import Relay
+from cyme.brokers.relayed.events import EventFiles
 from cyme.brokers.task_interfaces import EventSink
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.broker import REDIS
@@ -50,12 +52,17 @@ class CeleryEventListener(PeriodicTask):
         sink: EventSink,
         *,
         gather_s: float = GATHER_S,
+        relay: Relay | None = None,
     ) -> None:
         super().__init__(
             self._listen, period_s=self._next_retry_s, what="listening to events", is_due=True
         )
-        source_of = RedisSubscription if broker.kind is REDIS else EventQueue
-        self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), slices)
+        self._source: EventFiles | EventQueue | RedisSubscription
+        if relay is not None and broker.kind.is_relayed:
+            self._source = EventFiles(broker, relay, Intake(sink), slices)
+        else:
+            source_of = RedisSubscription if broker.kind is REDIS else EventQueue
+            self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), slices)
         self._broker = broker
         self._sink = sink
         self._gather_s = gather_s

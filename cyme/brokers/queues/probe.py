@@ -45,16 +45,8 @@ class KombuProbe:
         def purge(deadline: float) -> int:
             channel = self._open()
             observed = statuses(channel, self._broker.kind, [queue], deadline)[queue]
-            if observed.is_missing:
+            if not observed.may_purge(queue, count_max):
                 return 0
-            if observed.depth is None:
-                raise Conflict(f"Nothing was removed from the queue {queue!r}: {observed.error}.")
-            if observed.depth > count_max:
-                raise Conflict(
-                    f"The queue {queue!r} now has {observed.depth} messages, many more than you "
-                    "expected, so nothing was removed. Check the queue, and purge it with the "
-                    "current count."
-                )
             try:
                 return int(channel.queue_purge(queue))
             except ChannelError as exc:

@@ -59,6 +59,8 @@ SEND_S_MIN = 2.0
 
 #: The application is reloaded after this many seconds, because its routes may have changed.
 LOADED_S_MAX = 300.0
+#: The same while it cannot use its broker.
+FAILING_S_MAX = 60.0
 #: An application that was loaded within this many seconds is assumed to know all of its tasks.
 NEW_S = 10.0
 
@@ -110,6 +112,7 @@ class ApplicationTasks:
         self._process: _Sender | None = None
         self._started_at = 0.0  # or when it finished loading the application
         self._is_loading = False
+        self._has_failed = False  # to use its broker
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
         answer = self._ask({"ids": list(task_ids)}, ANSWER_S)
@@ -173,6 +176,18 @@ class ApplicationTasks:
             name, why = self._source.celery_app, self._masked(answer["why"])
             raise NotSupported(f"The application {name!r} cannot serialize a message: {why}.")
         return Serialized(b64decode(answer["body"]), answer["type"], answer["encoding"])
+
+    def at_broker(self, request: Mapping[str, object], *, timeout_s: float) -> Mapping[str, Any]:
+        """Have the application use its broker. After a failure it may find new credentials."""
+        loaded_s_max = FAILING_S_MAX if self._has_failed else inf
+        try:
+            answer = self._ask(
+                {"broker": request}, timeout_s, loaded_s_max=loaded_s_max, may_repeat=False
+            )
+        except (OSError, RuntimeError) as exc:
+            answer = {"unavailable": exc}
+        self._has_failed = "unavailable" in answer
+        return {"unavailable": self._masked(answer["unavailable"])} if self._has_failed else answer
 
     def load(self, *, timeout_s: float) -> None:
         """Load the application if necessary. This also restarts its program's idle timeout."""

@@ -3,7 +3,8 @@
 The gateway looks for a result where the worker puts it:
 
 * in a configured result backend, or in the broker itself if that is Redis: it polls them;
-* with ``rpc://``, which workers on other brokers use: in the branch's reply queue.
+* with ``rpc://``, which workers on other brokers use: in the branch's reply queue, or in the local
+  channels if the broker is relayed.
 
 If a user's application sent a task itself, its settings decide where the result is, and its own
 interpreter reads it.
@@ -14,7 +15,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -24,6 +25,10 @@ import gevent
 from cyme.brokers.connection.declarations import declaration_of
 from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
+from cyme.brokers.relay import Relay
+from cyme.brokers.relayed.failed_tasks import FailedTaskFiles
+from cyme.brokers.relayed.queues import RelayedSender
+from cyme.brokers.relayed.results import ResultFiles
 from cyme.brokers.task_interfaces import FailedTasks
 from cyme.brokers.tasks.application import ApplicationTasks
 from cyme.brokers.tasks.connection_cache import ConnectionCache
@@ -79,6 +84,7 @@ class CeleryTaskGateway:
     clock: Clock
     interpreter: Interpreter
     serialize: Serialize = by_stock_serializer
+    relay: Relay | None = None
 
     def __post_init__(self) -> None:
         self._name = f"cyme-{self.branch_id}-tasks"
@@ -112,11 +118,20 @@ class CeleryTaskGateway:
 
     # --- objects that own connections, one for each target ----------------------------------------
 
-    def _sender(self, broker: Broker) -> TaskSender:
+    def _relay_of(self, broker: Broker) -> Relay | None:
+        return self.relay if broker.kind.is_relayed else None
+
+    def _sender(self, broker: Broker) -> TaskSender | RelayedSender:
+        if relay := self._relay_of(broker):
+            return RelayedSender(broker, relay)
         return TaskSender(broker, self._name, self.clock)
 
     def _replies(self, broker: Broker) -> ReplyResults:
         return ReplyResults(broker, self.branch_id, self._name, self.kept, self.clock)
+
+    def _result_files(self, broker: Broker) -> PolledResults:
+        assert self.relay is not None
+        return PolledResults(ResultFiles(broker, self.relay), self.clock)
 
     def _polled(self, backend: Broker) -> PolledResults:
         return PolledResults(RedisStore(backend), self.clock)
@@ -129,6 +144,10 @@ class CeleryTaskGateway:
 
     def _serializer(self, _app: str) -> ResidentApplication:
         """Return a separate interpreter, because a hook may hang the one that sends runs."""
+        return ResidentApplication(self._application, self.clock)
+
+    def _broker_client(self, _channel: str) -> ResidentApplication:
+        """Return a separate interpreter, because a hook must not delay the reading of queues."""
         return ResidentApplication(self._application, self.clock)
 
     def _asked(self, source: ApplicationSource) -> ApplicationTasks:
@@ -175,7 +194,7 @@ class CeleryTaskGateway:
         timeout_s: float,
     ) -> None:
         queues = [declaration_of(queue)]
-        if _is_replied(broker, result_backend):
+        if _is_replied(broker, result_backend) and not self._relay_of(broker):
             results = self._connections.get(self._replies, broker)
             results.start()
             task.properties["reply_to"] = results.reply_queue.name
@@ -195,6 +214,8 @@ class CeleryTaskGateway:
         self._connections.get(self._sender, broker).send(task, timeout_s=timeout_s)
 
     def failed_tasks(self, broker: Broker) -> AbstractContextManager[FailedTasks]:
+        if relay := self._relay_of(broker):
+            return nullcontext(FailedTaskFiles(broker, relay))
         return failed_tasks(broker, self._name)
 
     # --- their results ---------------------------------------------------------------------------
@@ -211,6 +232,8 @@ class CeleryTaskGateway:
 
     def _results(self, broker: Broker, result_backend: str | None) -> ReplyResults | PolledResults:
         if _is_replied(broker, result_backend):
+            if self._relay_of(broker):
+                return self._connections.get(self._result_files, broker)
             return self._connections.get(self._replies, broker)
         backend = Broker(result_backend or broker.url)
         if backend.kind is not REDIS:
@@ -262,6 +285,13 @@ class CeleryTaskGateway:
         resident = self._residents.get(self._serializer, code.app)
         application = resident.updated(code.source, code.version, timeout_s)
         return application.serialize(body, timeout_s=timeout_s)
+
+    def at_broker(
+        self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
+    ) -> Mapping[str, object]:
+        resident = self._residents.get(self._broker_client, code.app)
+        application = resident.updated(code.source, code.version, timeout_s)
+        return application.at_broker(request, timeout_s=timeout_s)
 
     def prepare_by_application(
         self, source: ApplicationSource, requests: Sequence[TaskRequest], *, timeout_s: float

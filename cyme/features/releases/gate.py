@@ -28,6 +28,7 @@ from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.rules.fleet import GateRun
 from cyme.features.releases.rules.rollout import GATE_WAITS_S
 from cyme.features.sending.use_cases import Tasks
+from cyme.models.names import node_name
 from cyme.models.records import (
     App,
     Instance,
@@ -36,6 +37,7 @@ from cyme.models.records import (
 from cyme.models.tasks import TaskRequest, TaskState
 from cyme.reports.tasks import TaskReports
 from cyme.supervisor.interfaces import Machine
+from cyme.worker_protocol.local_channel import RUN_COMMAND
 
 #: Timeouts for a result backend to answer and for the new code to send the gate, in seconds.
 RESULT_S = 10.0
@@ -118,6 +120,11 @@ class Gate(UseCases):
             queue=queue.name,
             expires=self._clock.wall() + GATE_WAITS_S,
         )
+        if broker.kind.is_relayed:  # where the worker may lack its direct queue
+            run = {"name": request.name, "uuid": request.id, "queue": queue.name}
+            node = node_name(instance.name, instance.owner)
+            self._brokers.control(broker).ask([node], RUN_COMMAND, run, timeout_s=SEND_S)
+            return request.id
         if source is not None:
             self._gateway.send_by_application(source, request, timeout_s=SEND_S)
             return request.id

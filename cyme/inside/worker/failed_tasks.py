@@ -9,7 +9,8 @@ Laws:
 
 On AMQP they are in a queue, each as a line of JSON that describes how it was sent, and its body. On
 Redis the hash ``MESSAGES`` has them by the ids of their tasks, and the sorted set ``MOMENTS`` has
-when they failed. Other transports keep nothing.
+when they failed. On a relayed broker they are files in the local channel, in the same form as
+on AMQP. Other transports keep nothing.
 
 Celery's task that polls a chord succeeds when it finds the chord failed. Its message is kept then
 too, because only it lists the members, and Celery needs it to send the callback later.
@@ -21,6 +22,7 @@ import logging
 import os
 import time
 from typing import Any
+from urllib.parse import quote
 
 from celery import bootsteps, current_task
 from celery.backends.base import Backend
@@ -28,7 +30,9 @@ from celery.exceptions import Reject
 from kombu.utils.json import dumps
 
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.spool import Spool
 from cyme.inside.worker.workflows import outline_of
+from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE
 from cyme.worker_protocol.rabbitmq import body_sent
 from cyme.worker_protocol.redis import evaluate
@@ -46,6 +50,9 @@ CHORD_FAILED = "the chord has failed"
 BYTES_MAX = 64 * 1024 * 1024
 MESSAGE_BYTES_MAX = 1024 * 1024
 AGE_S_MAX = 7 * 24 * 3600
+#: The bounds in the local channel, whose files must fit into calls between branches.
+FILES_MAX = 5_000
+SPOOLED_BYTES_MAX = 192 * 1024
 
 #: After an error, no message is kept for this many seconds, so that the worker does not wait for
 #: its broker each time.
@@ -135,12 +142,15 @@ class FailedTaskKeeper:
         self._channel: Any = None
         self._is_blocked = False
         self._rests_until = 0.0
+        self._spool: Spool | None = None
+        if local_channel.VARIABLE in os.environ:
+            self._spool = Spool(local_channel.FAILED, files_max=FILES_MAX, bytes_max=BYTES_MAX)
 
     def connect(self, eventer: Any) -> None:
         """Prepare a new connection; never raises."""
         self._eventer, self._channel = eventer, None
         connection = getattr(eventer, "connection", None)
-        if connection is None or connection.transport.driver_type != "amqp":
+        if self._spool or connection is None or connection.transport.driver_type != "amqp":
             return
         try:
             # Use a separate channel, because the broker closes a channel when it refuses something.
@@ -177,7 +187,7 @@ class FailedTaskKeeper:
         if self._exchange_type(exchange) == "fanout":
             return  # a retry would make all workers run it
         body = body_sent(message)
-        if len(body) > MESSAGE_BYTES_MAX:
+        if len(body) > (SPOOLED_BYTES_MAX if self._spool else MESSAGE_BYTES_MAX):
             logger.info("The message of the failed task %s is too large to be kept", task_id)
             return
         connection = getattr(self._eventer, "connection", None)
@@ -190,35 +200,24 @@ class FailedTaskKeeper:
             "worker": getattr(self._eventer, "hostname", None),
             **_workflow_of(message),
         }
+        if self._spool:
+            self._spool.add(_described(about, message, body), suffix=quote(task_id, safe=""))
+            self._spool.trim()
+            return
         with self._eventer.mutex:
             if kind == "amqp":
-                self._publish(about, message, body, exchange)
+                self._publish(_described(about, message, body))
             elif kind == "redis":
                 self._store(about, message, exchange, connection.default_channel)
             else:
                 self._warn_once(f"Messages of failed tasks are not kept on a {kind} broker")
 
-    def _publish(self, about: dict[str, Any], message: Any, body: bytes, exchange: str) -> None:
+    def _publish(self, data: bytes) -> None:
         if self._channel is None or self._is_blocked:
             return  # publishing to a blocked broker would block the worker
-        described = {"application_headers", "content_type", "content_encoding"}
-        sent = {
-            **about,
-            "at": time.time(),
-            "exchange": exchange,
-            "routing_key": message.delivery_info.get("routing_key") or "",
-            "content_type": message.content_type,
-            "content_encoding": message.content_encoding,
-            "headers": message.headers,
-            "properties": {
-                name: value
-                for name, value in (message.properties or {}).items()
-                if name not in described
-            },
-        }
         self._channel.basic_publish(
             self._channel.prepare_message(
-                dumps(sent).encode() + b"\n" + body,
+                data,
                 content_type="application/octet-stream",
                 content_encoding="binary",
                 properties={"delivery_mode": 2},
@@ -252,6 +251,26 @@ class FailedTaskKeeper:
         if not self._has_warned:
             self._has_warned = True
             logger.warning("%s; this is logged only once", what, exc_info=exc_info)
+
+
+def _described(about: dict[str, Any], message: Any, body: bytes) -> bytes:
+    """Return a line that describes how a message was sent, and its body."""
+    described = {"application_headers", "content_type", "content_encoding"}
+    sent = {
+        **about,
+        "at": time.time(),
+        "exchange": message.delivery_info.get("exchange") or "",
+        "routing_key": message.delivery_info.get("routing_key") or "",
+        "content_type": message.content_type,
+        "content_encoding": message.content_encoding,
+        "headers": message.headers,
+        "properties": {
+            name: value
+            for name, value in (message.properties or {}).items()
+            if name not in described
+        },
+    }
+    return bytes(dumps(sent).encode() + b"\n" + body)
 
 
 def _workflow_of(message: Any) -> dict[str, Any]:

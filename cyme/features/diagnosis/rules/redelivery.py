@@ -84,14 +84,14 @@ def _unacknowledged(case: Case, task: HeldTask) -> str:
 
 def visibility_timeout(case: Case) -> Verdict:
     """The broker delivers a task again while a worker still has it."""
-    if not case.facts.kind.has_visibility_timeout:
+    if not case.facts.kind.visibility_timeout_s:
         return None
     # Count only the workers' own answers, because a killed worker's events still show its tasks.
     lists = [each.answer.tasks for each in case.consuming if each.answer is not None]
     copies = Counter(task.uuid for tasks in lists for task in tasks)
     often = {each.uuid: each.deliveries for each in case.facts.tasks}
     for worker in case.consuming:
-        limit_s = _limit_s(worker)
+        limit_s = _limit_s(case, worker)
         for task in worker.tasks:
             if task.is_acknowledged or not case.came_by(task):
                 continue
@@ -102,9 +102,9 @@ def visibility_timeout(case: Case) -> Verdict:
     return f"no task exceeds the visibility_timeout of {case.facts.kind.name}"
 
 
-def _limit_s(worker: WorkerFacts) -> float:
+def _limit_s(case: Case, worker: WorkerFacts) -> float:
     reported = worker.answer.visibility_timeout_s if worker.answer else None
-    return reported or VISIBILITY_TIMEOUT_S
+    return reported or case.facts.kind.visibility_timeout_s or VISIBILITY_TIMEOUT_S
 
 
 def _held_s(case: Case, task: HeldTask) -> float:
@@ -123,7 +123,7 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
         else f"has been running for {duration(held_s)}"
     )
     times = f"it was delivered {deliveries} times"
-    limit = f"its visibility_timeout is {duration(_limit_s(worker))}"
+    limit = f"its visibility_timeout is {duration(_limit_s(case, worker))}"
     reason = f"{broker} delivers {task.name} again while {worker.instance} still has it: {limit}."
     if waits and deliveries == 1:
         reason = f"{task.name} {does}, and {broker} will deliver it again before it ends: {limit}."
@@ -206,7 +206,9 @@ def tasks_stranded(case: Case) -> Verdict:
     if not tasks:
         return None
     instance = tasks[0].instance
-    limit_s = next((_limit_s(each) for each in case.workers if each.answer), VISIBILITY_TIMEOUT_S)
+    limit_s = next(
+        (_limit_s(case, each) for each in case.workers if each.answer), VISIBILITY_TIMEOUT_S
+    )
     left_s = max(0.0, limit_s - max(each.at_s for each in tasks))
     logs = Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,))
     is_watched = case.facts.is_watched and all(each.instance != instance for each in case.workers)

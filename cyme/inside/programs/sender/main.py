@@ -33,6 +33,9 @@ These act:
     The task is sent; ``inside.sending`` has the answers.
 ``{"reopen": {"chords": [KeptChord], "again": [id], "is_dry_run": false}}``
     ``{}``: failed chords wait for some tasks again; or the ``ChordRefusal``, and nothing changed.
+``{"broker": {"action": ..., "of": ..., "until": monotonic seconds}}``
+    ``{"answer": ...}`` or ``{"unavailable": why}``. The action is ``depths`` of queues, which
+    changes nothing, ``purge`` of a queue, or ``publish`` of messages.
 ``{"ran": {name: seconds}}``
     ``{}``: the rows of django-celery-beat record when each ran last.
 
@@ -51,6 +54,7 @@ from typing import Any, TextIO
 
 from cyme.inside.loading import load
 from cyme.inside.programs.sender.beat_schedulers import beat_schedule
+from cyme.inside.programs.sender.broker import at_broker
 from cyme.inside.programs.sender.chords import reopen
 from cyme.inside.programs.sender.django_beat import note_runs
 from cyme.inside.programs.sender.results import plain, results
@@ -90,6 +94,7 @@ ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
     "prepare": lambda app, requests: {"prepared": [prepared(app, each) for each in requests]},
     "beat": lambda app, asked: beat_schedule(app, **asked),
     "reopen": lambda app, asked: reopen(app, **asked),
+    "broker": at_broker,
     "ran": lambda _, ran: note_runs(ran),
 }
 

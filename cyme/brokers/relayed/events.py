@@ -1,0 +1,86 @@
+"""Collects the events that workers have written into the local channels of all branches."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+import gevent
+
+from cyme.brokers.events.decoding import Intake
+from cyme.brokers.events.time_slices import TimeSlices
+from cyme.brokers.relay import Relay
+from cyme.greenlets.gather import for_all
+from cyme.models.records import BranchId, Broker
+from cyme.worker_protocol.local_channel import DROPPED, EVENTS
+
+#: Seconds between two reads of a branch: after it had events, while it has instances of the app,
+#: and otherwise. A worker that has moved may still finish tasks on its earlier branch.
+BUSY_S: Final = 0.2
+OWNER_S: Final = 0.5
+OTHER_S: Final = 10.0
+
+#: After a round with this many files, the next one begins at once.
+BACKLOG_FILES: Final = 8
+
+ASK_S: Final = 3.0
+
+
+class EventFiles:
+    """The event source of a relayed broker. It removes a file after it has processed it."""
+
+    def __init__(self, broker: Broker, relay: Relay, intake: Intake, slices: TimeSlices) -> None:
+        self._broker, self._relay = broker, relay
+        self._intake, self._slices = intake, slices
+        #: When each branch was read, and the files that it had then.
+        self._read: dict[BranchId, tuple[float, Mapping[str, bytes]]] = {}
+
+    def open(self) -> None:
+        """Do nothing: the files wait."""
+
+    def close(self) -> None:
+        self._read.clear()
+
+    def receive(self) -> bool:
+        """Read the branches that are due, and return whether one of them had events."""
+        branches, now = self._relay.branches(self._broker), time.monotonic()
+        self._read = {each: self._read.get(each, (-OTHER_S, {})) for each in branches}
+        due = [
+            branch
+            for branch, (at, files) in self._read.items()
+            if files or now - at >= (OWNER_S if branches[branch] else OTHER_S)
+        ]
+        found = for_all(
+            due, partial(self._relay.read, self._broker, folder=EVENTS), timeout_s=ASK_S
+        )
+        for branch in due:
+            before = self._read[branch][1]  # these are still there if their removal failed
+            self._take(
+                {name: data for name, data in found.get(branch, {}).items() if name not in before}
+            )
+            self._read[branch] = now, dict.fromkeys(found.get(branch, before), b"")
+        done = {branch: list(files) for branch, files in found.items() if files}
+        for_all(
+            done,
+            lambda each: self._relay.remove(self._broker, each, EVENTS, done[each]),
+            timeout_s=ASK_S,
+        )
+        if sum(map(len, done.values())) < BACKLOG_FILES:
+            gevent.sleep(BUSY_S)
+        return bool(done)
+
+    def _take(self, files: Mapping[str, bytes]) -> None:
+        left = sorted(files, reverse=True)
+        while left:
+            self._slices.wait()
+            with self._slices.take() as ends_at:
+                while left:
+                    name = left.pop()
+                    if name.startswith(DROPPED) and files[name].isdigit():
+                        self._intake.shed(int(files[name]))
+                    else:
+                        self._intake.message(files[name], "application/json")
+                    if self._slices.is_over(ends_at):
+                        break

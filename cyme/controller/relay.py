@@ -1,0 +1,232 @@
+"""The port ``Relay``: finds the branch that reaches a worker, or the broker, of a relayed app.
+
+A worker is reached through its own branch. The broker is reached through one branch for each app,
+so the number of branches changes neither the number of interpreters nor that of requests.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from math import inf
+from typing import Any, Final
+
+import gevent
+from gevent.pool import Pool
+from gevent.util import wrap_errors
+
+from cyme.application.launch import OWN_APP, source_of
+from cyme.brokers.connection.calls import unavailable
+from cyme.brokers.keys import channel_name
+from cyme.brokers.relay import Command, LocalChannels
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import OWN_PYTHON, Applications
+from cyme.controller.use_cases import UseCases
+from cyme.errors import BrokerUnavailable, CymeError, NotFound
+from cyme.greenlets.gather import for_all
+from cyme.latest import Latest
+from cyme.models.prepared_tasks import AppCode
+from cyme.models.records import BranchId, Broker
+from cyme.peers.remote import remote
+from cyme.supervisor.interfaces import Machine
+from cyme.timers import timer_s
+from cyme.worker_protocol.local_channel import FILE_BYTES_MAX
+
+#: The timeout of a call that another branch answers at once, in seconds.
+ASK_S: Final = 2.0
+#: The time that a call to the workers of another branch gets beside their own, in seconds.
+DETOUR_S: Final = 0.5
+
+#: A worker answers only while it is connected. So the broker is checked only after all were silent
+#: for this many seconds, and then as often.
+CHECK_PERIOD_S: Final = timer_s(10.0)
+#: The timeout of a check and of any request to the interpreter, in seconds. Drivers retry for long.
+BROKER_S: Final = 30.0
+
+REQUESTS_MAX: Final = 256
+BROKERS_MAX: Final = 256
+
+
+@dataclass(slots=True)
+class _Health:
+    """When a broker is checked next (monotonic seconds), and how the last check failed."""
+
+    due_at: float
+    failure: BrokerUnavailable | None = None
+
+
+class BrokerRelay(UseCases):
+    _applications: Applications
+    _gateway: TaskGateway
+    _channels: LocalChannels
+    _machine: Machine
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._pool = Pool(REQUESTS_MAX)
+        self._health: Latest[Broker, _Health] = Latest(BROKERS_MAX)
+
+    def stop(self, timeout_s: float) -> None:
+        self._pool.kill(timeout=timeout_s)
+
+    def branches(self, broker: Broker) -> Mapping[BranchId, bool]:
+        owners = {each.owner for each in self._records.instances_of(broker.options.app)}
+        return {branch: branch in owners for branch in self._peers.present()}
+
+    # --- workers ---------------------------------------------------------------------------------
+
+    def ask_workers(
+        self,
+        broker: Broker,
+        nodes: Sequence[str] | None,
+        commands: Sequence[Command],
+        wait_s: float,
+    ) -> Mapping[str, Sequence[object]]:
+        def ask(branch: BranchId) -> bytes:
+            own = None if nodes is None else tuple(by_branch[branch])
+            return self._peers.ask(
+                branch,
+                self.ask_workers_here,
+                channel=channel_name(broker),
+                nodes=own,
+                commands=json.dumps(commands),
+                wait_s=wait_s,
+                timeout_s=wait_s + DETOUR_S,
+            )
+
+        by_branch: dict[BranchId, list[str]] = {}
+        for node in nodes or ():
+            by_branch.setdefault(BranchId(node.rpartition("@")[2]), []).append(node)
+        if nodes is None:
+            by_branch = {each: [] for each, is_owner in self.branches(broker).items() if is_owner}
+        found = for_all(by_branch, ask, timeout_s=wait_s + DETOUR_S)
+        answers = {node: each for text in found.values() for node, each in json.loads(text).items()}
+        self._check(broker, has_answers=bool(answers))
+        return answers
+
+    @remote(writes=False)
+    def ask_workers_here(
+        self, channel: str, nodes: tuple[str, ...] | None, commands: str, wait_s: float
+    ) -> bytes:
+        """Commands and answers are JSON, which Celery may nest more deeply than a call allows."""
+        return json.dumps(self._channels.ask(channel, nodes, json.loads(commands), wait_s)).encode()
+
+    def _check(self, broker: Broker, *, has_answers: bool) -> None:
+        """Raise the failure of the last check, and start the next if it is due. Never waits."""
+        now = self._clock.monotonic()
+        if has_answers or broker not in self._health:
+            self._health[broker] = _Health(now + CHECK_PERIOD_S)
+        health = self._health[broker]
+        if now >= health.due_at and not self._pool.full():
+            health.due_at = inf
+            self._pool.spawn(self._run_check, broker, health)
+        if health.failure is not None:
+            raise BrokerUnavailable(health.failure.detail, reason=health.failure.reason)
+
+    def _run_check(self, broker: Broker, health: _Health) -> None:
+        try:
+            # An application that does not load is no outage, and has its own report.
+            why = self._request(broker, "depths", [], BROKER_S + ASK_S).get("unavailable")
+            health.failure = None if why is None else unavailable(broker.url, why)
+        finally:
+            health.due_at = self._clock.monotonic() + CHECK_PERIOD_S
+
+    # --- the files of workers --------------------------------------------------------------------
+
+    def names(self, broker: Broker, branch: BranchId, folder: str) -> Sequence[str]:
+        where = {"channel": channel_name(broker), "folder": folder}
+        return self._peers.ask(branch, self.list_files_here, timeout_s=ASK_S, **where).split()
+
+    def read(
+        self, broker: Broker, branch: BranchId, folder: str, names: Sequence[str] | None = None
+    ) -> Mapping[str, bytes]:
+        where = {"channel": channel_name(broker), "folder": folder, "names": names}
+        return self._peers.ask(branch, self.read_files_here, timeout_s=ASK_S, **where)
+
+    def remove(self, broker: Broker, branch: BranchId, folder: str, names: Sequence[str]) -> None:
+        where = {"channel": channel_name(broker), "folder": folder, "names": names}
+        self._peers.ask(branch, self.remove_files_here, timeout_s=ASK_S, **where)
+
+    @remote(writes=False)
+    def list_files_here(self, channel: str, folder: str) -> str:
+        """Return the names, separated by spaces; the newest of them if not all fit."""
+        names = " ".join(["", *self._channels.names(channel, folder)])
+        return names[-FILE_BYTES_MAX:].partition(" ")[2]
+
+    @remote(writes=False)
+    def read_files_here(
+        self, channel: str, folder: str, names: Sequence[str] | None
+    ) -> Mapping[str, bytes]:
+        return self._channels.read(channel, folder, names)
+
+    @remote(writes=False)  # it can be repeated, so its outcome need not be kept
+    def remove_files_here(self, channel: str, folder: str, names: Sequence[str]) -> None:
+        self._channels.remove(channel, folder, names)
+
+    # --- the broker ------------------------------------------------------------------------------
+
+    def at_broker(self, broker: Broker, action: str, of: object, *, timeout_s: float) -> Any:
+        reply = self._request(broker, action, of, timeout_s)
+        if "unavailable" in reply:
+            raise unavailable(broker.url, reply["unavailable"])
+        if "unasked" in reply:
+            raise BrokerUnavailable(reply["unasked"], reason=reply["unasked"].rstrip("."))
+        return reply["answer"]
+
+    def _request(self, broker: Broker, action: str, of: object, timeout_s: float) -> Any:
+        """Return the reply of the application, or why it stays ``unasked``."""
+        request = {"broker": broker, "action": action, "of": json.dumps(of)}
+        try:
+            branch = self._with_code(broker)
+            return json.loads(
+                self._peers.ask(branch, self.at_broker_here, timeout_s=timeout_s, **request)
+            )
+        except CymeError as exc:
+            return {"unasked": exc.detail}
+
+    def _with_code(self, broker: Broker) -> BranchId:
+        """Return the first branch that has the application. Those that run it come first."""
+        is_owner = self.branches(broker)
+        ranked = self._peers.ranking(broker.options.app, lambda info: info.is_alive)
+        for branch in sorted(ranked, key=lambda each: not is_owner.get(each)):
+            try:
+                self._peers.ask(branch, self.check_broker_code_here, broker=broker, timeout_s=ASK_S)
+            except CymeError:
+                continue
+            return branch
+        return self._peers.here
+
+    @remote(writes=False)
+    def check_broker_code_here(self, broker: Broker) -> None:
+        source = self._code_for(broker).source
+        if lacking := self._machine.lacks(source.python or None, source.workdir):
+            raise NotFound(lacking)
+
+    @remote(writes=True)
+    def at_broker_here(self, broker: Broker, action: str, of: str, *, timeout_s: float) -> str:
+        code, until = self._code_for(broker), self._clock.monotonic() + timeout_s
+        request = {"action": action, "of": json.loads(of), "until": until}
+        done: object = {"unavailable": f"its driver gave no answer within {timeout_s:.1f} s"}
+        with gevent.Timeout(timeout_s, False):
+            # A separate greenlet, so that a caller's timeout does not end the interpreter.
+            ask = wrap_errors(CymeError, self._gateway.at_broker)
+            done = self._pool.spawn(ask, code, request, timeout_s=BROKER_S).get()
+        if isinstance(done, CymeError):
+            raise done
+        return json.dumps(done)
+
+    def _code_for(self, broker: Broker) -> AppCode:
+        """Return the code that uses a broker: that of its app, or of an instance with its own."""
+        app = self._find.app(broker.options.app)
+        instance = None
+        if self._find.broker_of(app) != broker:
+            instances = self._records.instances_of(app.name)
+            instance = next((e for e in instances if self._find.broker_of(e) == broker), None)
+        spec = self._applications.spec_in_use(instance, app)
+        application = self._records.application(instance, app)
+        if application is None or application.broker_url != broker.url:
+            spec = replace(spec, broker=Broker(broker.url))
+        source = source_of(replace(spec, celery_app=spec.celery_app or OWN_APP), OWN_PYTHON)
+        assert source is not None
+        return AppCode(channel_name(broker), source, hash(application and application.files))

@@ -1,0 +1,173 @@
+"""Uses the application's broker for a branch that cannot open it. ``main`` has the requests."""
+
+# ruff: noqa: PLC0415, SLF001 - Celery may be missing; kombu has no public way to measure a queue
+
+from __future__ import annotations
+
+import time
+import traceback
+from base64 import b64decode
+from contextlib import suppress
+from typing import Any
+
+from cyme.inside.programs.sender.sending import last_line
+
+#: Each request to SQS costs money, so the depth of a queue is kept for this many seconds. That
+#: makes fewer than ten requests a minute.
+DEPTH_KEPT_S = 7.0
+
+#: Errors that concern one queue, and not the broker.
+_REFUSALS = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue")
+_MISSING = ("NonExistentQueue", "QueueDoesNotExist", "NOT_FOUND")
+
+#: The connections for reading and for writing, which may lead to different servers.
+_connections: dict[str, Any] = {}
+#: The depth of a queue, and until when it is kept.
+_depths: dict[str, tuple[int | str | None, float]] = {}
+
+
+def at_broker(app: Any, request: dict[str, Any]) -> dict[str, Any]:
+    """Return the ``answer`` to a request, or why the broker is ``unavailable``."""
+    action: Any = {"depths": _depths_of, "purge": _purge, "publish": _publish}[request["action"]]
+    # An idle connection may have been closed. Reading again does no harm.
+    for is_last in (False, True) if _connections and action is _depths_of else (True,):
+        if time.monotonic() > request["until"]:
+            break
+        try:
+            return {"answer": action(app, request["of"], request["until"])}
+        except Exception as exc:  # noqa: BLE001 - drivers share no exception class
+            traceback.print_exc()
+            _disconnect()
+            if is_last:
+                return {"unavailable": last_line(exc)}
+    return {"unavailable": "it does not answer in time"}
+
+
+def _channel(app: Any, purpose: str) -> Any:
+    if purpose not in _connections:
+        connection = _connections[purpose] = getattr(app, f"connection_for_{purpose}")()
+        connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
+    return _connections[purpose].default_channel
+
+
+def _disconnect() -> None:
+    while _connections:
+        with suppress(Exception):
+            _connections.popitem()[1].collect()
+
+
+def _depths_of(app: Any, queues: list[str], until: float) -> dict[str, int | str | None]:
+    """Return the depth of each queue, None if it is missing, or why it cannot be read.
+
+    Without queues, this checks the broker by the application's default queue.
+    """
+    now, found = time.monotonic(), {}
+    for queue in [each for each, (_, kept_until) in _depths.items() if now >= kept_until]:
+        del _depths[queue]
+    for queue in queues or [app.conf.task_default_queue]:
+        if queue in _depths:
+            found[queue] = _depths[queue][0]
+        elif time.monotonic() < until:
+            channel = _channel(app, "read")
+            found[queue] = _depth(channel, queue)
+            if _is_sqs(channel):
+                _depths[queue] = found[queue], time.monotonic() + DEPTH_KEPT_S
+    return found
+
+
+def _depth(channel: Any, queue: str) -> int | str | None:
+    try:
+        if _is_sqs(channel) and not _exists_at_sqs(channel, queue):
+            return None
+        if hasattr(channel, "_size"):
+            return int(channel._size(queue))
+        return int(channel.queue_declare(queue, passive=True).message_count)
+    except Exception as exc:
+        if _is_among(exc, _MISSING):
+            return None
+        if _is_among(exc, _REFUSALS):
+            return last_line(exc)
+        raise
+
+
+def _is_sqs(channel: Any) -> bool:
+    return hasattr(channel, "canonical_queue_name")
+
+
+def _exists_at_sqs(channel: Any, queue: str) -> bool:
+    """Return whether a queue exists. Kombu would create it to measure it."""
+    name = channel.canonical_queue_name(queue)
+    if name not in channel._queue_cache:
+        channel._update_queue_cache(name)
+    return name in channel._queue_cache
+
+
+def _is_among(error: Exception, names: tuple[str, ...]) -> bool:
+    return any(each in f"{error!r} {error}" for each in names)
+
+
+def _purge(app: Any, queue: str, _until: float) -> int | str:
+    """Return how many messages were removed, or why the broker refuses."""
+    channel = _channel(app, "read")
+    _depths.pop(queue, None)
+    depth = _depth(channel, queue)
+    if not isinstance(depth, int):
+        return depth or 0
+    try:
+        removed = channel.queue_purge(queue)
+    except Exception as exc:
+        if _is_among(exc, (*_REFUSALS, "PurgeQueueInProgress")):
+            return last_line(exc)
+        raise
+    # Kombu adds up ten readings of the depth on SQS.
+    return depth if _is_sqs(channel) or removed is None else int(removed)
+
+
+def _publish(app: Any, messages: list[dict[str, Any]], until: float) -> list[str]:
+    """Publish messages as ``PreparedTask.as_text`` writes them. Return why each was not sent."""
+    _disconnect_if_stale(app)
+    reasons: list[str] = []
+    for message in messages:
+        try:
+            if time.monotonic() > until:
+                raise TimeoutError("the broker took too long")  # noqa: TRY301 - as its own timeout
+            _publish_one(app, message)
+        except Exception as exc:
+            if not (reasons or _is_among(exc, _REFUSALS)):
+                raise
+            reasons.append(last_line(exc))
+        else:
+            reasons.append("")
+    return reasons
+
+
+def _disconnect_if_stale(app: Any) -> None:
+    """Replace a connection that the server may have closed, because a message is sent only once."""
+    if "write" in _connections and not _is_sqs(_channel(app, "write")):
+        with suppress(Exception):
+            _connections.pop("write").release()
+
+
+def _publish_one(app: Any, message: dict[str, Any]) -> None:
+    from kombu import Producer
+
+    channel, exchange, key = _channel(app, "write"), message["exchange"], message["routing_key"]
+    queues = app.amqp.queues
+    # Most of these transports know only the bindings that this process has declared.
+    bound = [each for each in queues.values() if exchange and each.exchange.name == exchange]
+    if not exchange and key in queues and not _is_sqs(channel):
+        bound = [queues[key]]
+    properties = {"delivery_mode": 2, **message["properties"]}
+    if "expiration" in properties:  # kombu takes seconds
+        properties["expiration"] = int(properties["expiration"]) / 1000
+    Producer(channel, auto_declare=False).publish(
+        b64decode(message["body"]),
+        exchange=exchange,
+        routing_key=key,
+        headers=message["headers"],
+        priority=message["priority"] or 0,
+        content_type=message["content_type"],
+        content_encoding=message["content_encoding"],
+        declare=bound,
+        **properties,
+    )

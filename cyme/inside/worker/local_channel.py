@@ -1,0 +1,186 @@
+"""Answers remote control and sends events over the local channel, and not over the broker.
+
+Laws:
+
+* The socket accepts requests only while the consumer is connected. So a worker that has lost its
+  broker is silent, as it is on any other broker.
+* Where Celery has an event loop, that loop answers. So a worker whose loop hangs is silent too.
+* A worker that wakes up after a pause runs no command that the branch has given up.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import socket
+import threading
+import time
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from celery import bootsteps
+from celery.events.dispatcher import EventDispatcher
+from celery.worker import state
+from celery.worker.pidbox import Pidbox
+from kombu import serialization
+from kombu.message import Message
+from kombu.utils.json import dumps
+
+from cyme.inside.worker import sqs
+from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.spool import Spool
+from cyme.worker_protocol.commands import ANSWER_IN
+from cyme.worker_protocol.local_channel import (
+    CONTROL,
+    DROPPED,
+    EVENTS,
+    FOLDERS,
+    RUN_COMMAND,
+    VARIABLE,
+)
+from cyme.worker_protocol.sockets import socket_address, socket_name
+
+logger = logging.getLogger(__name__)
+
+#: The events that wait for a branch, in all workers of an app on this machine.
+EVENT_FILES_MAX = 30_000
+EVENT_BYTES_MAX = 128 * 1024 * 1024
+
+#: The branch has this long to send a request, or to take an answer, in seconds.
+BRANCH_S = 1.0
+REQUEST_BYTES_MAX = 4 * 1024 * 1024
+
+#: On these transports, other monitors may listen to events, and Celery sends them as usual.
+_BROADCASTING = ("amqp", "redis")
+
+
+def install(hooks: Hooks) -> None:
+    if VARIABLE not in os.environ:
+        return
+    directory = Path(os.environ[VARIABLE])
+    for path in (directory.parent, directory, *(directory / each for each in FOLDERS)):
+        path.mkdir(mode=0o700, exist_ok=True)
+    driver = hooks.app.connection_for_read().transport.driver_type
+    hooks.wrap(EventDispatcher, "_publish", _Events(is_broadcast=driver in _BROADCASTING).publish)
+    hooks.after(partial(setattr, EventDispatcher, "DISABLED_TRANSPORTS", frozenset()))
+    hooks.add_step("consumer", LocalControl)
+    hooks.add_command(RUN_COMMAND, _run)
+    if driver == "sqs":
+        sqs.install(hooks)
+
+
+class _Events:
+    def __init__(self, *, is_broadcast: bool) -> None:
+        self._is_broadcast = is_broadcast
+        self._spool = Spool(EVENTS, files_max=EVENT_FILES_MAX, bytes_max=EVENT_BYTES_MAX)
+        self._is_failing = False
+
+    def publish(self, original: Any, dispatcher: Any, event: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            self._spool.add(dumps(event, default=repr).encode())
+            if dropped := self._spool.trim():
+                self._spool.add(str(dropped).encode(), prefix=DROPPED)
+        except OSError as exc:  # tasks go on when the disk is full
+            if not self._is_failing:
+                logger.warning("This worker cannot write its events: %s", exc)
+            self._is_failing = True
+        else:
+            self._is_failing = False
+        return original(dispatcher, event, *args, **kwargs) if self._is_broadcast else None
+
+
+class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
+    """A step that starts after each connect, and stops when the connection is lost."""
+
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+
+    _listener: socket.socket | None = None
+    _hub: Any = None
+
+    def start(self, consumer: Any) -> None:
+        directory, name = os.environ[VARIABLE], socket_name(consumer.hostname)
+        Path(directory, CONTROL, name).unlink(missing_ok=True)  # of an earlier worker
+        self._listener = listener = socket.socket(socket.AF_UNIX)
+        with socket_address(directory, name) as address:
+            listener.bind(address)
+        listener.listen()
+        node = Pidbox(consumer).node
+        # A solo pool runs its tasks in the event loop.
+        is_solo = type(consumer.pool).__module__ == "celery.concurrency.solo"
+        self._hub = None if is_solo else consumer.hub
+        if self._hub is None:
+            threading.Thread(target=_serve, args=(listener, node), daemon=True).start()
+        else:
+            listener.settimeout(0.0)
+            self._hub.add_reader(listener, _answer_next, listener, node)
+
+    def stop(self, _consumer: Any) -> None:
+        listener, self._listener = self._listener, None
+        if listener is not None:
+            if self._hub is not None:
+                self._hub.remove(listener)
+            with suppress(OSError):
+                listener.shutdown(socket.SHUT_RDWR)  # the pool's processes have inherited it
+            listener.close()
+
+    shutdown = stop
+
+
+def _serve(listener: socket.socket, node: Any) -> None:
+    while listener.fileno() >= 0:
+        if not _answer_next(listener, node):
+            time.sleep(0.1)
+
+
+def _answer_next(listener: socket.socket, node: Any) -> bool:
+    """Answer one request; return whether there was one."""
+    try:
+        connection, _ = listener.accept()
+    except OSError:
+        return False
+    with connection, connection.makefile("rb") as lines, suppress(OSError, ValueError):
+        connection.settimeout(BRANCH_S)
+        request = json.loads(lines.readline(REQUEST_BYTES_MAX))
+        if time.monotonic() < request["until"]:
+            answers = [_answer(node, *command) for command in request["commands"]]
+            text = dumps([node.hostname, answers], default=repr, skipkeys=True)
+            connection.sendall(text.encode() + b"\n")
+    return True
+
+
+def _answer(node: Any, command: str, arguments: dict[str, Any]) -> object:
+    try:
+        return node.dispatch(command, arguments, **{ANSWER_IN: "json"})
+    except SystemExit:  # the command shutdown, which must reach the main thread
+        state.should_stop = 0
+        return None
+
+
+class _LocalMessage(Message):  # type: ignore[misc]
+    """A message that no broker has."""
+
+    def ack(self, *_: object, **__: object) -> None:
+        pass
+
+    reject = requeue = ack
+
+
+def _run(panel: Any, name: str, uuid: str, queue: str) -> dict[str, str]:
+    app, consumer = panel.app, panel.consumer
+    task = app.amqp.create_task_message(uuid, name, (), {})
+    serializer = getattr(app.tasks.get(name), "serializer", None) or app.conf.task_serializer
+    content_type, encoding, body = serialization.dumps(task.body, serializer)
+    message = _LocalMessage(
+        body,
+        content_type=content_type,
+        content_encoding=encoding,
+        headers=task.headers,
+        properties=task.properties,
+        delivery_info={"exchange": "", "routing_key": queue},
+        accept=[content_type],
+    )
+    consumer.call_soon(lambda: consumer.task_consumer.on_message(message))
+    return {"ok": uuid}

@@ -1,0 +1,72 @@
+"""Keeps the direct queue of an instance from harming its worker on Amazon SQS.
+
+* The application may have ``predefined_queues``, or a user who may not create queues. The worker
+  then lists its direct queue, and does not ask SQS for it.
+* Without an event loop, Kombu waits for one queue after the other, by default for ten seconds. An
+  empty direct queue would add that time to each batch of tasks from the other queues.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from queue import Empty
+from typing import Any
+
+from kombu.transport import get_transport_cls
+
+from cyme.inside.worker.hooks import Hooks
+
+logger = logging.getLogger(__name__)
+
+#: Without an event loop, the direct queue is read this often and for this long, in seconds.
+READ_PERIOD_S = 20.0
+READ_S = 1
+
+_FORBIDDEN = ("UndefinedQueueException", "AccessDenied")
+
+
+def install(hooks: Hooks) -> None:
+    channel = get_transport_cls("sqs").Channel
+    direct = _DirectQueue(f"dq.{hooks.worker.hostname.partition('@')[0]}")
+    hooks.wrap(channel, "queue_declare", direct.declare)
+    hooks.wrap(channel, "basic_consume", direct.consume)
+    hooks.wrap(channel, "_get_bulk", direct.read)
+
+
+class _DirectQueue:
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._is_forbidden = False
+        self._due_at = 0.0
+
+    def declare(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        if queue == self._name and self._is_forbidden:
+            return None
+        try:
+            return original(channel, queue, *args, **kwargs)
+        except Exception as exc:
+            if queue != self._name or not any(each in repr(exc) for each in _FORBIDDEN):
+                raise
+            logger.info("This worker runs without its direct queue %s: %s", queue, exc)
+            self._is_forbidden = True
+            return None
+
+    def consume(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        if queue == self._name and self._is_forbidden:
+            return None
+        return original(channel, queue, *args, **kwargs)
+
+    def read(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        if queue != self._name:
+            return original(channel, queue, *args, **kwargs)
+        if time.monotonic() < self._due_at:
+            raise Empty
+        usual_s, channel.wait_time_seconds = channel.wait_time_seconds, READ_S
+        try:
+            return original(channel, queue, *args, **kwargs)
+        except Empty:
+            self._due_at = time.monotonic() + READ_PERIOD_S
+            raise
+        finally:
+            channel.wait_time_seconds = usual_s
