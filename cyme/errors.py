@@ -19,6 +19,8 @@ _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 #: Part of the error for a request that did nothing, because its application takes long to load.
 STILL_LOADING = "it is still being loaded; try again"
+#: Part of the error for an application whose broker can never work.
+UNUSABLE_BROKER = "cannot use its broker"
 
 
 #: The words of each remedy for users of the HTTP API and of the Python client.

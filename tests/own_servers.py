@@ -9,6 +9,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import sys
 import sysconfig
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -195,3 +196,38 @@ def tls_before(port, directory):
     finally:
         proxy.stop()
         flows.kill()
+
+
+@contextmanager
+def moto_server():
+    """Run a stand-in for Amazon's services. Yield its process and its port."""
+    port = free_port()
+    with process(sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)) as server:
+        eventually(lambda: _listens(port), 90)
+        yield server, port
+
+
+def aws_variables(port):
+    """Return the variables with which boto3 calls neither Amazon nor the metadata service."""
+    return {
+        "AWS_ACCESS_KEY_ID": "made-up",
+        "AWS_SECRET_ACCESS_KEY": "made-up",
+        "AWS_DEFAULT_REGION": "us-east-1",
+        "AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}",
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }
+
+
+@contextmanager
+def mongodb_server(directory):
+    """Run a MongoDB, and yield its URL."""
+    port = free_port()
+    options = ("--bind_ip", "127.0.0.1", "--port", str(port), "--nounixsocket")
+    with process(program("mongod"), *options, "--dbpath", str(directory)):
+        eventually(lambda: _listens(port), 90)
+        yield f"mongodb://127.0.0.1:{port}/broker"
+
+
+def _listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0

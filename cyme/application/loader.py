@@ -22,7 +22,7 @@ import gevent
 from gevent.util import wrap_errors
 
 from cyme.application.locations import targets_of
-from cyme.errors import WorkerStartFailed
+from cyme.errors import UNUSABLE_BROKER, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 from cyme.latest import Latest
@@ -119,16 +119,14 @@ class ApplicationLoader:
                 f"Cyme cannot read the settings that the application {source.celery_app!r} "
                 f"reported: {exc}"
             ) from exc
-        reason = uncontrolled(application.broker_url or "")
-        if reason and not application.is_broker_overridden:
-            raise WorkerStartFailed(
-                f"The application {source.celery_app!r} cannot run on its own broker: {reason}, "
-                "or set the parameter broker"
-            )
+        reason = (
+            "" if application.is_broker_overridden else uncontrolled(application.broker_url or "")
+        )
         if lack := answer.get("lack_of_transport"):
+            reason = reason or f"{lack}; correct its URL, or install its driver for {source.python}"
+        if reason:
             raise WorkerStartFailed(
-                f"The application {source.celery_app!r} cannot use its broker: {lack}. Correct the "
-                f"broker's URL, or install its driver for {source.python}."
+                f"The application {source.celery_app!r} {UNUSABLE_BROKER}: {reason}"
             )
         self._checked[source] = application, repr(dict(answer))
         return application

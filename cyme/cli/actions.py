@@ -14,6 +14,7 @@ from cyme.client.calls import value_of
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
 from cyme.client.messages import ASYNC, path_of, written_path
+from cyme.errors import UNUSABLE_BROKER
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
@@ -66,9 +67,16 @@ def create(
     elif kind is kinds.INSTANCES and written.get("branch"):
         how += f" on the branch {written['branch']}"
         how += " and pinned to it" if written.get("pinned") else ""
+    warnings = application.warnings_of(session, written) if kind is kinds.APPS else ()
+    # Code that does not load may be repaired or copied later. Such a broker never works.
+    if reply.status != _NOTHING_NEW and (
+        fault := next((e for e in warnings if UNUSABLE_BROKER in e), "")
+    ):
+        session.delete(name)
+        raise CommandFailed(f"The app {name} is not created. {fault}", Exit.USAGE)
     _done(session, f"The {_called(kind, app, name or written['name'])} is {how}.")
-    if kind is kinds.APPS:
-        application.warn_of(session, written)
+    for each in warnings:
+        session.warn(each)
     return written
 
 
@@ -94,8 +102,8 @@ def change(
             Exit.CONFLICT,
         ) from exc
     _done(session, f"The {kind.singular} {name} {what}.")
-    if kind is kinds.APPS:
-        application.warn_of(session, written)
+    for each in application.warnings_of(session, written) if kind is kinds.APPS else ():
+        session.warn(each)
     return written
 
 

@@ -38,11 +38,10 @@ _ORDERS = {
 }
 
 
-def warn_of(session: Session, app: Row) -> None:
-    """Warn if an app's application cannot run, or may behave unexpectedly."""
-    if app.get("celery_app") and not session.given.nowait:
-        for each in _notes(_read(session, str(app["name"]))):
-            session.warn(each)
+def warnings_of(session: Session, app: Row) -> Sequence[str]:
+    """Return why an app's application cannot run, or may behave unexpectedly."""
+    is_asked = app.get("celery_app") and not session.given.nowait
+    return _notes(_read(session, str(app["name"]))) if is_asked else ()
 
 
 def lines_of(session: Session, app: str) -> Iterator[str]:

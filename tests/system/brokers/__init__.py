@@ -1,0 +1,1 @@
+"""Branches and workers on each kind of broker."""

@@ -1,0 +1,123 @@
+"""The same stories on every kind of broker, with a worker on each of two branches."""
+
+import json
+from contextlib import ExitStack
+
+import pytest
+
+from tests import own_servers, servers
+from tests.system.brokers.shop import shop_with
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+
+KINDS = (
+    pytest.param("sqs", marks=pytest.mark.rare),
+    pytest.param("sqlalchemy", marks=pytest.mark.rare),
+    pytest.param("rabbitmq", marks=(pytest.mark.rare, pytest.mark.rabbitmq)),
+    pytest.param("redis", marks=(pytest.mark.rare, pytest.mark.redis)),
+    pytest.param("redis-by-two-urls", marks=(pytest.mark.soak, pytest.mark.redis)),
+    pytest.param("rabbitmq-by-two-urls", marks=(pytest.mark.soak, pytest.mark.rabbitmq)),
+    pytest.param("mongodb", marks=pytest.mark.soak),
+)
+
+
+def broker_of(kind, stack, directory):
+    """Start a broker, and return the settings and the variables that lead to it."""
+    if kind == "sqs":
+        _, port = stack.enter_context(own_servers.moto_server())
+        options = {"is_secure": False, "wait_time_seconds": 1, "queue_name_prefix": "shop-"}
+        url = f"sqs://127.0.0.1:{port}"
+        settings = f"broker_url={url!r}, broker_transport_options={options}"
+        return settings, own_servers.aws_variables(port)
+    if kind == "sqlalchemy":
+        return f"broker_url='sqla+sqlite:///{directory}/broker.db'", {}
+    if kind == "mongodb":
+        return f"broker_url={stack.enter_context(own_servers.mongodb_server(directory))!r}", {}
+    server = servers.rabbitmq if kind.startswith("rabbitmq") else servers.redis_database
+    url = stack.enter_context(server())
+    if kind.endswith("two-urls"):
+        other = url.replace("127.0.0.1", "localhost")
+        return f"broker_read_url={url!r}, broker_write_url={other!r}", {}
+    return f"broker_url={url!r}", {}
+
+
+@pytest.fixture(scope="module", params=KINDS)
+def shop(request, tmp_path_factory):
+    with ExitStack() as stack:
+        broker = broker_of(request.param, stack, tmp_path_factory.mktemp("broker"))
+        made = stack.enter_context(shop_with(*broker))
+        made.is_relayed = "through the application" in made.create()
+        assert made.is_relayed is (request.param not in {"rabbitmq", "redis"})
+        made.start("w1", 0)
+        made.start("w2", 1, pool="threads")
+        yield made
+
+
+def test_a_failed_task_of_each_branch_is_listed_and_runs_again(shop):
+    uuids = [shop.cyme(f"send shop weigh parcel-{each} --queue dq.{each}") for each in ("w1", "w2")]
+    for uuid in uuids:
+        shop.reaches(uuid, "FAILURE")
+    assert "FileNotFoundError" in shop.cyme("get failures")
+    shop.ledger.with_suffix(".mended").touch()
+    for uuid in uuids:
+        shop.cyme(f"retry {uuid}")
+        shop.reaches(uuid, "SUCCESS")
+    assert (shop.runs()["parcel-w1"], shop.runs()["parcel-w2"]) == (1, 1)
+
+
+def test_a_queue_is_measured_explained_purged_and_consumed(shop):
+    shop.cyme("create queue parked -a shop")
+    shop.python("[mail.apply_async(['purged'], queue='parked') for _ in range(3)]")
+    eventually(lambda: shop.depth("parked") == 3, 60)
+    eventually(lambda: "consumes from parked" in shop.cyme("why parked -a shop", None), 60)
+    assert "3 " in shop.cyme("purge parked -a shop --yes")
+    cancelled = shop.cyme("send shop mail cancelled --queue parked")
+    shop.cyme("send shop mail kept --queue parked")
+    shop.cyme(f"cancel {cancelled}", None)
+    for name in ("w1", "w2"):
+        shop.branch.put(f"/shop/instances/{name}/", queues=["celery", "parked"])
+    shop.ran("kept")
+    shop.reaches(cancelled, "REVOKED")
+    assert shop.runs().keys().isdisjoint({"purged", "cancelled"})
+
+
+def test_a_queued_url_is_requested_and_has_its_result(shop, target):
+    assert "GET was here" in shop.cyme(f"queue shop celery {target.url}/ -X GET --wait")
+    assert len(target.seen) == 1
+
+
+def test_one_branch_sends_each_run_of_a_schedule(shop):
+    shop.cyme("""create schedule tick -a shop task=mail 'args=["tick"]' every=2s""")
+    eventually(lambda: shop.runs()["tick"] >= 4, 90)
+    shop.cyme("delete schedule tick -a shop")
+
+    def listed():
+        tasks = json.loads(shop.cyme("get tasks --state SUCCESS -o json"))["items"]
+        return {each["uuid"] for each in tasks if each["uuid"][14] != "4"}  # not a random id
+
+    eventually(lambda: len(listed()) >= shop.runs()["tick"], 30)
+
+
+def test_a_running_task_is_terminated_and_the_pool_grows(shop):
+    uuid = shop.cyme("send shop mail endless 600 --queue dq.w1")
+    shop.reaches(uuid, "STARTED")
+    shop.cyme(f"cancel {uuid} --terminate", None)
+    shop.reaches(uuid, "REVOKED")
+    pid = shop.branch.main_pid("shop", "w1")
+    shop.branch.put("/shop/instances/w1/", min_concurrency=2, max_concurrency=2)
+    eventually(lambda: len(shop.branch.instance("shop", "w1")["pids"]) == 3, 60)
+    assert shop.branch.main_pid("shop", "w1") == pid
+
+
+def test_a_release_that_fails_its_gate_goes_back(shop):
+    broken = shop.release("broken", is_good=False)
+    assert "AssertionError" in shop.cyme(f"deploy shop workdir={broken} --gate selftest", 1)
+    for name in ("w1", "w2"):
+        shop.branch.running("shop", name, 120)
+    assert shop.branch.member("/shop/", "workdir") == str(shop.code)
+
+
+def test_a_limit_is_refused_only_where_it_cannot_work(shop):
+    answer = shop.cyme("limit selftest -a shop --at-once 5", None)
+    assert ("Limits need RabbitMQ" in answer) is shop.is_relayed

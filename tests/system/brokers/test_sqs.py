@@ -1,0 +1,138 @@
+"""Amazon SQS as people set it up, and faults there. moto stands in for Amazon."""
+
+import json
+import os
+import signal
+import time
+from contextlib import contextmanager
+from urllib.request import Request, urlopen
+
+import pytest
+
+from tests import own_servers
+from tests.system.branches import lives
+from tests.system.brokers.shop import shop_with
+from tests.system.clusters import know_each_other, seconds_of, show
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+
+
+def call(port, action, **body):
+    headers = {
+        "X-Amz-Target": f"AmazonSQS.{action}",
+        "Content-Type": "application/x-amz-json-1.0",
+        "Authorization": "AWS4-HMAC-SHA256 Credential=made-up/20260101/us-east-1/sqs/aws4_request",
+    }
+    with urlopen(Request(f"http://127.0.0.1:{port}/", json.dumps(body).encode(), headers)) as reply:
+        return json.load(reply)
+
+
+@contextmanager
+def on_sqs(more="", transport=lambda _: {}, **options):
+    with own_servers.moto_server() as (server, port):
+        given = {"is_secure": False, "wait_time_seconds": 1, **transport(port)}
+        url = f"http://127.0.0.1:{port}"
+        settings = f"broker_transport='sqs', broker_url={url!r}, broker_transport_options={given}"
+        with shop_with(f"{settings}, {more}", own_servers.aws_variables(port), **options) as shop:
+            shop.server, shop.port = server, port
+            shop.create()
+            yield shop
+
+
+@pytest.mark.rare
+def test_a_predefined_fifo_queue_is_all_that_a_worker_and_its_gate_need():
+    def predefined(port):
+        made = call(port, "CreateQueue", QueueName="mail.fifo", Attributes={"FifoQueue": "true"})
+        return {"predefined_queues": {"mail.fifo": {"url": made["QueueUrl"]}}}
+
+    with on_sqs("task_default_queue='mail.fifo'", predefined) as shop:
+        shop.start("w1")
+        uuid = shop.cyme("send shop weigh parcel")
+        shop.reaches(uuid, "FAILURE")
+        shop.ledger.with_suffix(".mended").touch()
+        shop.cyme(f"retry {uuid}")
+        shop.ran("parcel")
+        shop.cyme(f"deploy shop workdir={shop.release('v2')} --gate selftest --watch 1")
+        assert "predefined_queues" in shop.cyme("send shop mail direct --queue dq.w1", None)
+        assert len(call(shop.port, "ListQueues")["QueueUrls"]) == 1
+        eventually(lambda: "Nothing is stuck" in shop.cyme("why", None), 60)
+
+
+@pytest.mark.rare
+def test_events_wait_for_a_branch_that_is_away():
+    with on_sqs() as shop:
+        shop.start("w1", 1, pool="gevent")
+        pid = shop.branch.main_pid("shop", "w1")
+        shop.branches[1].kill()
+        uuids = shop.python("print(*(mail.delay('away').id for _ in range(5)))").split()
+        eventually(lambda: shop.runs()["away"] == 5, 60)
+        shop.branches[1].start()
+        for uuid in uuids:
+            shop.reaches(uuid, "SUCCESS")
+        shop.branch.running("shop", "w1")
+        assert shop.branch.main_pid("shop", "w1") == pid
+
+
+@pytest.mark.soak
+def test_a_task_that_outlasts_the_visibility_timeout_is_a_finding():
+    with on_sqs("task_acks_late=True", lambda _: {"visibility_timeout": 3}) as shop:
+        shop.start("w1", min_concurrency=2, max_concurrency=2)
+        shop.cyme("send shop mail long 100")
+        eventually(lambda: "Amazon SQS delivers mail again" in shop.cyme("why", None), 60)
+
+
+@pytest.mark.soak
+def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
+    with on_sqs(timer_factor=1) as shop:
+        shop.start("w1")
+        pid = shop.branch.main_pid("shop", "w1")
+        os.kill(pid, signal.SIGSTOP)
+
+        def replace():
+            eventually(lambda: not lives(pid), 200)
+            shop.branch.running("shop", "w1")
+
+        show("paused worker replaced", replaced_s := seconds_of(replace))
+        deploy = f"deploy shop workdir={shop.release('v2', is_good=False)} --gate selftest"
+        show("broken release back", back_s := seconds_of(lambda: shop.cyme(deploy, 1)))
+        assert replaced_s < 100
+        assert back_s < 60
+
+
+@pytest.mark.soak
+def test_an_outage_is_reported_and_restarts_no_worker():
+    with on_sqs(timer_factor=1) as shop:
+        shop.start("w1")
+        shop.start("w2", 1, pool="gevent")
+        shop.server.kill()
+        eventually(lambda: "cannot be used" in shop.cyme("why", None), 120)
+        time.sleep(120)
+        restarts = [shop.branch.instance("shop", each)["restarts"] for each in ("w1", "w2")]
+        assert restarts == [0, 0], shop.cyme("events")
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1200)
+def test_no_task_is_lost_through_restarts_moves_and_a_restart_of_the_branch():
+    with on_sqs("task_acks_late=True", timer_factor=1) as shop:
+        shop.start("w1", min_concurrency=2, max_concurrency=2)
+        shop.start("w2", 1, pool="threads", max_concurrency=2)
+        uuids = []
+        steps = ["restart w1 --wait", "restart w2 --wait"] * 5
+        steps[3:3] = ["move w1 branch2", "move w1 branch1", None]
+        for step in steps:
+            numbers = range(len(uuids), min(2_000, len(uuids) + 154))
+            uuids += shop.python(f"print(*(mail.delay(n, 0.05).id for n in {numbers}))").split()
+            if step is None:
+                shop.branch.stop()
+                shop.branch.start()
+                know_each_other(shop.branches)
+            else:
+                shop.cyme(step)
+            for name in ("w1", "w2"):
+                shop.branch.running("shop", name, 120)
+        eventually(lambda: len(shop.runs()) == 2_000, 400)
+        show("tasks that ran twice", shop.runs().total() - 2_000, "")
+        for uuid in uuids:
+            shop.reaches(uuid, "SUCCESS")
