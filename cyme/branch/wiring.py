@@ -57,6 +57,7 @@ from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.relay import Relay
 from cyme.brokers.relayed.channels import PRUNE_PERIOD_S, ChannelDirectories
+from cyme.brokers.relayed.limits import RelayedLimitReader
 from cyme.brokers.relayed.queues import RelayedProbe
 from cyme.brokers.schedules.interfaces import Lease
 from cyme.brokers.schedules.leases import lease_of
@@ -295,7 +296,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         foreign_workers=LocalForeignWorkers(),
         adoption_file=adoptions,
         browser=KombuBrowser(branch_id),
-        limit_reader=KombuLimitReader(branch_id),
+        limit_reader=RelayedLimitReader(KombuLimitReader(branch_id), relay),
         read_stacks=read_stacks,
         on_run_by_hand=lambda *args: scheduler.note_run_by_hand(*args),  # noqa: PLW0108 - as above
     )

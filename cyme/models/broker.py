@@ -42,6 +42,8 @@ class BrokerKind:
 
     def refusal(self, feature: str) -> NotSupported:
         """Return the error for a feature, named in the plural, that this kind cannot support."""
+        if self.is_relayed and self.has_limits:
+            return NotSupported(f"{feature} need a broker that the branch opens, not {self.name}.")
         return NotSupported(f"{feature} need RabbitMQ, Redis or Valkey; the broker is {self.name}.")
 
     @property
@@ -109,8 +111,16 @@ def _kind_of(scheme: str, obstacle: str = "") -> BrokerKind:
     if kind is None:
         return BrokerKind(name=f"{scheme}://", is_relayed=scheme not in _CONTROLLED)
     if obstacle:
-        name, timeout_s = f"{kind.name} {obstacle}", kind.visibility_timeout_s
-        return BrokerKind(name=name, is_relayed=True, visibility_timeout_s=timeout_s)
+        return BrokerKind(
+            name=f"{kind.name} {obstacle}",
+            is_relayed=True,
+            visibility_timeout_s=kind.visibility_timeout_s,
+            has_queue_order=kind.has_queue_order,
+            enforces_prefetch=kind.enforces_prefetch,
+            has_consumer_timeout=kind.has_consumer_timeout,
+            has_limits=True,
+            has_costly_rates=kind.has_costly_rates,
+        )
     return kind
 
 

@@ -47,8 +47,9 @@ def shop(request, tmp_path_factory):
     with ExitStack() as stack:
         broker = broker_of(request.param, stack, tmp_path_factory.mktemp("broker"))
         made = stack.enter_context(shop_with(*broker))
-        made.is_relayed = "through the application" in made.create()
-        assert made.is_relayed is (request.param not in {"rabbitmq", "redis"})
+        made.kind = request.param
+        is_relayed = "through the application" in made.create()
+        assert is_relayed is (made.kind not in {"rabbitmq", "redis"})
         made.start("w1", 0)
         made.start("w2", 1, pool="threads")
         yield made
@@ -119,5 +120,10 @@ def test_a_release_that_fails_its_gate_goes_back(shop):
 
 
 def test_a_limit_is_refused_only_where_it_cannot_work(shop):
-    answer = shop.cyme("limit selftest -a shop --at-once 5", None)
-    assert ("Limits need RabbitMQ" in answer) is shop.is_relayed
+    answer = shop.cyme("limit mail -a shop --at-once 1", None)
+    assert ("Limits need RabbitMQ" in answer) is not shop.kind.startswith(("redis", "rabbitmq"))
+    if "Limits need" not in answer:
+        shop.python("[mail.delay('limited', 3) for _ in range(4)]")
+        eventually(lambda: shop.branch.get("/shop/limits/mail/")["in_use"] == 1, 60)
+        eventually(lambda: shop.runs()["limited"] == 4, 90)
+        shop.cyme("delete limit mail -a shop")

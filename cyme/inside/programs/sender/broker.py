@@ -28,7 +28,7 @@ _depths: dict[str, tuple[int | str | None, float]] = {}
 
 def at_broker(app: Any, request: dict[str, Any]) -> dict[str, Any]:
     """Return the ``answer`` to a request, or why the broker is ``unavailable``."""
-    action: Any = {"depths": _depths_of, "purge": _purge, "publish": _publish}[request["action"]]
+    action = _ACTIONS[request["action"]]
     # An idle connection may have been closed. Reading again does no harm.
     for is_last in (False, True) if _connections and action is _depths_of else (True,):
         if time.monotonic() > request["until"]:
@@ -123,6 +123,16 @@ def _purge(app: Any, queue: str, _until: float) -> int | str:
     return depth if _is_sqs(channel) or removed is None else int(removed)
 
 
+def _limits(app: Any, limits: list[dict[str, Any]], _until: float) -> list[dict[str, Any]]:
+    from cyme.worker_protocol.limits.definitions import Limit
+    from cyme.worker_protocol.limits.usage import reading_session, usage_of
+
+    with app.connection_for_read() as connection:
+        connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
+        session = reading_session(connection)
+        return [usage_of(session, Limit(**each)) for each in limits]
+
+
 def _publish(app: Any, messages: list[dict[str, Any]], until: float) -> list[str]:
     """Publish messages as ``PreparedTask.as_text`` writes them. Return why each was not sent."""
     _disconnect_if_stale(app)
@@ -171,3 +181,11 @@ def _publish_one(app: Any, message: dict[str, Any]) -> None:
         declare=bound,
         **properties,
     )
+
+
+_ACTIONS: dict[str, Any] = {
+    "depths": _depths_of,
+    "limits": _limits,
+    "publish": _publish,
+    "purge": _purge,
+}

@@ -1,0 +1,59 @@
+"""Reads how much of a limit is in use, and how many tasks wait for it."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections import Counter
+from collections.abc import Mapping
+from itertools import islice
+from typing import Any, Final
+
+from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line
+from cyme.worker_protocol.limits.session import Session, session_on
+
+#: The broker is asked for at most this many lines whether their tasks could start.
+LINES_ASKED_MAX: Final = 100
+#: While a worker reads the list of lines, the branch waits up to this long, in seconds.
+PAUSE_S: Final = 0.05
+
+
+def reading_session(connection: Any) -> Session:
+    session = session_on(connection)
+    session.keep_alive()  # which frees the permits of dead workers, if no other worker does
+    return session
+
+
+def lines_of(session: Session, limit: Limit) -> Mapping[Line, int]:
+    while (lines := session.lines(limit, None)) is None:
+        pause()
+    return lines
+
+
+def pause() -> None:
+    time.sleep(random.uniform(0, PAUSE_S))  # noqa: S311 - keeps two readers apart
+
+
+def usage_of(session: Session, limit: Limit) -> dict[str, Any]:
+    """Return the fields of ``cyme.models.limits.LimitUsage``."""
+    by_queue: Counter[str] = Counter()
+    by_key: Counter[str] = Counter()
+    for line, length in lines_of(session, limit).items():
+        by_queue[line.queue] += length
+        by_key[line.key] += length
+    in_use = session.running(limit)
+    # The values in a shared line are not known, so each of its tasks counts as one with room.
+    shared = by_key.pop(SHARED, 0) if limit.per else 0
+    ready = shared if limit.starts is None else 0
+    if limit.per and limit.for_each is None:
+        ready += sum(by_key.values())
+    else:
+        asked = islice(by_key.items(), LINES_ASKED_MAX)
+        ready += sum(session.free(limit, key, length) for key, length in asked)
+    return {
+        "task": limit.task,
+        "in_use": in_use,
+        "waiting": dict(+by_queue),
+        "ready": ready if limit.total is None else max(0, min(ready, limit.total - in_use)),
+        "values": len(+by_key) + shared if limit.per else 0,
+    }
