@@ -43,6 +43,7 @@ from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
 from cyme.branch.worker_lines import WorkerLines
 from cyme.brokers.connection.serializers import Serialized
+from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.load import CeleryLoadProbe
@@ -55,13 +56,12 @@ from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.limits import KombuLimitReader
 from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.brokers.queues.probe import KombuProbe
+from cyme.brokers.queues.relayed import RelayedLimitReader, RelayedProbe
 from cyme.brokers.relay import Relay
-from cyme.brokers.relayed.channels import PRUNE_PERIOD_S, ChannelDirectories
-from cyme.brokers.relayed.limits import RelayedLimitReader
-from cyme.brokers.relayed.queues import RelayedProbe
 from cyme.brokers.schedules.interfaces import Lease
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
+from cyme.errors import SettingsError
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.foreign_workers import LocalForeignWorkers
 from cyme.features.alerts.duty import AlertMonitor
@@ -87,7 +87,7 @@ from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
 from cyme.service.parts import Parts
 from cyme.service.service import Service
-from cyme.settings import Loaded
+from cyme.settings import Loaded, Settings
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.stacks import read_stacks
@@ -158,6 +158,7 @@ def start_branch(
         apply: Applies the fleet file, if the settings name one.
     """
     check(loaded.settings)
+    _check_watched(loaded.settings)
     secret = alert_secret(loaded.settings)
     base = open_base(loaded, lifetimes)
     cluster = ClusterSetup(base, listening, on_halt)
@@ -188,6 +189,14 @@ def start_branch(
         )
     warnings = [each for each in (base.default.warning, silent) if each]
     return facts_of(loaded, base, cluster, listening, warnings)
+
+
+def _check_watched(settings: Settings) -> None:
+    if settings.watch and settings.broker and (kind := Broker(settings.broker).kind).is_relayed:
+        raise SettingsError(
+            f"Workers on {kind.name} cannot be watched, because only their own branch could reach "
+            "them. Let Cyme start them: 'cyme import' translates their configuration."
+        )
 
 
 def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Parts:

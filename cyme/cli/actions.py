@@ -72,7 +72,7 @@ def create(
     if reply.status != _NOTHING_NEW and (
         fault := next((e for e in warnings if UNUSABLE_BROKER in e), "")
     ):
-        session.delete(name)
+        session.delete(str(written["name"]))
         raise CommandFailed(f"The app {name} is not created. {fault}", Exit.USAGE)
     _done(session, f"The {_called(kind, app, name or written['name'])} is {how}.")
     for each in warnings:

@@ -60,6 +60,8 @@ def test_a_new_schedule_is_refused_and_an_earlier_one_can_be_paused(house):
     schedules = house.operator.schedules
     schedules.put("shop", "earlier", EACH_MINUTE)
     use(house, MONGODB)
-    with pytest.raises(NotSupported, match=f"Schedules {REFUSAL}"):
+    assert schedules.put("shop", "relayed", EACH_MINUTE).created
+    use(house, Broker("gcpubsub://projects/shop"))
+    with pytest.raises(NotSupported, match=r"Schedules need .* gcpubsub://"):
         schedules.put("shop", "new", EACH_MINUTE)
     assert schedules.put("shop", "earlier", {"is_enabled": False}).changed

@@ -72,7 +72,7 @@ def test_a_script_is_read_and_not_run(imported, tmp_path):
         ("celery\xa0worker", "no-break spaces"),
         ("celery worker", "names no application"),
         ("celery -A shop worker -Q $UNSET", "its queues need $UNSET"),
-        ("celery -A shop -b sqs:// worker", "no remote control"),
+        ("celery -A shop -b memory:// worker", "only inside one process"),
         ("airflow celery worker", "is not 'celery'"),
         (f"docker run image {WORKER}", "is not 'celery'"),
         ("celery 'worker", "has no end"),

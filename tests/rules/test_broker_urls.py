@@ -5,7 +5,7 @@ from ast import literal_eval
 import pytest
 
 from cyme.brokers.urls import result_url, settled, worker_settings
-from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
+from cyme.models.broker import RABBITMQ, REDIS, SQS, WITH_TWO_URLS, BrokerKind
 from cyme.models.records import Broker, BrokerOptions
 
 
@@ -83,8 +83,9 @@ def test_a_result_backend_is_given_whether_to_verify(url, result):
         ("rediss://cache/0", REDIS),
         ("sentinel://a;sentinel://b", REDIS),
         ("redis+socket:///run/redis.sock", REDIS),
-        ("sqs://", BrokerKind(name="sqs://")),
-        ("sqla+sqlite:///broker.db", BrokerKind(name="sqla://")),
+        ("sqs://", SQS),
+        ("gcpubsub://projects/shop", BrokerKind(name="gcpubsub://")),
+        ("sqla+sqlite:///broker.db", BrokerKind(name="sqla://", is_relayed=True)),
     ],
 )
 def test_the_scheme_decides_what_a_broker_can_do(url, kind):
@@ -99,3 +100,30 @@ def test_a_refusal_names_the_feature_and_the_broker():
 def test_only_rabbitmq_has_a_default_login():
     urls = ("amqp://guest:guest@mq//", "amqp://guest:secret@mq//", "redis://guest:guest@cache")
     assert [Broker(each).has_default_login for each in urls] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("broker", "name", "port", "virtual_host"),
+    [
+        (
+            Broker("redis://h?credential_provider=a.B"),
+            "Redis with a credential provider",
+            6379,
+            "0",
+        ),
+        (
+            Broker("amqp://h", BrokerOptions(obstacle=WITH_TWO_URLS)),
+            "RabbitMQ with diff",
+            5672,
+            "/",
+        ),
+    ],
+)
+def test_a_broker_that_only_the_application_can_open_keeps_its_address_and_its_limits(
+    broker, name, port, virtual_host
+):
+    kind = broker.kind
+    assert (broker.port, broker.virtual_host) == (port, virtual_host)
+    assert (kind.is_relayed, kind.has_limits, kind.has_schedules) == (True, True, True)
+    assert f"that the branch opens, not {name}" in kind.refusal("Searches in queues").detail
+    assert set(SQS.restrictions) - set(kind.restrictions) == {"limits are refused"}

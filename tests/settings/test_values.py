@@ -100,7 +100,7 @@ def test_a_text_is_read_as_its_kind_defines(kind, values):
             ("cyme.sqlite", "oracle://host/x", "sqlite:"),
         ),
         (kinds.broker, "must be a URL", ("localhost", "amqp://user:hush@host:hush/")),
-        (kinds.broker, "no remote control", ("sqs://key:hush/hush@",)),
+        (kinds.broker, "percent-encode", ("sqs://key:hush/hush@",)),
         (kinds.target, "write it as", ("host", "ftp://host/", "http://", "http://[")),
         (kinds.target, "write it as", ("http://me:hush@a:b/", "http://a b/", "http://a/\0")),
     ],

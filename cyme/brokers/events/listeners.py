@@ -10,10 +10,10 @@ import gevent
 from cyme.brokers.connection.calls import reason_of
 from cyme.brokers.events.amqp import EventQueue
 from cyme.brokers.events.decoding import Intake
+from cyme.brokers.events.files import EventFiles
 from cyme.brokers.events.redis import RedisSubscription
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.relay import Relay
-from cyme.brokers.relayed.events import EventFiles
 from cyme.brokers.task_interfaces import EventSink
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.broker import REDIS

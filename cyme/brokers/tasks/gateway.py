@@ -26,17 +26,17 @@ from cyme.brokers.connection.declarations import declaration_of
 from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
 from cyme.brokers.relay import Relay
-from cyme.brokers.relayed.failed_tasks import FailedTaskFiles
-from cyme.brokers.relayed.queues import RelayedSender
-from cyme.brokers.relayed.results import ResultFiles
 from cyme.brokers.task_interfaces import FailedTasks
 from cyme.brokers.tasks.application import ApplicationTasks
 from cyme.brokers.tasks.connection_cache import ConnectionCache
 from cyme.brokers.tasks.failed_tasks import failed_tasks
+from cyme.brokers.tasks.failed_tasks_files import FailedTaskFiles
 from cyme.brokers.tasks.messages import addressed, application_task, webhook_task
 from cyme.brokers.tasks.polling import PolledResults
+from cyme.brokers.tasks.relayed_sender import RelayedSender
 from cyme.brokers.tasks.replies import KeptResults, ReplyResults
 from cyme.brokers.tasks.resident import ResidentApplication
+from cyme.brokers.tasks.result_files import ResultFiles
 from cyme.brokers.tasks.sender import TaskSender
 from cyme.brokers.tasks.stores import RedisStore, reader_of
 from cyme.errors import CymeError

@@ -1,9 +1,11 @@
-"""Keeps the direct queue of an instance from harming its worker on Amazon SQS.
+"""Adapts a worker to Amazon SQS: its direct queue, and its stop.
 
 * The application may have ``predefined_queues``, or a user who may not create queues. The worker
   then lists its direct queue, and does not ask SQS for it.
 * Without an event loop, Kombu waits for one queue after the other, by default for ten seconds. An
   empty direct queue would add that time to each batch of tasks from the other queues.
+* With an event loop, a stopping worker abandons its open requests. SQS may still answer them, and
+  then hides those tasks for the whole visibility timeout (celery#8875).
 """
 
 from __future__ import annotations
@@ -13,6 +15,8 @@ import time
 from queue import Empty
 from typing import Any
 
+from celery.exceptions import WorkerShutdown
+from celery.worker import state
 from kombu.transport import get_transport_cls
 
 from cyme.inside.worker.hooks import Hooks
@@ -23,6 +27,9 @@ logger = logging.getLogger(__name__)
 READ_PERIOD_S = 20.0
 READ_S = 1
 
+#: SQS may answer this many seconds after the wait of a request has ended.
+ANSWER_S = 3.0
+
 _FORBIDDEN = ("UndefinedQueueException", "AccessDenied")
 
 
@@ -32,6 +39,10 @@ def install(hooks: Hooks) -> None:
     hooks.wrap(channel, "queue_declare", direct.declare)
     hooks.wrap(channel, "basic_consume", direct.consume)
     hooks.wrap(channel, "_get_bulk", direct.read)
+    polls = _OpenPolls()
+    hooks.wrap(channel, "_get_async", polls.begin)
+    hooks.wrap(channel, "_loop1", polls.end)
+    hooks.wrap(state, "maybe_shutdown", polls.maybe_shutdown)
 
 
 class _DirectQueue:
@@ -70,3 +81,29 @@ class _DirectQueue:
             raise
         finally:
             channel.wait_time_seconds = usual_s
+
+
+class _OpenPolls:
+    """Delays a warm stop until SQS has answered. The worker then returns those tasks at once."""
+
+    def __init__(self) -> None:
+        self._until: dict[str, float] = {}  # by queue
+        self._is_stopping = False
+
+    def begin(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        if self._is_stopping:
+            return None
+        self._until[queue] = time.monotonic() + channel.wait_time_seconds + ANSWER_S
+        return original(channel, queue, *args, **kwargs)
+
+    def end(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        self._until.pop(queue, None)
+        return original(channel, queue, *args, **kwargs)
+
+    def maybe_shutdown(self, original: Any) -> None:
+        try:
+            original()
+        except WorkerShutdown:
+            self._is_stopping = True
+            if time.monotonic() >= max(self._until.values(), default=0.0):
+                raise

@@ -1,4 +1,4 @@
-"""Reads the figures of limits, through the application's interpreter where a broker is relayed."""
+"""Reads the queues and the limits of a relayed broker, through the application's interpreter."""
 
 from __future__ import annotations
 
@@ -6,10 +6,47 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
+from cyme.brokers.interfaces import MISSING, QueueStatus
 from cyme.brokers.relay import Relay
 from cyme.brokers.surveys import LimitReader
+from cyme.errors import Conflict
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
+from cyme.models.tasks import WaitingTask
+
+
+@dataclass(frozen=True, slots=True)
+class RelayedProbe:
+    """The ``QueueProbe`` port."""
+
+    broker: Broker
+    relay: Relay
+
+    def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
+        if not queues:
+            return {}
+        depths = self.relay.at_broker(self.broker, "depths", list(queues), timeout_s=timeout_s)
+        return {
+            name: QueueStatus(depth=depth)
+            if isinstance(depth, int)
+            else QueueStatus(error=f"it cannot be read: {depth}" if depth else MISSING)
+            for name, depth in depths.items()
+        }
+
+    def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
+        status = self.poll([queue], timeout_s=timeout_s / 2).get(queue)
+        if not (status or QueueStatus(error="the broker is too slow")).may_purge(queue, count_max):
+            return 0
+        removed = self.relay.at_broker(self.broker, "purge", queue, timeout_s=timeout_s / 2)
+        if isinstance(removed, str):
+            raise Conflict(f"The broker does not purge the queue {queue!r}: {removed}")
+        return int(removed)
+
+    def waiting(self, queue: str, *, count: int, timeout_s: float) -> Sequence[WaitingTask]:  # noqa: ARG002 - the port
+        raise self.broker.kind.refusal("Searches in queues")
+
+    def close(self) -> None:
+        """Do nothing: the interpreter ends when it is idle."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,10 +12,10 @@ from urllib.parse import unquote
 import gevent
 
 from cyme.brokers.relay import Relay
-from cyme.brokers.relayed.queues import RelayedSender
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
+from cyme.brokers.tasks.relayed_sender import RelayedSender
 from cyme.errors import BrokerRefused, BrokerUnavailable, NotSupported
 from cyme.greenlets.gather import for_all
 from cyme.models.prepared_tasks import PreparedTask

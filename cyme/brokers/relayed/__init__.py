@@ -1,1 +1,0 @@
-"""The adapters for brokers that the branch does not open itself (``cyme.brokers.relay``)."""
