@@ -30,7 +30,8 @@ READ_S = 1
 #: SQS may answer this many seconds after the wait of a request has ended.
 ANSWER_S = 3.0
 
-_FORBIDDEN = ("UndefinedQueueException", "AccessDenied")
+#: The last one is for a name of more than 80 characters.
+_FORBIDDEN = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue")
 
 
 def install(hooks: Hooks) -> None:

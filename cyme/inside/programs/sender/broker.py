@@ -17,7 +17,7 @@ from cyme.inside.programs.sender.sending import last_line
 DEPTH_KEPT_S = 7.0
 
 #: Errors that concern one queue, and not the broker.
-_REFUSALS = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue")
+_REFUSALS = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue", "InvalidMessage")
 _MISSING = ("NonExistentQueue", "QueueDoesNotExist", "NOT_FOUND")
 
 #: The connections for reading and for writing, which may lead to different servers.
