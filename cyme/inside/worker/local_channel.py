@@ -4,7 +4,8 @@ Laws:
 
 * The socket accepts requests only while the consumer is connected. So a worker that has lost its
   broker is silent, as it is on any other broker.
-* Where Celery has an event loop, that loop answers. So a worker whose loop hangs is silent too.
+* Where Celery has an event loop that never blocks, that loop answers. So a worker whose loop hangs
+  is silent too. Elsewhere a thread answers.
 * A worker that wakes up after a pause runs no command that the branch has given up.
 """
 
@@ -110,7 +111,8 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
         node = Pidbox(consumer).node
         # A solo pool runs its tasks in the event loop.
         is_solo = type(consumer.pool).__module__ == "celery.concurrency.solo"
-        self._hub = None if is_solo else consumer.hub
+        is_blocked = consumer.connection.transport.driver_type == "sqs" and sqs.blocks_event_loop()
+        self._hub = None if is_solo or is_blocked else consumer.hub
         if self._hub is None:
             threading.Thread(target=_serve, args=(listener, node), daemon=True).start()
         else:

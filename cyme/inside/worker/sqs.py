@@ -2,8 +2,9 @@
 
 * The application may have ``predefined_queues``, or a user who may not create queues. The worker
   then lists its direct queue, and does not ask SQS for it.
-* Without an event loop, Kombu waits for one queue after the other, by default for ten seconds. An
-  empty direct queue would add that time to each batch of tasks from the other queues.
+* Without an event loop, Kombu waits for one queue after the other, by default for ten seconds. So
+  does version 5.5 inside its event loop. An empty direct queue would add that time to each batch of
+  tasks from the other queues.
 * With an event loop, a stopping worker abandons its open requests. SQS may still answer them, and
   then hides those tasks for the whole visibility timeout (celery#8875).
 """
@@ -15,6 +16,7 @@ import time
 from queue import Empty
 from typing import Any
 
+import kombu
 from celery.exceptions import WorkerShutdown
 from celery.worker import state
 from kombu.transport import get_transport_cls
@@ -23,7 +25,7 @@ from cyme.inside.worker.hooks import Hooks
 
 logger = logging.getLogger(__name__)
 
-#: Without an event loop, the direct queue is read this often and for this long, in seconds.
+#: Where a request blocks, the direct queue is read this often and for this long, in seconds.
 READ_PERIOD_S = 20.0
 READ_S = 1
 
@@ -34,12 +36,18 @@ ANSWER_S = 3.0
 _FORBIDDEN = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue")
 
 
+def blocks_event_loop() -> bool:
+    return bool(kombu.VERSION[:2] == (5, 5))
+
+
 def install(hooks: Hooks) -> None:
     channel = get_transport_cls("sqs").Channel
     direct = _DirectQueue(f"dq.{hooks.worker.hostname.partition('@')[0]}")
     hooks.wrap(channel, "queue_declare", direct.declare)
     hooks.wrap(channel, "basic_consume", direct.consume)
     hooks.wrap(channel, "_get_bulk", direct.read)
+    if blocks_event_loop():
+        hooks.wrap(channel, "_get_async", direct.read_in_loop)
     polls = _OpenPolls()
     hooks.wrap(channel, "_get_async", polls.begin)
     hooks.wrap(channel, "_loop1", polls.end)
@@ -82,6 +90,20 @@ class _DirectQueue:
             raise
         finally:
             channel.wait_time_seconds = usual_s
+
+    def read_in_loop(self, original: Any, channel: Any, queue: str, *args: Any, **kw: Any) -> Any:
+        if queue != self._name:
+            return original(channel, queue, *args, **kw)
+        if time.monotonic() < self._due_at:
+            return channel.hub.call_later(READ_S, channel._loop1, queue)  # noqa: SLF001 - as after an answer
+        taken, usual_s = len(channel.qos._delivered), channel.wait_time_seconds  # noqa: SLF001
+        channel.wait_time_seconds = READ_S
+        try:
+            return original(channel, queue, *args, **kw)
+        finally:
+            channel.wait_time_seconds = usual_s
+            if len(channel.qos._delivered) == taken:  # noqa: SLF001 - nothing else shows it
+                self._due_at = time.monotonic() + READ_PERIOD_S
 
 
 class _OpenPolls:

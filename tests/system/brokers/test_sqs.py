@@ -87,6 +87,7 @@ def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
         pid = shop.branch.main_pid("shop", "w1")
+        time.sleep(35)  # workers have 30 s to answer after a branch's first contact with a broker
         os.kill(pid, signal.SIGSTOP)
 
         def replace():
