@@ -16,13 +16,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from cyme.models.broker import WITH_PROVIDER, WITH_TWO_URLS
 from cyme.models.records import PLAIN, App, Broker, BrokerOptions, Instance, Queue, Targets
 
 #: Placeholder for the name in the declaration of a queue that the application does not list.
 ANY_QUEUE = "<queue>"
-
-_OBSTACLES = {"has_credential_provider": WITH_PROVIDER, "has_two_urls": WITH_TWO_URLS}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -152,7 +149,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         accepts=tuple(data["accepts"]),
         control_exchange=data["control_exchange"] or "",
         event_exchange=data["event_exchange"] or "",
-        obstacle=next((text for key, text in _OBSTACLES.items() if data.get(key)), ""),
+        has_credential_provider=data.get("has_credential_provider", False),
     )
     missing = data["missing_queue"]
     return Application(

@@ -99,27 +99,21 @@ _DEFAULT_PORTS = {
 _KINDS = {scheme: kind for kind, ports in _DEFAULT_PORTS.items() for scheme in ports}
 _SOCKET = "+socket"
 
-WITH_PROVIDER = "with a credential provider"
-WITH_TWO_URLS = "with different URLs for reading and writing"
-
 
 @lru_cache(maxsize=256)
-def _kind_of(scheme: str, obstacle: str = "") -> BrokerKind:
+def _kind_of(scheme: str, *, has_provider: bool = False) -> BrokerKind:
     if scheme == "sqs":
         return SQS
     kind = _KINDS.get(scheme)
     if kind is None:
         return BrokerKind(name=f"{scheme}://", is_relayed=scheme not in _CONTROLLED)
-    if obstacle:
+    if has_provider and kind is REDIS:  # only the application has the code that logs in
         return BrokerKind(
-            name=f"{kind.name} {obstacle}",
+            name="Redis with a credential provider",
             is_relayed=True,
             visibility_timeout_s=kind.visibility_timeout_s,
-            has_queue_order=kind.has_queue_order,
-            enforces_prefetch=kind.enforces_prefetch,
-            has_consumer_timeout=kind.has_consumer_timeout,
+            has_queue_order=True,
             has_limits=True,
-            has_costly_rates=kind.has_costly_rates,
         )
     return kind
 
@@ -140,8 +134,7 @@ class BrokerOptions:
     accepts: tuple[str, ...] = ("json",)  # what workers and Cyme read (``accept_content``)
     control_exchange: str = "celery"
     event_exchange: str = "celeryev"
-    #: Why only the application can open a broker that is usually not relayed, as "with ...".
-    obstacle: str = ""
+    has_credential_provider: bool = False  # among the transport options
     #: The app of a relayed broker. Its credentials may lead to other queues than another app's.
     app: str = ""
 
@@ -187,8 +180,8 @@ class Broker:
 
     @property
     def kind(self) -> BrokerKind:
-        has_provider = "credential_provider=" in self.url
-        return _kind_of(self.scheme, WITH_PROVIDER if has_provider else self.options.obstacle)
+        has_provider = self.options.has_credential_provider or "credential_provider=" in self.url
+        return _kind_of(self.scheme, has_provider=has_provider)
 
     @property
     def ranks_queues(self) -> bool:
@@ -229,7 +222,7 @@ class Broker:
         if parts.scheme.endswith(_SOCKET):  # the path is that of the socket
             return dict(parse_qsl(parts.query)).get("virtual_host", "0")
         path = unquote(parts.path[1:])
-        return path or ("/" if _kind_of(self.scheme) is RABBITMQ else "0")
+        return path or ("/" if self.kind is RABBITMQ else "0")
 
     @property
     def masked_url(self) -> str:

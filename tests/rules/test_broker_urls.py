@@ -5,7 +5,7 @@ from ast import literal_eval
 import pytest
 
 from cyme.brokers.urls import result_url, settled, worker_settings
-from cyme.models.broker import RABBITMQ, REDIS, SQS, WITH_TWO_URLS, BrokerKind
+from cyme.models.broker import RABBITMQ, REDIS, SQS, BrokerKind
 from cyme.models.records import Broker, BrokerOptions
 
 
@@ -103,27 +103,14 @@ def test_only_rabbitmq_has_a_default_login():
 
 
 @pytest.mark.parametrize(
-    ("broker", "name", "port", "virtual_host"),
+    "broker",
     [
-        (
-            Broker("redis://h?credential_provider=a.B"),
-            "Redis with a credential provider",
-            6379,
-            "0",
-        ),
-        (
-            Broker("amqp://h", BrokerOptions(obstacle=WITH_TWO_URLS)),
-            "RabbitMQ with diff",
-            5672,
-            "/",
-        ),
+        Broker("redis://h?credential_provider=tokens.Fresh"),
+        Broker("redis://h", BrokerOptions(has_credential_provider=True)),
     ],
 )
-def test_a_broker_that_only_the_application_can_open_keeps_its_address_and_its_limits(
-    broker, name, port, virtual_host
-):
+def test_a_redis_that_only_the_application_can_open_keeps_its_address_and_its_limits(broker):
     kind = broker.kind
-    assert (broker.port, broker.virtual_host) == (port, virtual_host)
-    assert (kind.is_relayed, kind.has_limits, kind.has_schedules) == (True, True, True)
-    assert f"that the branch opens, not {name}" in kind.refusal("Searches in queues").detail
+    assert (broker.port, kind.is_relayed, kind.has_schedules) == (6379, True, True)
+    assert "that the branch opens, not Redis with" in kind.refusal("Searches in queues").detail
     assert set(SQS.restrictions) - set(kind.restrictions) == {"limits are refused"}

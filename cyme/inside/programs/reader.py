@@ -99,18 +99,14 @@ def broker_url(app: Any) -> str | None:
     return str(url)
 
 
-def has_two_urls(app: Any) -> bool:
-    """Return whether tasks are sent by another URL than that from which workers consume."""
-    is_own = "CYME_SETS_BROKER" not in os.environ
-    return is_own and app.conf.broker_read_url != app.conf.broker_write_url
-
-
 def lack_of_transport(app: Any) -> str:
     """Return why this interpreter cannot use the broker of its workers. It connects to nothing."""
     try:
         app.connection_for_read().transport  # noqa: B018 - this imports the driver
     except (ImportError, KeyError) as exc:
         return str(exc.args[0] if exc.args else exc)
+    except Exception:  # noqa: BLE001 - a worker gets the URL in a form that Celery can read
+        return ""
     return ""
 
 
@@ -290,7 +286,6 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
     return {
         "lack_of_transport": lack_of_transport(app),  # first, as broker_url changes the variables
         "broker_url": broker_url(app),
-        "has_two_urls": has_two_urls(app),
         "has_credential_provider": "credential_provider" in (conf.broker_transport_options or ()),
         "is_broker_overridden": "CYME_SETS_BROKER" in os.environ,
         "transport": repr(transport),

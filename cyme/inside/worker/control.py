@@ -4,11 +4,16 @@ An application may use pickle alone, and a branch never unpickles, since that ru
 remote control messages of Cyme name the serializer of the reply. All others, such as those of
 ``celery inspect``, are answered as the application configures. Events are sent in JSON, which every
 event receiver of Celery accepts.
+
+``broker_write_url`` may lead to another server, where no branch listens. So answers to Cyme, and
+events, go to the broker from which the worker consumes.
 """
 
 from __future__ import annotations
 
 from typing import Any
+
+from kombu import Producer
 
 from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.commands import ANSWER_IN
@@ -19,8 +24,21 @@ EVENT_SERIALIZERS = frozenset({"json", "msgpack"})
 
 def install(hooks: Hooks) -> None:
     hooks.extend_control(Answering)
+    if _has_two_urls(hooks.app):
+        hooks.extend_consumer(_EventsAtReadUrl)
     if hooks.app.conf.event_serializer not in EVENT_SERIALIZERS:
         hooks.after(lambda: hooks.app.conf.update(event_serializer="json"))
+
+
+def _has_two_urls(app: Any) -> bool:
+    return bool(app.conf.broker_read_url != app.conf.broker_write_url)
+
+
+class _EventsAtReadUrl:
+    """A mixin for Celery's ``Consumer``, which opens this connection only for its events."""
+
+    def connection_for_write(self, url: str | None = None, heartbeat: float | None = None) -> Any:  # noqa: ARG002 - as Celery's
+        return self.connection_for_read(heartbeat=heartbeat)  # type: ignore[attr-defined]
 
 
 class Answering:
@@ -45,12 +63,14 @@ class Answering:
         self, data: object, exchange: str, routing_key: str, ticket: str, **_: object
     ) -> None:
         """Send a reply with the serializer that the message named."""
+        is_elsewhere = self._answer_in and self.channel and _has_two_urls(self.state.app)
         self.mailbox._publish_reply(  # noqa: SLF001 - as kombu's own node does
             data,
             exchange,
             routing_key,
             ticket,
             channel=self.channel,
+            producer=Producer(self.channel, auto_declare=False) if is_elsewhere else None,
             serializer=self._answer_in or self.mailbox.serializer,
         )
 

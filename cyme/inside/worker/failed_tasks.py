@@ -150,7 +150,7 @@ class FailedTaskKeeper:
         """Prepare a new connection; never raises."""
         self._eventer, self._channel = eventer, None
         connection = getattr(eventer, "connection", None)
-        if self._spool or connection is None or connection.transport.driver_type != "amqp":
+        if connection is None or connection.transport.driver_type != "amqp":
             return
         try:
             # Use a separate channel, because the broker closes a channel when it refuses something.

@@ -97,7 +97,7 @@ class _ReconnectingProducer:
         if producer is None or time.monotonic() - self._used_at > IDLE_S:
             if producer is not None:
                 producer.connection.collect()
-            connection = self._app.connection_for_write(connect_timeout=CONNECT_S)
+            connection = self._app.connection_for_read(connect_timeout=CONNECT_S)
             connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
             producer = connection.Producer(auto_declare=False)
         producer.publish(body, **options)

@@ -14,6 +14,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import signal
 import socket
 import threading
 import time
@@ -24,7 +25,6 @@ from typing import Any
 
 from celery import bootsteps
 from celery.events.dispatcher import EventDispatcher
-from celery.worker import state
 from celery.worker.pidbox import Pidbox
 from kombu import serialization
 from kombu.message import Message
@@ -54,9 +54,6 @@ EVENT_BYTES_MAX = 128 * 1024 * 1024
 BRANCH_S = 1.0
 REQUEST_BYTES_MAX = 4 * 1024 * 1024
 
-#: On these transports, other monitors may listen to events, and Celery sends them as usual.
-_BROADCASTING = ("amqp", "redis")
-
 
 def install(hooks: Hooks) -> None:
     if VARIABLE not in os.environ:
@@ -65,7 +62,8 @@ def install(hooks: Hooks) -> None:
     for path in (directory.parent, directory, *(directory / each for each in FOLDERS)):
         path.mkdir(mode=0o700, exist_ok=True)
     driver = hooks.app.connection_for_read().transport.driver_type
-    hooks.wrap(EventDispatcher, "_publish", _Events(is_broadcast=driver in _BROADCASTING).publish)
+    # On Redis, other monitors may listen, so Celery sends the events there too.
+    hooks.wrap(EventDispatcher, "_publish", _Events(is_broadcast=driver == "redis").publish)
     hooks.after(partial(setattr, EventDispatcher, "DISABLED_TRANSPORTS", frozenset()))
     hooks.add_step("consumer", LocalControl)
     hooks.add_command(RUN_COMMAND, _run)
@@ -157,7 +155,7 @@ def _answer(node: Any, command: str, arguments: dict[str, Any]) -> object:
     try:
         return node.dispatch(command, arguments, **{ANSWER_IN: "json"})
     except SystemExit:  # the command shutdown, which must reach the main thread
-        state.should_stop = 0
+        os.kill(os.getpid(), signal.SIGTERM)
         return None
 
 

@@ -16,8 +16,7 @@ KINDS = (
     pytest.param("sqlalchemy", marks=pytest.mark.rare),
     pytest.param("rabbitmq", marks=(pytest.mark.rare, pytest.mark.rabbitmq)),
     pytest.param("redis", marks=(pytest.mark.rare, pytest.mark.redis)),
-    pytest.param("redis-by-two-urls", marks=(pytest.mark.soak, pytest.mark.redis)),
-    pytest.param("rabbitmq-by-two-urls", marks=(pytest.mark.soak, pytest.mark.rabbitmq)),
+    pytest.param("redis-with-provider", marks=(pytest.mark.soak, pytest.mark.redis)),
     pytest.param("mongodb", marks=pytest.mark.soak),
 )
 
@@ -34,11 +33,11 @@ def broker_of(kind, stack, directory):
         return f"broker_url='sqla+sqlite:///{directory}/broker.db'", {}
     if kind == "mongodb":
         return f"broker_url={stack.enter_context(own_servers.mongodb_server(directory))!r}", {}
-    server = servers.rabbitmq if kind.startswith("rabbitmq") else servers.redis_database
-    url = stack.enter_context(server())
-    if kind.endswith("two-urls"):
-        other = url.replace("127.0.0.1", "localhost")
-        return f"broker_read_url={url!r}, broker_write_url={other!r}", {}
+    url = stack.enter_context(
+        servers.rabbitmq() if kind == "rabbitmq" else servers.redis_database()
+    )
+    if kind == "redis-with-provider":
+        url += "?credential_provider=redis.UsernamePasswordCredentialProvider"
     return f"broker_url={url!r}", {}
 
 

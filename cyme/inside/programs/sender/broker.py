@@ -18,7 +18,7 @@ DEPTH_KEPT_S = 7.0
 
 #: Errors that concern one queue, and not the broker.
 _REFUSALS = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue", "InvalidMessage")
-_MISSING = ("NonExistentQueue", "QueueDoesNotExist", "NOT_FOUND")
+_MISSING = ("NonExistentQueue", "QueueDoesNotExist")
 
 #: The connections for reading and for writing, which may lead to different servers.
 _connections: dict[str, Any] = {}
@@ -79,9 +79,7 @@ def _depth(channel: Any, queue: str) -> int | str | None:
     try:
         if _is_sqs(channel) and not _exists_at_sqs(channel, queue):
             return None
-        if hasattr(channel, "_size"):
-            return int(channel._size(queue))
-        return int(channel.queue_declare(queue, passive=True).message_count)
+        return int(channel._size(queue))
     except Exception as exc:
         if _is_among(exc, _MISSING):
             return None
