@@ -15,8 +15,8 @@ from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
     "active_queues": {},
     "active": {"safe": True},
-    "reserved": {},
-    "scheduled": {},
+    "reserved": {"safe": True},
+    "scheduled": {"safe": True},
     "registered": {"taskinfoitems": ["rate_limit"]},
     "stats": {},
 }

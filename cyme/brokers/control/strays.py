@@ -22,6 +22,7 @@ from cyme.brokers.connection.connections import (
     connect,
     temporary_connection,
 )
+from cyme.brokers.connection.redis_lists import oldest_messages
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
@@ -32,7 +33,9 @@ _DATABASES_MAX: Final = 16
 _SCANS_MAX: Final = 10
 _KEYS_AT_ONCE: Final = 1_000
 _LISTS_MAX: Final = 100
-_BYTES_MAX: Final = 256 * 1024
+
+#: The databases that are searched if the server does not list those with keys.
+_USUAL_DATABASES: Final = (0, 1, 2, 3)
 
 _DEFAULT_HOST: Final = "/"
 
@@ -126,7 +129,10 @@ def _in_databases(
     channel: Any, client: Any, queues: Collection[str], binding: str
 ) -> Iterator[StrayQueue]:
     options: dict[str, Any] = channel.pool.connection_kwargs
-    numbers = [int(name.removeprefix("db")) for name in client.info("keyspace")]
+    try:
+        numbers = [int(name.removeprefix("db")) for name in client.info("keyspace")]
+    except redis.ResponseError:  # this user may not ask
+        numbers = list(_USUAL_DATABASES)
     for number in numbers[:_DATABASES_MAX]:
         if number == int(options.get("db", 0)):
             continue
@@ -159,14 +165,14 @@ def _read(client: Any, key: str, queue: str, location: str, has_workers: bool) -
         name=queue,
         location=location,
         depth=int(client.llen(key)),
-        task=_task_in(client.lindex(key, -1)),
+        task=_task_in(oldest_messages(client, [key]).get(key)),
         has_workers=has_workers,
     )
 
 
 def _task_in(message: bytes | None) -> str:
     """Return the name of the task in a message; empty if it is none, or too large to be read."""
-    if message and len(message) <= _BYTES_MAX:
+    if message:
         with suppress(ValueError, RecursionError):
             match json.loads(message):
                 case {"headers": {"task": str(name)}}:

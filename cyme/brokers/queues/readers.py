@@ -12,11 +12,12 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
-from typing import Any, Final
+from typing import Any
 
 import redis
 from amqp.exceptions import ChannelError, NotFound
 
+from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX, READ_SCRIPT, oldest_messages
 from cyme.brokers.interfaces import MISSING, QueueStatus
 from cyme.brokers.moments import moment_of
 from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
@@ -25,25 +26,12 @@ from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
 from cyme.worker_protocol.rabbitmq import is_absent
 from cyme.worker_protocol.redis import evaluate
 
-#: Larger messages are not parsed, so their headers and the time of sending stay unknown.
-MESSAGE_BYTES_MAX = 256 * 1024
-
-#: Redis can only send a message whole, and a script that measures it first blocks the server for
-#: longer. So after a larger message, the oldest message of its list is not fetched for this many
-#: seconds.
+#: A script keeps larger messages from being sent, but blocks the server while it copies one. So
+#: after a larger message, the oldest message of its list is not read for this many seconds.
 LARGE_PAUSE_S = 60.0
 
 #: The number of Redis queues to query in one pipeline.
 AT_ONCE = 100
-
-#: The last elements of a list; those that are too large are left empty.
-READ_SCRIPT: Final = """
-local found = redis.call('LRANGE', KEYS[1], -ARGV[1], -1)
-for index, message in ipairs(found) do
-    if #message > tonumber(ARGV[2]) then found[index] = '' end
-end
-return found
-"""
 
 
 def statuses(
@@ -112,18 +100,14 @@ def _lists(
         for queue in queues
         for step in channel.priority_steps
     ]
-    fetched = [key for key in keys if key not in large]
     with client.pipeline(transaction=False) as asking:
         for key in keys:
             asking.llen(key)
-        for key in fetched:
-            asking.lindex(key, -1)
         replies = asking.execute(raise_on_error=False)
-    messages = dict(zip(fetched, replies[len(keys) :], strict=True))
-    for key, message in messages.items():
-        if isinstance(message, str | bytes) and len(message) > MESSAGE_BYTES_MAX:
-            large[key] = time.monotonic()
-    lists = zip(replies[: len(keys)], map(messages.get, keys), strict=True)
+    filled = [key for key, length in zip(keys, replies, strict=True) if length and key not in large]
+    messages = oldest_messages(client, filled)
+    large |= {key: time.monotonic() for key, message in messages.items() if not message}
+    lists = zip(replies, map(messages.get, keys), strict=True)
     for queue in queues:
         own_lists = list(islice(lists, len(channel.priority_steps)))
         lengths = [length for length, _ in own_lists]

@@ -4,6 +4,9 @@ An application may use pickle alone, and a branch never unpickles, since that ru
 remote control messages of Cyme name the serializer of the reply. All others, such as those of
 ``celery inspect``, are answered as the application configures. Events are sent in JSON, which every
 event receiver of Celery accepts.
+
+Celery lists waiting tasks with their arguments, which may have megabytes. With ``safe``, which only
+its command ``active`` knows, the worker leaves them out.
 """
 
 from __future__ import annotations
@@ -19,8 +22,17 @@ EVENT_SERIALIZERS = frozenset({"json", "msgpack"})
 
 def install(hooks: Hooks) -> None:
     hooks.extend_control(Answering)
+    hooks.wrap_command("reserved", _waiting_tasks)
+    hooks.wrap_command("scheduled", _waiting_tasks)
     if hooks.app.conf.event_serializer not in EVENT_SERIALIZERS:
         hooks.after(lambda: hooks.app.conf.update(event_serializer="json"))
+
+
+def _waiting_tasks(command: Any, state: Any, safe: bool = False, **arguments: Any) -> Any:
+    tasks = command(state, **arguments)
+    for each in tasks if safe else ():
+        each.get("request", each).update(args=None, kwargs=None)
+    return tasks
 
 
 class Answering:

@@ -9,10 +9,11 @@ import pytest
 import redis
 from celery import Celery
 
+from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues import readers
 from cyme.brokers.queues.probe import KombuProbe
-from cyme.brokers.queues.readers import MESSAGE_BYTES_MAX, headers_and_properties, sent_at
+from cyme.brokers.queues.readers import headers_and_properties, sent_at
 from cyme.errors import BrokerUnavailable, Conflict, NotSupported
 from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Gateway, queue

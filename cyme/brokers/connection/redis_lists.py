@@ -1,0 +1,42 @@
+"""Reads messages that wait in the lists of Redis, and leaves large ones on the server."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+#: Larger messages are not parsed, so their headers and the time of sending stay unknown.
+MESSAGE_BYTES_MAX = 256 * 1024
+
+#: The last elements of a list; those that are too large are left empty.
+READ_SCRIPT: Final = """
+local found = redis.call('LRANGE', KEYS[1], -ARGV[1], -1)
+for index, message in ipairs(found) do
+    if #message > tonumber(ARGV[2]) then found[index] = '' end
+end
+return found
+"""
+
+#: The same for one element. Copying a large one takes long, so a list of large ones is not read.
+OLDEST_SCRIPT: Final = f"""
+local bytes = redis.pcall('MEMORY', 'USAGE', KEYS[1])
+if type(bytes) == 'number' and bytes > ARGV[2] * redis.call('LLEN', KEYS[1]) then return {{''}} end
+{READ_SCRIPT}"""
+
+
+def oldest_messages(client: Any, keys: Sequence[str]) -> dict[str, bytes]:
+    """Return the oldest message of each Redis list that has any; it is empty if it is too large."""
+    with client.pipeline(transaction=False) as asking:
+        for key in keys:
+            asking.eval(OLDEST_SCRIPT, 1, key, 1, MESSAGE_BYTES_MAX)
+        replies = dict(zip(keys, asking.execute(raise_on_error=False), strict=True))
+        # Without scripts, Redis can only send a message whole.
+        refused = [key for key in keys if not isinstance(replies[key], list)]
+        for key in refused:
+            asking.lrange(key, -1, -1)
+        replies |= zip(refused, asking.execute(raise_on_error=False), strict=True)
+    return {
+        key: found[0] if len(found[0]) <= MESSAGE_BYTES_MAX else b""
+        for key, found in replies.items()
+        if found and isinstance(found, list)
+    }
