@@ -1,8 +1,8 @@
 """Finds and repairs stalled workers, which answer and list their queues but receive no tasks.
 
 This happens to Celery workers after some reconnects (celery#8030, #8091). The check reads the
-queues first, over its own connection. It asks the workers of a queue only if messages wait there at
-two checks in a row.
+queues first, over its own connection, which it closes at once because hosted brokers allow few. It
+asks the workers of a queue only if messages wait there at two checks in a row.
 
 Laws:
 
@@ -74,21 +74,16 @@ class StallMonitor(PeriodicTask):
         self._brokers = brokers
         self._records = records
         self._journal = journal
-        self._open: dict[Broker, QueueProbe] = {}
+        self._probes: dict[Broker, QueueProbe] = {}
         self._filled: Mapping[Broker, frozenset[str]] = {}
         self._stalls: Mapping[str, Stall] = {}
-
-    def stop(self, timeout_s: float) -> None:
-        super().stop(timeout_s)
-        while self._open:
-            self._open.popitem()[1].close()
 
     def observe(self) -> None:
         groups: dict[Broker, dict[ManagedInstance, frozenset[str]]] = {}
         for each in self._consuming():
             groups.setdefault(each.broker, {})[each] = each.memory.queues or frozenset()
-        for gone in self._open.keys() - groups.keys():
-            self._open.pop(gone).close()
+        for gone in self._probes.keys() - groups.keys():
+            del self._probes[gone]
         before, self._filled = self._filled, {b: self._filled_of(b, groups[b]) for b in groups}
         suspects = [
             (each, waiting)
@@ -104,14 +99,16 @@ class StallMonitor(PeriodicTask):
     def _filled_of(
         self, broker: Broker, group: Mapping[ManagedInstance, frozenset[str]]
     ) -> frozenset[str]:
-        if broker not in self._open:
-            self._open[broker] = self._probe_of(broker)
+        if broker not in self._probes:
+            self._probes[broker] = self._probe_of(broker)
         names = sorted(frozenset().union(*group.values()))[:QUEUES_MAX]
         try:
-            found = self._open[broker].poll(names, timeout_s=POLL_S)
+            found = self._probes[broker].poll(names, timeout_s=POLL_S)
         except CymeError as exc:
             logger.debug("cannot read the queues of %s: %s", broker.masked_url, exc)
             return frozenset()
+        finally:
+            self._probes[broker].close()
         return frozenset(name for name, observed in found.items() if observed.depth)
 
     def _examined(self, worker: ManagedInstance, waiting: frozenset[str]) -> Stall | None:

@@ -123,13 +123,12 @@ def test_a_broker_that_is_away_reports_no_queue(world, watch, depths):
     assert not world.controls.calls_of("stats")
 
 
-def test_the_connection_to_a_broker_without_workers_is_closed(world, watch, depths):
-    watch.observe()
-    world.delete("w1")
-    world.delete("w2")
-    world.pass_time(10)
+def test_no_connection_stays_open_between_two_checks(watch, depths):
     watch.observe()
     assert depths.closed == 1
+    depths.is_away = True
+    watch.observe()
+    assert depths.closed == 2
 
 
 def test_a_consumer_is_added_again_though_the_answer_to_its_cancelling_is_late(

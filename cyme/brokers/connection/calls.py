@@ -205,6 +205,11 @@ def reason_of(failure: object, url: str) -> str:
     return text
 
 
+def is_login_refused(failure: Exception) -> bool:
+    """Return whether a broker has refused the user or the password."""
+    return _LOGIN_REFUSED.search(str(failure)) is not None
+
+
 def missing_permission(failure: object) -> str:
     """Return which permission a Redis user lacks and how to grant it, or an empty string."""
     text = str(failure) if isinstance(failure, Exception) else ""

@@ -5,7 +5,9 @@ Laws:
 * a connection uses the application's transport options, TLS and login method, because on Redis
   these decide the names of all keys; Cyme's own names and timeouts override them;
 * on Redis, any consumer redelivers the unacknowledged messages of all others. Cyme turns that off
-  unless it acknowledges messages itself, because a redelivered task runs twice.
+  unless it acknowledges messages itself, because a redelivered task runs twice;
+* every refused login is noted, whichever part connects: open connections outlive a revoked
+  password, so the polls of workers may never see the refusal.
 """
 
 from __future__ import annotations
@@ -20,8 +22,10 @@ import gevent
 from kombu import Connection
 from kombu.transport import virtual
 
-from cyme.brokers.connection.calls import unavailable
+from cyme.brokers.connection.calls import is_login_refused, unavailable
+from cyme.brokers.connection.redis_channels import for_hosted_servers
 from cyme.brokers.urls import settled
+from cyme.latest import Latest
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.records import Broker
 
@@ -34,6 +38,36 @@ REDIS_TIMEOUT_S = 2.0
 LEAVE_S = 0.5
 #: The timeout of closing after a failed call, when the broker may never answer.
 DROP_S = 0.25
+
+REFUSED_MAX = 256
+_refused: Latest[str, None] = Latest(REFUSED_MAX)
+
+
+def take_refused_logins() -> list[str]:
+    """Return the URLs whose login a broker has refused to this process since the last call."""
+    urls = list(_refused)
+    _refused.clear()
+    return urls
+
+
+class _Connection(Connection):  # type: ignore[misc] # kombu has no types
+    """Kombu makes a new transport for each host of a list, so its changes belong here."""
+
+    given_url = ""
+
+    def create_transport(self) -> Any:
+        transport = super().create_transport()
+        if transport.driver_type == "redis":
+            transport.Channel = for_hosted_servers(transport.Channel)
+        return transport
+
+    def _establish_connection(self) -> Any:
+        try:
+            return super()._establish_connection()
+        except Exception as exc:
+            if is_login_refused(exc):
+                _refused[self.given_url] = None
+            raise
 
 
 def connection_to(
@@ -54,7 +88,7 @@ def connection_to(
         acknowledges: Whether the caller consumes messages that must be redelivered if it loses
             them.
     """
-    broker = settled(broker)
+    given_url, broker = broker.url, settled(broker)
     hosts = broker.url.count(";") + 1
     options = dict(literal_eval(broker.options.transport) or {})
     if broker.kind is RABBITMQ:
@@ -68,7 +102,7 @@ def connection_to(
             **({} if acknowledges else {"ack_emulation": False}),
         }
     try:
-        connection = Connection(
+        connection = _Connection(
             broker.url,
             connect_timeout=CONNECT_TIMEOUT_S / hosts,
             heartbeat=heartbeat_s,
@@ -78,6 +112,7 @@ def connection_to(
         )
     except ImportError as exc:  # kombu needs a library for this kind of broker
         raise unavailable(broker.url, exc) from exc
+    connection.given_url = given_url
     if isinstance(connection.transport, virtual.Transport):
         # By default, all connections of a process share their declarations forever.
         connection.transport.state = virtual.BrokerState()

@@ -15,7 +15,9 @@ from math import inf
 from typing import Any, TypeVar
 from uuid import uuid4
 
+import gevent
 import redis
+from gevent.event import Event
 from kombu import Connection
 
 from cyme.brokers.answers import QUESTIONS, answer_of
@@ -35,6 +37,11 @@ from cyme.worker_protocol.rabbitmq import version_of
 
 T = TypeVar("T")
 
+#: A diagnosis asks everything at once. To save a connection, its search for strays lets the
+#: inspections begin, and then waits this long for their end. Both in seconds.
+BEGIN_S = 0.02
+YIELD_S = 0.2
+
 
 class CeleryInspections:
     """The ``Inspections`` port."""
@@ -44,6 +51,8 @@ class CeleryInspections:
         self._name = f"cyme-{branch_id}-why"
         self._id = uuid4().hex
         self._slots: set[int] = set()
+        self._quiet = Event()  # set while no slot is in use
+        self._quiet.set()
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         asked = questions(QUESTIONS, nodes)
@@ -89,6 +98,7 @@ class CeleryInspections:
         slot = next(each for each in count() if each not in self._slots)
         mailbox = Mailbox(connection, broker.options, f"{self._id}.{slot}", serialize)
         self._slots.add(slot)
+        self._quiet.clear()
         deadline = time.monotonic() + timeout_s
         try:
             with answering(broker, timeout_s + HANG_S):
@@ -101,11 +111,15 @@ class CeleryInspections:
                 mailbox.close(LEAVE_S)
             finally:
                 self._slots.remove(slot)
+                if not self._slots:
+                    self._quiet.set()
 
     def strays(
         self, broker: Broker, search: StraySearch, *, timeout_s: float
     ) -> Sequence[StrayQueue]:
         found: list[StrayQueue] = []
+        gevent.sleep(BEGIN_S)
+        self._quiet.wait(YIELD_S)
         # Return a partial result after a timeout, or if the user lacks permission.
         with (
             suppress(CymeError),

@@ -23,6 +23,7 @@ from kombu.message import Message
 from cyme.brokers.answers import QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
+from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Serialized, written
 from cyme.models.records import BrokerOptions
 from cyme.worker_protocol.commands import ANSWER_IN
@@ -36,7 +37,7 @@ REPLY_QUEUE_EXPIRES_S = 10.0
 #: After the timeout, replies that have already arrived are still read.
 LAST_POLL_S = 0.001
 
-#: Redis' transport checks the timeout only after each of its own waits, so keep them short.
+#: Some transports check the timeout only after each of their own waits, so keep them short.
 STEP_S = 0.2
 
 #: A longer wait means that this process was suspended, so the excess does not count.
@@ -117,6 +118,7 @@ class Mailbox:
             expires=REPLY_QUEUE_EXPIRES_S,
             message_ttl=REPLY_TTL_S,
         )
+        self._list: ListReader | None = None  # on Redis
         self._asked: dict[str, PendingCommand] = {}
         self._is_blocked = False  # whether RabbitMQ has reported an alarm since the last echo
 
@@ -136,9 +138,13 @@ class Mailbox:
             on_decode_error=_illegible,
         )
         self._consumer.consume()
+        if self.connection.transport.driver_type == "redis":
+            self._list = ListReader(channel, self._replies.name)
 
     def close(self, timeout_s: float) -> None:
         """Disconnect, and leave nothing behind where the broker still answers."""
+        if self._list is not None:
+            self._list.close()
         leave(self.connection, timeout_s, self._replies.delete if self._replies.is_bound else None)
 
     def ask(self, commands: Sequence[PendingCommand], timeout_s: float, wait_s: float) -> None:
@@ -151,6 +157,10 @@ class Mailbox:
         Raises:
             TimeoutError: The broker did not return the echo.
         """
+        read = self.connection.drain_events
+        if self._list is not None:
+            read = self._list.read
+            self._list.catch_up()
         echo = PendingCommand("echo", {}, frozenset({"echo"}))
         asked = {uuid4().hex: pending for pending in (*commands, echo)}
         self._asked = dict([*self._asked.items(), *asked.items()][-ASKED_MAX:])
@@ -164,7 +174,7 @@ class Mailbox:
             left_s = (timeout_s if echo.is_answered else wait_s) - waited_s
             began = time.monotonic()
             try:
-                self.connection.drain_events(timeout=max(min(left_s, STEP_S), LAST_POLL_S))
+                read(timeout=max(min(left_s, STEP_S), LAST_POLL_S))
             except TimeoutError:
                 # The wait may have ended late, with the reply already there.
                 if left_s <= 0:

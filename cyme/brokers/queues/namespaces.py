@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any, Final
 from uuid import uuid4
 
 from amqp.exceptions import NotFound
+from redis import Redis, ResponseError
 
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
@@ -44,10 +45,26 @@ def identify_namespaces(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Br
                     if broker.kind is RABBITMQ:
                         found[broker] = _marker_at(connection, name, markers, made)
                     else:
-                        found[broker] = connection.default_channel.client.info("server")["run_id"]
+                        found[broker] = _redis_id(connection, name, markers)
             except BrokerUnavailable as exc:
                 logger.debug("cannot identify a broker: %s", exc.detail)
     return found
+
+
+def _redis_id(connection: Any, name: str, markers: list[str]) -> str:
+    """Return the id of the server's run. Without ``INFO``, find or leave a key that expires."""
+    channel = connection.default_channel
+    client: Any = Redis(connection_pool=channel.pool)
+    with suppress(ResponseError, KeyError):
+        return str(client.info("server")["run_id"])
+    for marker in markers:
+        with suppress(ResponseError):  # this user may not use keys with that prefix
+            if client.exists(marker):
+                return marker
+    marker = f"{channel.global_keyprefix}{name}.{uuid4().hex[:8]}"
+    client.set(marker, "", px=MARKER_MS)
+    markers.append(marker)
+    return marker
 
 
 def _marker_at(connection: Any, name: str, markers: list[str], made: list[str]) -> str:

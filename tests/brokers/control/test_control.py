@@ -283,7 +283,8 @@ def test_a_broker_that_answers_late_is_not_away(proxy, control_of):
     gevent.spawn_later(0.5, proxy.thaw)
     for _ in range(10):
         assert control.poll([NOBODY], with_limits=False, timeout_s=0.1) == {}
-    assert proxy.connections == connections
+    # On Redis, a command needs a second socket while an earlier read blocks the first.
+    assert proxy.connections <= connections + proxy.url.startswith("redis")
 
 
 def test_a_silent_worker_is_never_a_broker_that_is_away(url, control_of):

@@ -1,0 +1,112 @@
+"""Makes kombu's channels on Redis fit hosted servers, which limit connections and block commands.
+
+Laws:
+
+* a channel has one socket, unless it sends a command while another one blocks;
+* a server that refuses ``CLIENT`` only leaves the connection without a name.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from functools import cache, partial
+from typing import Any
+
+import redis
+from kombu.utils.json import loads
+
+#: A blocking read ends after this many seconds. Whole seconds work with every version of Redis.
+BLOCK_S = 1
+
+#: The pool of redis-py needs the name of a command before version 5.3, and warns of it since.
+_COMMAND = ("BRPOP",) if redis.VERSION < (5, 3) else ()
+
+
+@cache
+def for_hosted_servers(channel_class: type) -> type:
+    """Return a subclass of kombu's channel for Redis or for Sentinel."""
+    return type(channel_class.__name__, (_HostedChannel, channel_class), {})
+
+
+class _HostedChannel:
+    """A mixin for ``kombu.transport.redis.Channel``."""
+
+    async_pool: Any
+    connection: Any
+
+    @property
+    def pool(self) -> Any:
+        """Kombu has a second pool for blocking reads, and opens a socket there for one ping."""
+        return self.async_pool
+
+    def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
+        parameters: dict[str, Any] = super()._connparams(asynchronous)  # type: ignore[misc]
+        parameters.pop("client_name", None)  # redis-py fails to connect if the server refuses it
+        name = self.connection.client.transport_options.get("client_name", "")
+        return {**parameters, "redis_connect_func": partial(_log_in, name)}
+
+
+def _log_in(name: str, connection: Any) -> None:
+    connection.on_connect()
+    with suppress(redis.ResponseError):
+        connection.send_command("CLIENT", "SETNAME", name, check_health=False)
+        connection.read_response()
+
+
+class ListReader:
+    """Delivers the messages of one queue to its consumer, in place of ``drain_events``.
+
+    Kombu keeps a socket for that alone. This reader returns its socket to the channel after each
+    message, so that questions and their answers take turns on one.
+    """
+
+    def __init__(self, channel: Any, queue: str) -> None:
+        self._channel, self._queue = channel, queue
+        self._keys = [
+            f"{channel.global_keyprefix}{channel._q_for_pri(queue, step)}"  # noqa: SLF001 - as kombu
+            for step in channel.priority_steps
+        ]
+        self._pool = channel.pool
+        self._blocked: Any = None  # the connection that waits for a message
+        self._blocked_at = 0.0
+
+    def read(self, timeout: float) -> None:
+        """Deliver at most one message.
+
+        Raises:
+            TimeoutError: The server is still waiting for one. The next call continues that wait.
+        """
+        if self._blocked is None:
+            self._blocked, self._blocked_at = self._pool.get_connection(*_COMMAND), time.monotonic()
+            self._blocked.send_command("BRPOP", *self._keys, BLOCK_S)
+        if not self._blocked.can_read(timeout):
+            raise TimeoutError
+        self._finish()
+
+    def catch_up(self) -> None:
+        """Free the socket of an earlier wait if that has ended. After a pause, keep only one."""
+        try:
+            if self._blocked is not None and self._blocked.can_read(0):
+                self._finish()
+        except redis.ConnectionError:  # servers close idle connections
+            self.close()
+        if time.monotonic() - self._blocked_at > BLOCK_S:
+            # Commands that were sent during a wait have opened a second socket.
+            kept = self._pool.get_connection(*_COMMAND)
+            self._pool.disconnect(inuse_connections=False)
+            self._pool.release(kept)
+
+    def close(self) -> None:
+        """Give up a wait, so that the next command needs no second socket."""
+        blocked, self._blocked = self._blocked, None
+        if blocked is not None:
+            blocked.disconnect()
+            self._pool.release(blocked)
+
+    def _finish(self) -> None:
+        found = self._blocked.read_response()
+        blocked, self._blocked = self._blocked, None
+        self._pool.release(blocked)
+        if found:
+            self._channel.connection._deliver(loads(found[1]), self._queue)  # noqa: SLF001 - as kombu

@@ -1,0 +1,110 @@
+"""A hosted Redis blocks commands, and charges for connections and for traffic."""
+
+import json
+from contextlib import ExitStack, closing
+
+import gevent
+import pytest
+import redis
+
+from cyme.brokers.connection.connections import take_refused_logins
+from cyme.brokers.connection.redis_channels import BLOCK_S
+from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX
+from cyme.brokers.control.control import CeleryControl
+from cyme.brokers.control.inspection import CeleryInspections
+from cyme.brokers.interfaces import QueueStatus
+from cyme.brokers.queues.namespaces import identify_namespaces
+from cyme.brokers.queues.probe import KombuProbe
+from cyme.errors import BrokerUnavailable
+from cyme.models.inspection import StraySearch
+from cyme.models.records import Broker
+from tests.own_servers import answers, free_port, redis_server
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.redis
+
+T = 5.0
+SEARCH = StraySearch(known=frozenset({"orders"}), queues=("orders",), guesses=(), virtual_hosts=())
+
+
+def message(ballast=""):
+    headers = {"task": "pay", "cyme_sent_at": 1000.0}
+    return json.dumps({"body": ballast, "headers": headers, "properties": {}})
+
+
+@pytest.fixture
+def start(tmp_path):
+    """Yield a function that starts a server without some commands, and returns it and a client."""
+
+    def start_server(*blocked):
+        port = free_port()
+        options = [word for name in blocked for word in ("--rename-command", name, "")]
+        stack.enter_context(redis_server(tmp_path, *options, port=port))
+        client = stack.enter_context(redis.Redis("127.0.0.1", port, retry=None))
+        eventually(lambda: answers(client))
+        return Broker(f"redis://127.0.0.1:{port}/0"), client
+
+    with ExitStack() as stack:
+        yield start_server
+
+
+def test_needs_neither_client_nor_config_nor_info(start):
+    broker, client = start("CLIENT", "CONFIG", "INFO")
+    with closing(CeleryControl(broker, "b1")) as control:
+        assert control.poll([], with_limits=False, timeout_s=T) == {}
+    inspections = CeleryInspections("b1")
+    assert not inspections.inspect(broker, [], timeout_s=T).failure
+    client.lpush("orders", message())
+    client.move("orders", 1)
+    (stray,) = inspections.strays(broker, SEARCH, timeout_s=T)
+    assert (stray.task, stray.location) == ("pay", "database 1 of the same server")
+    alias, other = Broker(broker.url.replace("127.0.0.1", "localhost")), start("INFO")[0]
+    ids = identify_namespaces("b1", [broker, other, alias])
+    assert ids[broker] == ids[alias] != ids[other]
+
+
+def test_each_part_has_one_named_connection_also_after_a_silent_worker(start):
+    broker, client = start()
+
+    def names():
+        return sorted(each["name"] for each in client.client_list() if each["name"])
+
+    with (
+        closing(CeleryControl(broker, "b1")) as control,
+        closing(KombuProbe(broker, "b1")) as probe,
+    ):
+        probe.poll(["orders"], timeout_s=T)
+        for _ in range(2):  # the second poll is sent while the first one's read still blocks
+            assert control.poll(["nobody@nowhere"], with_limits=False, timeout_s=0.05) == {}
+        gevent.sleep(BLOCK_S + 0.2)
+        control.poll([], with_limits=False, timeout_s=T)
+        eventually(lambda: names() == ["cyme-b1", "cyme-b1-queues"], 1)
+    eventually(lambda: not names())
+
+
+@pytest.mark.parametrize("blocked", [(), ("MEMORY",)])
+def test_a_large_message_is_not_sent_to_the_branch(start, blocked):
+    broker, client = start(*blocked)
+    for queue in ("orders", "stray"):
+        client.lpush(queue, message("x" * 4 * MESSAGE_BYTES_MAX))
+    with closing(KombuProbe(broker, "b1")) as probe:
+        assert probe.poll(["orders"], timeout_s=T) == {"orders": QueueStatus(depth=1)}
+    CeleryInspections("b1").strays(broker, SEARCH, timeout_s=T)
+    assert client.info("stats")["total_net_output_bytes"] < MESSAGE_BYTES_MAX
+    assert ("cmdstat_lrange" in client.info("commandstats")) == bool(blocked)
+
+
+def test_the_age_of_a_queue_is_known_without_scripts(start):
+    broker, client = start("EVAL")
+    client.lpush("orders", message())
+    with closing(KombuProbe(broker, "b1")) as probe:
+        assert probe.poll(["orders"], timeout_s=T)["orders"].oldest_at == 1000.0
+
+
+def test_a_refused_login_is_noted_and_an_outage_is_not(start):
+    url = start()[0].url.replace("//", "//shop:wrong@")
+    take_refused_logins()
+    for each in (url, f"redis://127.0.0.1:{free_port()}/0"):
+        with pytest.raises(BrokerUnavailable):
+            KombuProbe(Broker(each), "b1").poll(["orders"], timeout_s=T)
+    assert (take_refused_logins(), take_refused_logins()) == ([url], [])
