@@ -19,6 +19,7 @@ from celery import bootsteps
 
 from cyme.inside.worker import (
     cancelled_tasks,
+    connections,
     control,
     event_batches,
     event_heartbeats,
@@ -130,6 +131,11 @@ ALL = (
         "queues",
         queues.install,
         ({"celery.app.amqp": "_consume_from", _REDIS: "_in_listen _subscribe"},),
+    ),
+    Addition(
+        "connections",
+        connections.install,
+        ({"kombu.connection": "_default_channel", _REDIS: "async_pool conn_or_acquire"},),
     ),
     Addition("release", release.install),
     Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),
