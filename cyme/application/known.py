@@ -67,6 +67,9 @@ class LoadedApplications(Protocol):
     def break_off(self, source: ApplicationSource) -> None:
         """Give up a load that is under way; it fails for all callers that wait for it."""
 
+    def doubt_login(self, url: str) -> object:
+        """Make the applications that have named a broker's URL load again at their next use."""
+
 
 class _KeptSpec(NamedTuple):
     spec: WorkerSpec
@@ -267,6 +270,27 @@ class KnownApplications:
     def break_off(self, source: ApplicationSource) -> None:
         self._breaks += 1
         self._applications.break_off(source)
+
+    def doubt_login(self, url: str) -> Sequence[ApplicationSource]:
+        """Doubt the answers that name a broker's URL; return the code in use that loads here.
+
+        For code on other machines, their branches are asked again soon.
+        """
+        self._applications.doubt_login(url)
+        here = []
+        in_use = {self._source(each.spec): each.application for each in self._code.good.values()}
+        for source, heard in in_use.items():
+            if source is None:
+                continue
+            known = self.known(source)
+            application = known or heard
+            if application.broker_url != url or application.is_broker_overridden:
+                continue
+            if known is None:
+                self._heard_at.pop(source, None)
+            else:
+                here.append(source)
+        return here
 
     def load_for(self, spec: WorkerSpec) -> None:
         """Load the application of a spec on this machine; raises as ``load``."""

@@ -1,8 +1,9 @@
 """Loads applications and caches their settings: ``cyme.application.known.LoadedApplications``.
 
 An application's interpreter loads it once for each change of its files, its interpreter or the
-variables that Cyme adds. The settings are stored beside the workers, so a restarted branch knows
-them before it contacts any worker. The application's output is stored there too.
+variables that Cyme adds, and after its broker has refused the login. The settings are stored beside
+the workers, so a restarted branch knows them before it contacts any worker. The application's
+output is stored there too.
 """
 
 from __future__ import annotations
@@ -64,6 +65,8 @@ class ApplicationLoader:
         #: Sources whose stored answers come from an earlier Cyme, and lack some fields.
         self._incomplete: set[ApplicationSource] = set()
         self._loading: dict[ApplicationSource, gevent.Greenlet] = {}
+        #: For each URL whose login was refused, the sources that were loaded since.
+        self._doubted: Latest[str | None, set[ApplicationSource]] = Latest(KNOWN_MAX)
 
     def known(self, source: ApplicationSource) -> Application | None:
         if source not in self._known and source not in self._unknown:
@@ -99,6 +102,9 @@ class ApplicationLoader:
         if (loading := self._loading.pop(source, None)) is not None:
             loading.kill(block=False)
 
+    def doubt_login(self, url: str) -> None:
+        self._doubted[url] = set()
+
     def stop(self, timeout_s: float) -> None:
         gevent.killall(list(self._loading.values()), timeout=timeout_s)
 
@@ -109,7 +115,9 @@ class ApplicationLoader:
     def _load(self, source: ApplicationSource) -> Application:
         known = self._checked[source][0] if source in self._checked else self.known(source)
         is_complete = source in self._checked or source not in self._incomplete
-        if known is not None and is_complete and in_thread(lambda: _is_current(known)):
+        cleared = self._doubted.get(known.broker_url if known else None, {source})
+        is_trusted = is_complete and source in cleared
+        if known is not None and is_trusted and in_thread(lambda: _is_current(known)):
             return known
         try:
             answer = self._ask(source)
@@ -125,6 +133,7 @@ class ApplicationLoader:
                 f"The application {source.celery_app!r} cannot run on its own broker: {reason}, "
                 "or set the parameter broker"
             )
+        cleared.add(source)
         self._checked[source] = application, repr(dict(answer))
         return application
 

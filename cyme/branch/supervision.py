@@ -14,11 +14,13 @@ from cyme.application.known import KnownApplications
 from cyme.application.last_good_file import LastGoodFile
 from cyme.application.launch import WorkerDefaults
 from cyme.application.loader import ApplicationLoader
+from cyme.application.logins import LoginWatch
 from cyme.branch import logs
 from cyme.branch.base import Base
 from cyme.branch.cluster_setup import ClusterSetup
 from cyme.branch.directory import APPLICATIONS_DIR, CANCELLED_TASKS_FILE, LIMITS_DIR, WORKERS_DIR
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
+from cyme.brokers.connection.connections import take_refused_logins
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.cluster.liveness_check import LivenessCheck
@@ -59,6 +61,7 @@ def start_applications(base: Base) -> KnownApplications:
     known.follow_records()
     base.records.application = known
     base.lifetimes.run(CodeWatch(known, base.journal, base.clock))
+    base.lifetimes.run(LoginWatch(known, take_refused_logins, base.clock))
     return known
 
 

@@ -50,6 +50,8 @@ PAUSE_S = 0.001
 
 #: The connection to a broker is closed after this many seconds without use.
 IDLE_CLOSE_S = 60.0
+#: The same for a failing login that a working one has replaced, which would raise a false alert.
+REPLACED_CLOSE_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -364,9 +366,16 @@ class Brokers:
         """Stop the monitors of brokers unused for ``IDLE_CLOSE_S``, without waiting."""
         now = self._clock.monotonic()
         for broker, watch in list(self._watches.items()):
-            if broker not in self._kept and now - watch.used_at > IDLE_CLOSE_S:
+            idle_s = REPLACED_CLOSE_S if self._is_replaced(watch) else IDLE_CLOSE_S
+            if broker not in self._kept and now - watch.used_at > idle_s:
                 del self._watches[broker]
                 self._leaving.spawn(watch.stop)
+
+    def _is_replaced(self, watch: BrokerMonitor) -> bool:
+        return watch.view.up is False and any(
+            each.view.up and each.broker.masked_url == watch.broker.masked_url
+            for each in self._watches.values()
+        )
 
     def _notify(self) -> None:
         self._on_status_update()

@@ -201,7 +201,7 @@ class AppCode:
 
     app: str
     source: ApplicationSource
-    version: int  # changes when one of its files does
+    version: int  # changes when one of its files does, or the login that it sends with
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -125,7 +125,7 @@ class ManagedInstance:
     probed_at: float = -inf  # when that was last checked for this restart
     is_probing: bool = False
     forked: Process | None = None  # its latest worker that was forked
-    restart_asked_at: float = -inf  # when a restart was last requested
+    restart_asked_at: float = -inf  # when a restart was last requested, or its broker changed
     waits_for_broker: bool = False  # whether a restart is due, and its broker has yet to answer
     #: Whether a worker of it may still run on a branch that owned it before.
     may_run_elsewhere: bool = False

@@ -255,9 +255,13 @@ class ManagedInstances:
         return managed
 
     def _follow(self, managed: ManagedInstance, record: Instance) -> None:
+        before = managed.application
         follow_record(
             managed, record, self.records, self._defaults, self._default_broker, self.spec_in_use
         )
+        if before and managed.application and before.broker_url != managed.application.broker_url:
+            # An earlier fork server has read the earlier password.
+            managed.restart_asked_at = self.clock.monotonic()
 
     def _begin(self, record: Instance, managed_as: ManagedAs) -> ManagedInstance:
         now, name = self.clock.monotonic(), record.name

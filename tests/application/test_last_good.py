@@ -11,6 +11,7 @@ from cyme.application.code_watch import CodeWatch
 from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
 from cyme.application.last_good_file import LastGoodFile
+from cyme.application.logins import LoginWatch
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
 from cyme.models import releases
@@ -42,6 +43,9 @@ class Disk:
     def load(self, source):
         self.loaded[source] = self.check(source)
         return self.loaded[source]
+
+    def doubt_login(self, url):
+        """Do nothing: each check reads the release."""
 
 
 class Branch:
@@ -216,3 +220,38 @@ def test_the_watch_reports_code_that_breaks_in_place_and_leaves_the_answers_alon
     write(2, NEW)  # as when a missing file is added, which changes none that is watched
     assert look(5) == ["app.code-broken", "app.code-mended"]
     assert branch.known(None, branch.app) == OLD
+
+
+def refuse(branch, watch, seconds):
+    """Let time pass in which the broker refuses the login of the old code."""
+    for _ in range(seconds):
+        watch.poll()
+        gevent.sleep(0)
+        branch.clock.advance(1)
+
+
+def test_a_refused_login_loads_the_application_at_a_bounded_rate_until_it_has_another(branch):
+    watch = LoginWatch(branch.known, lambda: [OLD.broker_url], branch.clock)
+    branch.disk.releases["/old"] = replace(OLD, consumed=("not-deployed",))
+    attempts = branch.disk.attempts
+    refuse(branch, watch, 300)
+    assert (branch.disk.attempts - attempts, branch.known(None, branch.app)) == (8, OLD)
+    del branch.disk.releases["/old"]
+    refuse(branch, watch, 60)
+    branch.disk.releases["/old"] = NEW
+    refuse(branch, watch, 60)
+    assert (branch.known(None, branch.app), branch.known.failures()) == (NEW, ())
+    attempts = branch.disk.attempts
+    refuse(branch, watch, 120)
+    assert branch.disk.attempts == attempts
+
+
+def test_a_branch_without_the_code_asks_again_after_a_refused_login(branch):
+    branch.set_instance("w1", deleted=True)
+    branch.set_app(workdir="/far")
+    branch.known.hear(None, branch.app, LastGood(spec=branch.app.spec, application=NEW))
+    attempts = branch.disk.attempts
+    assert not branch.known.is_due(None, branch.app)
+    refuse(branch, LoginWatch(branch.known, lambda: [NEW.broker_url], branch.clock), 1)
+    assert branch.known.is_due(None, branch.app)
+    assert branch.disk.attempts == attempts

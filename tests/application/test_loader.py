@@ -81,6 +81,18 @@ def test_reports_what_is_known(project):
     assert loads(project)[0].endswith("bin/celery")
 
 
+def test_loads_once_more_after_a_refused_login(project):
+    kept = applications(project)
+    url = kept.load(source(project)).broker_url
+    kept.doubt_login("redis://:another@127.0.0.1:1/0")
+    kept.load(source(project))
+    assert len(loads(project)) == 1
+    kept.doubt_login(url)
+    kept.check(source(project))
+    kept.load(source(project))
+    assert len(loads(project)) == 2
+
+
 def test_finds_the_tasks_of_packages_that_stand_beside_it(project):
     (project / "shop.py").write_text(f'{SHOP}\napp.autodiscover_tasks(["orders"])\n')
     (project / "orders").mkdir()

@@ -89,6 +89,16 @@ def test_a_broker_that_nobody_uses_is_left_unless_it_is_kept(brokers, controls, 
     eventually(lambda: controls.made[0].closed)
 
 
+def test_a_refused_login_is_left_soon_when_another_one_has_replaced_it(brokers, controls, clock):
+    old, new = (Broker(f"redis://shop:{each}@127.0.0.1/0") for each in ("old", "new"))
+    controls.down |= {old.url, OTHER_BROKER.url}
+    watches = [brokers.watch_of(each) for each in (old, new, OTHER_BROKER)]
+    eventually(lambda: [each.view.up for each in watches] == [False, True, False])
+    clock.advance(module.REPLACED_CLOSE_S + 1)
+    brokers.leave_idle()
+    assert urls(brokers) == {new.url, OTHER_BROKER.url}
+
+
 def test_idle_brokers_make_room_for_one_that_many_ask_for(brokers, controls, clock):
     for number in range(BROKERS_MAX):
         brokers.watch_of(numbered(number))

@@ -217,7 +217,8 @@ class ApplicationRuns(UseCases):
                 self._retry_at[app.name] = now + RETRY_S  # the code loaded before stays in use
         source = applications.sender_of(app, timeout_s)
         application = self._records.application(None, app)
-        return AppCode(app.name, source, hash(application and application.files))
+        version = hash(application and (application.files, application.broker_url))
+        return AppCode(app.name, source, version)
 
     # --- at the event leader ---------------------------------------------------------------------
 
