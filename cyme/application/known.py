@@ -292,6 +292,18 @@ class KnownApplications:
                 here.append(source)
         return here
 
+    def doubt_password_of(self, spec: WorkerSpec) -> None:
+        """Make an application load again at its next use, if it has a password of its own.
+
+        Users restart workers after a rotation, and revoke the old password afterwards. A branch
+        that waited for the refusal would miss events, and restart the workers once more.
+        """
+        source = self._source(spec)
+        known = None if source is None else self.known(source)
+        broker = None if known is None or known.is_broker_overridden else known.broker
+        if broker is not None and broker.password and not broker.has_default_login:
+            self._applications.doubt_login(broker.url)
+
     def load_for(self, spec: WorkerSpec) -> None:
         """Load the application of a spec on this machine; raises as ``load``."""
         if (source := self._source(spec)) is not None:

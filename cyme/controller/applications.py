@@ -196,6 +196,10 @@ class Applications(UseCases):
             raise failure
         return self._known.of_spec(spec)
 
+    def doubt_password(self, spec: WorkerSpec) -> None:
+        """Make the next load read the broker's password again."""
+        self._known.doubt_password_of(spec)
+
     def break_off(self, spec: WorkerSpec) -> None:
         """Abort a load in progress, so that the next caller starts a new one."""
         self._known.break_off_for(spec)

@@ -293,6 +293,7 @@ class Instances(UseCases):
             spec = moved or next_spec(self._records, instance)
             if name in self._loading:  # that load may hang on code that has since been fixed
                 self._applications.break_off(spec)
+            self._applications.doubt_password(spec)
             try:
                 self._applications.load_here(spec, LOAD_PART * timeout_s)
                 self._link_follower.follow(instance, spec, caller.name)

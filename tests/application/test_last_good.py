@@ -30,6 +30,7 @@ class Disk:
 
     def __init__(self):
         self.releases, self.loaded, self.attempts = {"/old": OLD}, {}, 0
+        self.doubted = []
 
     def known(self, source):
         return self.loaded.get(source)
@@ -45,7 +46,7 @@ class Disk:
         return self.loaded[source]
 
     def doubt_login(self, url):
-        """Do nothing: each check reads the release."""
+        self.doubted.append(url)
 
 
 class Branch:
@@ -244,6 +245,17 @@ def test_a_refused_login_loads_the_application_at_a_bounded_rate_until_it_has_an
     attempts = branch.disk.attempts
     refuse(branch, watch, 120)
     assert branch.disk.attempts == attempts
+
+
+@pytest.mark.parametrize(
+    ("url", "is_doubted"),
+    [("redis://:secret@a", True), ("redis://a", False), ("amqp://guest:guest@a//", False)],
+)
+def test_a_restart_reads_only_a_password_of_the_application_again(branch, url, is_doubted):
+    branch.disk.releases["/old"] = Application(broker_url=url)
+    branch.load("w1")
+    branch.known.doubt_password_of(branch.app.spec)
+    assert branch.disk.doubted == [url] * is_doubted
 
 
 def test_a_branch_without_the_code_asks_again_after_a_refused_login(branch):

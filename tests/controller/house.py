@@ -91,6 +91,9 @@ class Code:
         application, self.loaded = self.load(source), loaded
         return application
 
+    def doubt_login(self, url):
+        """Do nothing: each load reads the application."""
+
     def break_off(self, source):
         self.hangs.set_exception(WorkerStartFailed("it is loaded anew"))
         self.hangs = None

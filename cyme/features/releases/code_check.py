@@ -114,6 +114,8 @@ class CodeChecker(UseCases):
     def _try_out(self, old: App, release: Release, own: WorkerSpec) -> Application | None:
         """Check everything about a worker's start that can be checked without starting it."""
         spec = self.new_spec(release, own)
+        if release.kind is not ReleaseKind.CHANGE:
+            self._known.doubt_password_of(spec)
         application = self._known.check_for(spec)
         if lacks := self._machine.lacks(spec.python, spec.workdir):
             raise Conflict(lacks)
