@@ -67,6 +67,9 @@ class LoadedApplications(Protocol):
     def break_off(self, source: ApplicationSource) -> None:
         """Give up a load that is under way; it fails for all callers that wait for it."""
 
+    def doubt_login(self, url: str) -> object:
+        """Make the applications that have named a broker's URL load again at their next use."""
+
 
 class _KeptSpec(NamedTuple):
     spec: WorkerSpec
@@ -267,6 +270,39 @@ class KnownApplications:
     def break_off(self, source: ApplicationSource) -> None:
         self._breaks += 1
         self._applications.break_off(source)
+
+    def doubt_login(self, url: str) -> Sequence[ApplicationSource]:
+        """Doubt the answers that name a broker's URL; return the code in use that loads here.
+
+        For code on other machines, their branches are asked again soon.
+        """
+        self._applications.doubt_login(url)
+        here = []
+        in_use = {self._source(each.spec): each.application for each in self._code.good.values()}
+        for source, heard in in_use.items():
+            if source is None:
+                continue
+            known = self.known(source)
+            application = known or heard
+            if application.broker_url != url or application.is_broker_overridden:
+                continue
+            if known is None:
+                self._heard_at.pop(source, None)
+            else:
+                here.append(source)
+        return here
+
+    def doubt_password_of(self, spec: WorkerSpec) -> None:
+        """Make an application load again at its next use, if it has a password of its own.
+
+        Users restart workers after a rotation, and revoke the old password afterwards. A branch
+        that waited for the refusal would miss events, and restart the workers once more.
+        """
+        source = self._source(spec)
+        known = None if source is None else self.known(source)
+        broker = None if known is None or known.is_broker_overridden else known.broker
+        if broker is not None and broker.password and not broker.has_default_login:
+            self._applications.doubt_login(broker.url)
 
     def load_for(self, spec: WorkerSpec) -> None:
         """Load the application of a spec on this machine; raises as ``load``."""

@@ -229,4 +229,6 @@ class BrokerRelay(UseCases):
             spec = replace(spec, broker=Broker(broker.url))
         source = source_of(replace(spec, celery_app=spec.celery_app or OWN_APP), OWN_PYTHON)
         assert source is not None
-        return AppCode(channel_name(broker), source, hash(application and application.files))
+        return AppCode(
+            channel_name(broker), source, hash((application and application.files, broker.url))
+        )

@@ -7,6 +7,9 @@ event receiver of Celery accepts.
 
 ``broker_write_url`` may lead to another server, where no branch listens. So answers to Cyme, and
 events, go to the broker from which the worker consumes.
+
+Celery lists waiting tasks with their arguments, which may have megabytes. With ``safe``, which only
+its command ``active`` knows, the worker leaves them out.
 """
 
 from __future__ import annotations
@@ -26,6 +29,8 @@ def install(hooks: Hooks) -> None:
     hooks.extend_control(Answering)
     if _has_two_urls(hooks.app):
         hooks.extend_consumer(_EventsAtReadUrl)
+    hooks.wrap_command("reserved", _waiting_tasks)
+    hooks.wrap_command("scheduled", _waiting_tasks)
     if hooks.app.conf.event_serializer not in EVENT_SERIALIZERS:
         hooks.after(lambda: hooks.app.conf.update(event_serializer="json"))
 
@@ -39,6 +44,13 @@ class _EventsAtReadUrl:
 
     def connection_for_write(self, url: str | None = None, heartbeat: float | None = None) -> Any:  # noqa: ARG002 - as Celery's
         return self.connection_for_read(heartbeat=heartbeat)  # type: ignore[attr-defined]
+
+
+def _waiting_tasks(command: Any, state: Any, safe: bool = False, **arguments: Any) -> Any:
+    tasks = command(state, **arguments)
+    for each in tasks if safe else ():
+        each.get("request", each).update(args=None, kwargs=None)
+    return tasks
 
 
 class Answering:
