@@ -363,7 +363,7 @@ def test_a_broker_that_cannot_work_is_refused_unless_another_is_set_in_cyme(proj
     (project / "shop.py").write_text(
         "from celery import Celery\napp = Celery('shop', broker='rediscluster://key:s3cret@h')\n"
     )
-    with pytest.raises(WorkerStartFailed, match="cannot use its broker: .* hash tag") as caught:
+    with pytest.raises(WorkerStartFailed, match=r"cannot use its broker: .* hash tag") as caught:
         applications(project).load(source(project))
     assert "s3cret" not in str(caught.value)
     env = (("CELERY_BROKER_URL", "redis://127.0.0.1:1/0"), ("CYME_SETS_BROKER", "1"))
