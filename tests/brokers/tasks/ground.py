@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import celery
@@ -162,7 +162,8 @@ class Worker:
 
     def stop(self):
         """End it with its children at once: an idle worker may notice only later that it should."""
-        os.killpg(self.process.pid, signal.SIGKILL)
+        with suppress(ProcessLookupError):  # a test may have ended it
+            os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait()
 
 

@@ -161,7 +161,10 @@ def test_a_queue_that_was_not_made_is_empty(shop):
 
 
 def test_brokers_that_are_away_or_keep_nothing_are_refused():
-    with pytest.raises(NotSupported, match="broker is Amazon SQS"), failed_tasks(Broker("sqs://"), "x"):
+    with (
+        pytest.raises(NotSupported, match="broker is Amazon SQS"),
+        failed_tasks(Broker("sqs://"), "x"),
+    ):
         pass
     began = time.monotonic()
     with pytest.raises(BrokerUnavailable), failed_tasks(Broker("redis://127.0.0.1:1/0"), "x"):
