@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import signal
 import time
 from contextlib import contextmanager
@@ -11,7 +12,7 @@ import pytest
 
 from tests import own_servers
 from tests.system.branches import lives
-from tests.system.brokers.shop import shop_with
+from tests.system.brokers.shop import Shop, shop_with
 from tests.system.clusters import know_each_other, seconds_of, show
 from tests.waiting import eventually
 
@@ -72,6 +73,29 @@ def test_events_wait_for_a_branch_that_is_away():
             shop.reaches(uuid, "SUCCESS")
         shop.branch.running("shop", "w1")
         assert shop.branch.main_pid("shop", "w1") == pid
+
+
+@pytest.mark.rare
+def test_a_stopped_worker_leaves_no_open_request_that_hides_a_task():
+    with on_sqs(transport=lambda _: {"wait_time_seconds": 12}) as shop:
+        shop.start("w1")
+        shop.branch.put("/shop/instances/w1/", is_enabled=False)
+        eventually(lambda: shop.branch.instance("shop", "w1")["state"] == "stopped", 60)
+        shop.python("mail.delay('after')")
+        shop.start("w1", is_enabled=True)
+        shop.ran("after")
+
+
+@pytest.mark.rare
+def test_an_app_without_an_application_requests_urls(start_branch, target):
+    with own_servers.moto_server() as (_, port):
+        shop = Shop([start_branch()], "", own_servers.aws_variables(port))
+        url = f"sqs://made-up:made-up@127.0.0.1:{port}"
+        settings = shlex.quote('broker_transport_options={"is_secure": false}')
+        shop.branch.put("/shop/", broker=url, env=shop.env, extra_config=settings)
+        shop.branch.put("/shop/queues/urls/")
+        shop.start("w1", queues=["urls"])
+        assert "GET was here" in shop.cyme(f"queue shop urls {target.url}/ -X GET --wait")
 
 
 @pytest.mark.soak
