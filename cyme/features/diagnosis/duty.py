@@ -8,7 +8,7 @@ from cyme.features.diagnosis.rules.alerting import conditions_of
 from cyme.features.diagnosis.rules.findings import Finding
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.alerts import AlertKey, Condition
+from cyme.models.alerts import Condition
 from cyme.models.clock import Clock
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.queues import QueueMonitor
@@ -33,7 +33,6 @@ class DiagnosisWatch(PeriodicTask):
         self._collecting = collecting
         self._clock = clock
         self._conditions: list[Condition] | None = None
-        self._by_broker: dict[object, dict[AlertKey, Condition]] = {}
         self._findings: dict[object, dict[object, Finding]] = {}
         self._thorough_at = 0.0
 
@@ -54,19 +53,14 @@ class DiagnosisWatch(PeriodicTask):
         elif not self._conditions and self._is_idle():
             return
         found = self._diagnoses.of_brokers_led(is_thorough=is_thorough)
-        before, self._by_broker = self._by_broker, {}
         earlier, self._findings = self._findings, {}
         for broker, diagnosis in found.items():
             # An incomplete diagnosis resolves no alert of its broker.
-            kept = {} if diagnosis.is_whole else before.get(broker, {})
-            self._by_broker[broker] = kept | {
-                each.key: each for each in conditions_of(diagnosis.findings)
-            }
-            self._findings[broker] = ({} if diagnosis.is_whole else earlier.get(broker, {})) | {
-                (it.cause, it.app, it.queue, it.name, it.instances): it for it in diagnosis.findings
-            }
-        latest = {key: each for part in self._by_broker.values() for key, each in part.items()}
-        self._conditions = list(latest.values())
+            kept = {} if diagnosis.is_whole else earlier.get(broker, {})
+            known = self._findings[broker] = {}
+            for it in (*diagnosis.findings, *kept.values()):
+                known.setdefault((it.cause, it.app, it.queue, it.name, it.instances), it)
+        self._conditions = conditions_of(self.findings())
 
     def _is_idle(self) -> bool:
         now = self._clock.wall()

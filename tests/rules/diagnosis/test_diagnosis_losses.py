@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import UnreceivedTask
+from cyme.features.diagnosis.rules.inputs import TroubledTask
 from cyme.features.diagnosis.rules.seen import late_starts_in, lost, refused_in, unreceived
 from cyme.models.broker import REDIS
 from cyme.models.inspection import StrayQueue
@@ -23,14 +23,14 @@ from tests.rules.diagnosis.test_diagnosis import (
 )
 from tests.rules.diagnosis.test_diagnosis_causes import idle, stranger
 
-TO_EXCHANGE = {"unreceived": (UnreceivedTask(uuid="t9", name="mail"),), "known_tasks": {"mail"}}
-TO_QUEUE = {"unreceived": (UnreceivedTask(uuid="t9", name="mail", queue="orders"),)}
+TO_EXCHANGE = {"unreceived": (TroubledTask(uuid="t9", name="mail"),), "known_tasks": {"mail"}}
+TO_QUEUE = {"unreceived": (TroubledTask(uuid="t9", name="mail", queue="orders"),)}
 DENIED = "ACCESS_REFUSED - access to exchange 'orders' in vhost '/' refused for user 'shop'"
 PRIORITY = StrayQueue(
     name="orders", location="the priority list 'orders:5'", depth=3, task="mail", is_priority=True
 )
 
-EXPIRED = tuple(UnreceivedTask(uuid=each, name="mail", queue="orders", sent_s=60) for each in "abc")
+EXPIRED = tuple(TroubledTask(uuid=each, name="mail", queue="orders", at_s=60) for each in "abc")
 LOST = tuple(troubled(at_s=at_s) for at_s in (10.0, 30.0, 50.0))
 
 STUCK = {

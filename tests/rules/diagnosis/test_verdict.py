@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.diagnosis.rules.alerting import conditions_of
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, InstanceFacts, with_cluster
+from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
 from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
@@ -24,14 +24,14 @@ def causes(found):
 
 
 def instance(state, name="w1", state_s=1.0, is_enabled=True, **facts):
-    worker = WorkerFacts(
+    return WorkerFacts(
         is_enabled=is_enabled,
         instance=name,
         app="shop",
         state=InstanceState(state),
         state_s=state_s,
+        **facts,
     )
-    return InstanceFacts(worker=worker, **facts)
 
 
 def alert(kind, subject="w1", **more):
@@ -45,7 +45,7 @@ def alert(kind, subject="w1", **more):
         (instance("stopped"), False),
         (instance("stopping"), True),
         (instance("starting"), True),
-        (instance("starting", has_failed=True), False),
+        (instance("starting", failures=1), False),
         (instance("pending", state_s=61.0), False),
         (instance("backoff"), False),
     ],

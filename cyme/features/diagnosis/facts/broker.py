@@ -23,11 +23,12 @@ from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable, CymeError
-from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.cluster import FAILED, ClusterFactFinder
 from cyme.features.diagnosis.facts.limits import LimitFactFinder
 from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.facts.queues import QUEUES_MAX, QueueFactFinder
+from cyme.features.diagnosis.rules import seen
 from cyme.features.diagnosis.rules.case import BUSY_S, Case
 from cyme.features.diagnosis.rules.drops import Drops
 from cyme.features.diagnosis.rules.inputs import (
@@ -36,20 +37,6 @@ from cyme.features.diagnosis.rules.inputs import (
     QueueFacts,
     TroubledTask,
     WorkerFacts,
-)
-from cyme.features.diagnosis.rules.seen import (
-    awaits_network,
-    awaits_result,
-    late_starts_in,
-    longest_runtimes,
-    losses_in,
-    lost,
-    parents,
-    refused_in,
-    stranded,
-    timeouts_in,
-    troubled,
-    unreceived,
 )
 from cyme.greenlets.gather import for_all
 from cyme.latest import Latest
@@ -103,8 +90,6 @@ HISTORIES_MAX: Final = 10
 HISTORY_SINCE_S: Final = 900.0
 LOG_LINES_MAX: Final = 400
 HISTORY_S: Final = 0.8
-
-_FAILED: Final = frozenset({"instance.failed", "instance.disabled"})
 
 #: With one of these settings an application logs in to a Redis whose URL has no password.
 _BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_provider"})
@@ -185,8 +170,8 @@ class BrokerFactFinder(UseCases):
             ),
             strays=strays,
             backends=checking.value or (),
-            awaiting=frozenset(uuid for uuid in stacks if awaits_result(stacks[uuid])),
-            receiving=frozenset(uuid for uuid in stacks if awaits_network(stacks[uuid])),
+            awaiting=frozenset(uuid for uuid in stacks if seen.awaits_result(stacks[uuid])),
+            receiving=frozenset(uuid for uuid in stacks if seen.awaits_network(stacks[uuid])),
             names=tuple(
                 self._outcome_facts.names(asked, ledger.outcomes, asked.apps, ledger.recents)
             ),
@@ -215,9 +200,9 @@ class BrokerFactFinder(UseCases):
         """Return the facts that follow from the workers' answers and events, without any call."""
         now = self._clock.wall()
         tasks = ledger.recents.newest(lambda _: True, TASKS_MAX)
-        seen = workers_seen(tasks, now)
+        by_node = workers_seen(tasks, now)
         heard = {each.node for each in ledger.workers(now) if each.is_heard}
-        workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
+        workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
         apps = asked.apps
         records = filter(None, map(self._records.app, apps))
         applications = filter(None, (self._records.application(None, each) for each in records))
@@ -236,15 +221,15 @@ class BrokerFactFinder(UseCases):
             drops=self._drops_after(asked, inspection.redis, queues),
             missed_at=ledger.missed_at,
             rabbitmq_version=inspection.rabbitmq_version,
-            queues=tuple(_with_done(each, workers, seen, now) for each in queues),
+            queues=tuple(_with_done(each, workers, by_node, now) for each in queues),
             instances=asked.instances,
             workers=tuple(workers),
-            tasks=tuple(troubled(tasks, now)),
-            lost=tuple(lost(tasks, now)),
-            stranded=tuple(stranded(inspection.unacknowledged, tasks, now)),
+            tasks=tuple(seen.troubled(tasks, now)),
+            lost=tuple(seen.lost(tasks, now)),
+            stranded=tuple(seen.stranded(inspection.unacknowledged, tasks, now)),
             unreceived=tuple(
                 each
-                for each in unreceived(tasks, now, ledger.missed_at)
+                for each in seen.unreceived(tasks, now, ledger.missed_at)
                 if asked.is_about_all or each.queue in (asked.queues or ())
             ),
             sizes=Counter(  # as 'cyme scale' counts them
@@ -255,8 +240,8 @@ class BrokerFactFinder(UseCases):
             usual_s=self._task_reports.usual_s(
                 {task.name for each in workers for task in each.tasks}
             ),
-            longest_s=longest_runtimes(tasks),
-            parents=parents(tasks),
+            longest_s=seen.longest_runtimes(tasks),
+            parents=seen.parents(tasks),
             known_tasks=frozenset(names.union(*(each.registered for each in workers))),
             unmanaged=tuple(unmanaged),
             is_watched=self._unmanaged_workers.is_watched(asked.broker),
@@ -370,11 +355,11 @@ class BrokerFactFinder(UseCases):
         asked: Asked,
         instance: Instance,
         inspection: Inspection,
-        seen: Mapping[str, WorkerSeen],
+        by_node: Mapping[str, WorkerSeen],
         heard: Collection[str],
     ) -> WorkerFacts:
         known = self._cluster_facts.worker(instance, self._statuses.of(instance))
-        events = seen.get(instance.node, WorkerSeen())
+        events = by_node.get(instance.node, WorkerSeen())
         now, mark = self._clock.wall(), mark_of(self._records, instance)
         queues, spec = asked.consumed_by(instance.name), self._find.effective(instance)
         return replace(
@@ -438,7 +423,7 @@ class BrokerFactFinder(UseCases):
         events = self._owners.ask(
             record, self._events.history_here, instance=record.name, timeout_s=HISTORY_S
         )
-        failures = [each for each in events if each.kind in _FAILED and each.at > since]
+        failures = [each for each in events if each.kind in FAILED and each.at > since]
         piece = self._owners.ask(
             record,
             self._logs.log_here,
@@ -452,10 +437,10 @@ class BrokerFactFinder(UseCases):
             worker,
             failures=len(failures),
             failure=failures[-1].reason if failures else "",
-            timeouts=timeouts_in(log),
-            losses=losses_in(log),
-            late_starts=late_starts_in(log),
-            refused=refused_in(log),
+            timeouts=seen.timeouts_in(log),
+            losses=seen.losses_in(log),
+            late_starts=seen.late_starts_in(log),
+            refused=seen.refused_in(log),
         )
 
 
@@ -479,13 +464,13 @@ def _doubtful(
 
 
 def _with_done(
-    queue: QueueFacts, workers: Iterable[WorkerFacts], seen: Mapping[str, WorkerSeen], now: float
+    queue: QueueFacts, workers: Iterable[WorkerFacts], by_node: Mapping[str, WorkerSeen], now: float
 ) -> QueueFacts:
     """Return a queue with its count of finished tasks, including those of an unknown queue."""
     names = {each.instance for each in workers if queue.name in each.queues}
     began = [
         moment
-        for node, each in seen.items()
+        for node, each in by_node.items()
         if node.partition("@")[0] in names
         for moment in each.done_of(queue.name)
     ]

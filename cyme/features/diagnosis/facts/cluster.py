@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 from typing import Final
 
 from cyme.controller.results import FreshStatus
@@ -11,7 +12,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
-from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, InstanceFacts
+from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
@@ -21,7 +22,7 @@ from cyme.models.status import InstanceState
 from cyme.reports.vitals import Vitals
 
 #: The events that show why an instance is being started again.
-_FAILED: Final = ("instance.failed", "instance.disabled")
+FAILED: Final = ("instance.failed", "instance.disabled")
 _ANSWERED: Final = ("instance.started", "instance.adopted", "instance.answers")
 _STOPPED: Final = "instance.stopped"
 
@@ -91,7 +92,7 @@ class ClusterFactFinder(UseCases):
             changed_s=max(0.0, now - instance.updated_at),
         )
 
-    def _not_running(self) -> tuple[InstanceFacts, ...]:
+    def _not_running(self) -> tuple[WorkerFacts, ...]:
         down = [
             (each, fresh)
             for each in self._records.instances()
@@ -104,10 +105,7 @@ class ClusterFactFinder(UseCases):
         }
         failed = again - self._restarted_on_request(again)
         return tuple(
-            InstanceFacts(
-                worker=self.worker(each, fresh),
-                has_failed=each.name in failed,
-            )
+            replace(self.worker(each, fresh), failures=int(each.name in failed))
             for each, fresh in down
         )
 
@@ -115,9 +113,9 @@ class ClusterFactFinder(UseCases):
         """Return the instances that were stopped, and have not failed since they last answered."""
         if not names:
             return set()
-        wanted = EventFilter(kinds=(_STOPPED, *_FAILED, *_ANSWERED))
+        wanted = EventFilter(kinds=(_STOPPED, *FAILED, *_ANSWERED))
         is_calm: dict[str | None, bool] = {}
         for event in self._feed.history(wanted, EVENTS_MAX, timeout_s=EVENTS_S).events:
             if event.kind != _STOPPED or event.instance not in is_calm:
-                is_calm[event.instance] = event.kind not in _FAILED
+                is_calm[event.instance] = event.kind not in FAILED
         return {name for name in names if is_calm.get(name)}

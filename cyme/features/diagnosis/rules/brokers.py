@@ -62,78 +62,65 @@ def with_address(facts: Facts, command: str) -> str:
     return " ".join(filter(None, (program, program and facts.address, rest)))
 
 
+def _of_broker(
+    facts: Facts, reason: str, seen: str, command: str, advice: str, *, is_full: bool = False
+) -> Finding:
+    return Finding(
+        cause=Cause.BROKER_FULL if is_full else Cause.BROKER_AWAY,
+        broker=facts.broker,
+        reason=f"{reason}.",
+        evidence=(Evidence(seen),),
+        command=with_address(facts, command),
+        advice=advice,
+    )
+
+
 def broker_trouble(facts: Facts) -> Finding | None:
     if not facts.failure:
         return None
     since = f", for {duration(facts.failure_s)} so far" if facts.failure_s else ""
-    evidence = (Evidence(f"{facts.broker} reports: {facts.failure}{since}"),)
+    seen = f"{facts.broker} reports: {facts.failure}{since}"
     for pattern, reason, command, advice in _SHORT_OF:
         if pattern.search(facts.failure):
-            return Finding(
-                cause=Cause.BROKER_FULL,
-                broker=facts.broker,
-                reason=f"{reason}.",
-                evidence=evidence,
-                command=with_address(facts, command),
-                advice=advice,
-            )
+            return _of_broker(facts, reason, seen, command, advice, is_full=True)
     if _REPLICA in facts.failure:
-        return Finding(
-            cause=Cause.BROKER_AWAY,
-            broker=facts.broker,
-            reason=f"The broker {facts.broker} is a read-only replica and refuses messages.",
-            evidence=evidence,
-            command=with_address(facts, "redis-cli info replication"),
-            advice=(
-                "Put the primary in the broker URL, or use a sentinel:// URL, which follows a "
-                "failover."
-            ),
+        return _of_broker(
+            facts,
+            f"The broker {facts.broker} is a read-only replica and refuses messages",
+            seen,
+            "redis-cli info replication",
+            "Put the primary in the broker URL, or use a sentinel:// URL, which follows a "
+            "failover.",
         )
     is_refused = "refuses the login" in facts.failure
     mend = "Correct the password in its URL" if is_refused else "Start it, or correct its URL"
-    lasts = (
-        f"it has failed for {duration(facts.failure_s)}"
-        if since
-        else "the last attempt has just failed"
-    )
-    return Finding(
-        cause=Cause.BROKER_AWAY,
-        broker=facts.broker,
-        reason=f"The broker {facts.broker} cannot be used: {facts.failure}.",
-        evidence=(Evidence(lasts),),
-        advice=f"{mend}. Workers reconnect by themselves.",
-    )
+    reason = f"The broker {facts.broker} cannot be used: {facts.failure}"
+    lasts = f"it has failed for {duration(facts.failure_s)}"
+    seen = lasts if since else "the last attempt has just failed"
+    return _of_broker(facts, reason, seen, "", f"{mend}. Workers reconnect by themselves.")
 
 
-def key_taken(case: Case) -> Verdict:
-    """Another program keeps a value in Redis under the name of the queue."""
-    if "WRONGTYPE" not in case.queue.error:
-        return None
-    return Finding(
-        cause=Cause.BROKER_AWAY,
-        broker=case.facts.broker,
-        reason=f"The key of the queue {case.queue.name} in Redis is not a list: another program "
-        "uses that name.",
-        evidence=(Evidence(case.queue.error),),
-        advice=(
+def queue_unusable(case: Case) -> Verdict:
+    """The queue's node of RabbitMQ is down, or another program uses its key in Redis."""
+    name, error = case.queue.name, case.queue.error
+    if error.startswith(UNREACHABLE):
+        return _of_broker(
+            case.facts,
+            f"RabbitMQ cannot reach the queue {name}: its node is down",
+            error,
+            "rabbitmqctl cluster_status",
+            "Start that node. Until then, tasks that are sent to the queue are lost or refused.",
+        )
+    if "WRONGTYPE" in error:
+        return _of_broker(
+            case.facts,
+            f"The key of the queue {name} in Redis is not a list: another program uses that name",
+            error,
+            "",
             "Rename or delete the key, and give that program its own database. Until then, no task "
-            "can be sent to the queue, and its workers fail."
-        ),
-    )
-
-
-def queue_unreachable(case: Case) -> Verdict:
-    """The queue is on a node of a RabbitMQ cluster that is down."""
-    if not case.queue.error.startswith(UNREACHABLE):
-        return None
-    return Finding(
-        cause=Cause.BROKER_AWAY,
-        broker=case.facts.broker,
-        reason=f"RabbitMQ cannot reach the queue {case.queue.name}: its node is down.",
-        evidence=(Evidence(case.queue.error),),
-        command=with_address(case.facts, "rabbitmqctl cluster_status"),
-        advice="Start that node. Until then, tasks that are sent to the queue are lost or refused.",
-    )
+            "can be sent to the queue, and its workers fail.",
+        )
+    return None
 
 
 def sent_elsewhere(case: Case) -> Verdict:

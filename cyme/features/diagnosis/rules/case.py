@@ -61,6 +61,10 @@ class Case:
         )
 
     @property
+    def slots(self) -> int:
+        return sum(each.slots_max or 1 for each in self.consuming)
+
+    @property
     def unmanaged(self) -> tuple[str, ...]:
         """The node names of the unmanaged workers that consume from the queue."""
         return tuple(each.node for each in self.facts.unmanaged if self.queue.name in each.queues)

@@ -28,38 +28,18 @@ STARTING: Final = frozenset({InstanceState.STARTING, InstanceState.PENDING})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class InstanceFacts:
-    """An instance whose worker does not run.
-
-    Attributes:
-        has_failed: Whether it is being started after a failure, and not on request.
-    """
-
-    worker: WorkerFacts
-    has_failed: bool = False
-
-    @property
-    def is_well(self) -> bool:
-        state = self.worker.state
-        if state in STARTING:
-            return not self.has_failed and self.worker.state_s <= START_S
-        if state is InstanceState.STOPPED:
-            return not self.worker.is_enabled
-        return state is InstanceState.STOPPING
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """The cluster as the branch that is asked sees it.
 
     Attributes:
+        instances: Those whose workers do not run.
         fenced: The id of that branch if it is fenced; else empty.
         silent: The branches that did not report their alerts in time.
     """
 
     now: float
     branches: tuple[BranchInfo, ...] = ()
-    instances: tuple[InstanceFacts, ...] = ()
+    instances: tuple[WorkerFacts, ...] = ()
     alerts: tuple[Alert, ...] = ()
     fenced: str = ""
     silent: tuple[str, ...] = ()
@@ -187,12 +167,19 @@ def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _of_instances(instances: Sequence[InstanceFacts], named: Collection[str]) -> Iterator[Finding]:
+def _is_well(worker: WorkerFacts) -> bool:
+    if worker.state in STARTING:
+        return not worker.failures and worker.state_s <= START_S
+    if worker.state is InstanceState.STOPPED:
+        return not worker.is_enabled
+    return worker.state is InstanceState.STOPPING
+
+
+def _of_instances(instances: Sequence[WorkerFacts], named: Collection[str]) -> Iterator[Finding]:
     """Yield one finding for all instances of an app that are down in the same way."""
     alike: dict[object, list[WorkerFacts]] = {}
-    for each in instances:
-        worker = each.worker
-        if not each.is_well and worker.instance not in named:
+    for worker in instances:
+        if not _is_well(worker) and worker.instance not in named:
             key = worker.app, worker.state, worker.reason, worker.lost_branch
             alike.setdefault(key, []).append(worker)
     for first, *others in alike.values():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from difflib import get_close_matches
 from shlex import quote
@@ -73,7 +73,7 @@ def slips(name: str) -> list[str]:
 
 def instance_down(worker: WorkerFacts) -> Finding:
     how, action = _DOWN[worker.state]
-    remedy = Remedy(action, app=worker.app, instances=(worker.instance,))
+    remedy = worker.remedy(action)
     advice = ""
     if worker.state is InstanceState.DISABLED:
         advice = "Fix the cause before you start it again."
@@ -187,12 +187,15 @@ def _nobody(case: Case) -> Finding:
     able = sorted(others or own, key=lambda each: not each.has_free_slot)
     slip = f"; {does(names(others), 'consume')} from {alike[0]}" if others else ""
     app = queue.app or next((each.app for each in able), "")
+    action = RemedyAction.CONSUME if queue.app else RemedyAction.DECLARE_AND_CONSUME
+    # Only the broker can count unmanaged workers too.
+    worker = "worker" if case.facts.kind.counts_consumers else "managed worker"
     return Finding(
         cause=Cause.NO_CONSUMER,
         app=app,
-        reason=f"No {_worker(case)} consumes from {queue.name}{slip}.",
+        reason=f"No {worker} consumes from {queue.name}{slip}.",
         evidence=case.evidence(),
-        remedy=_consume(queue.name, app, names(able), is_declared=bool(queue.app)),
+        remedy=Remedy(action, app=app, instances=names(able[:1]), queue=queue.name),
         advice="" if queue.app else "Or send the tasks to another queue: queue=, task_routes.",
         instances=names(others),
         is_certain=queue.consumers == 0,
@@ -212,37 +215,25 @@ def _no_watched_worker(case: Case) -> Finding:
     )
 
 
-def _consume(queue: str, app: str, instances: Sequence[str], *, is_declared: bool) -> Remedy:
-    """Return the remedy that adds a consumer. An undeclared queue is declared in the app first."""
-    action = RemedyAction.CONSUME if is_declared else RemedyAction.DECLARE_AND_CONSUME
-    return Remedy(action, app=app, instances=tuple(instances[:1]), queue=queue)
-
-
 def _left_out(case: Case) -> Finding:
     """Return the finding that workers run without a consumer that they should have."""
     worker = case.running[0]
-    if refusal := worker.refused.get(case.queue.name):
-        return Finding(
-            cause=Cause.NO_CONSUMER,
-            reason=(
-                f"RabbitMQ does not let {worker.instance} use the queue {case.queue.name}: "
-                f"{refusal}."
-            ),
-            evidence=case.evidence(f"{worker.instance} runs without that queue"),
-            remedy=worker.remedy(RemedyAction.LOGS),
-            advice="Correct the permissions of the user (rabbitmqctl set_permissions), or the "
-            "declaration of the queue. Cyme keeps trying to add it.",
-            instances=names(case.running),
+    name, consumed = case.queue.name, worker.answer.queues if worker.answer else ()
+    reason = f"{worker.instance} is running, but does not consume from {name} as it should."
+    action, advice = RemedyAction.RESTART, ""
+    if refusal := worker.refused.get(name):
+        reason = f"RabbitMQ does not let {worker.instance} use the queue {name}: {refusal}."
+        action = RemedyAction.LOGS
+        advice = (
+            "Correct the permissions of the user (rabbitmqctl set_permissions), or the "
+            "declaration of the queue. Cyme keeps trying to add it."
         )
-    consumed = worker.answer.queues if worker.answer else ()
     return Finding(
         cause=Cause.NO_CONSUMER,
-        reason=(
-            f"{worker.instance} is running, but does not consume from {case.queue.name} as it "
-            "should."
-        ),
+        reason=reason,
         evidence=case.evidence(f"{worker.instance} consumes from {listed(consumed) or 'no queue'}"),
-        remedy=worker.remedy(RemedyAction.RESTART),
+        remedy=worker.remedy(action),
+        advice=advice,
         instances=names(case.running),
     )
 
@@ -266,8 +257,3 @@ def unread(queues: Iterable[QueueFacts]) -> Iterator[str]:
             by_error.setdefault(queue.error, []).append(queue.name)
     for error, unreadable in by_error.items():
         yield f"how many messages wait in {listed(unreadable)}: {error}"
-
-
-def _worker(case: Case) -> str:
-    """Return the noun for the known consumers. Only the broker can count unmanaged ones too."""
-    return "worker" if case.facts.kind.counts_consumers else "managed worker"

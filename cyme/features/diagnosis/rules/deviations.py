@@ -16,15 +16,12 @@ from statistics import median
 from typing import Any, Final
 
 from cyme.features.diagnosis.rules.case import Case
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, RunsOnWorker
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.monitoring.baselines import DAY_S, FACTOR, SAMPLES_MIN, Baseline, Tally
 from cyme.monitoring.outcomes import FAILED, NameOutcomes
 from cyme.text.words import counted, duration, fine_duration, listed
-
-#: Failures stay a finding for this many seconds after the last one.
-FAILING_S: Final = 600.0
 
 #: So many failures are a finding if no task has succeeded lately, unless the usual rate gives
 #: them the probability ``CHANCE_MIN``.
@@ -83,14 +80,14 @@ def _about(name: NameFacts, cause: Cause, reason: str, *seen: str, **more: Any) 
 
 def _failing(facts: Facts, name: NameFacts, _case: Case | None) -> Finding | None:
     stats, usual = name.outcomes, name.outcomes.failing.usual
-    if stats.last is None or facts.age(stats.failed_at) >= FAILING_S:
+    if stats.last is None or facts.age(stats.failed_at) >= LATELY_S:
         return None
     recent, idle_s = stats.failing.recent, facts.age(stats.succeeded_at)
     by_chance = usual.outliers < usual.count and usual.rate**stats.failures >= CHANCE_MIN
     remedy = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name)
     seen = f"{recent.rate:.0%} of the latest tasks have failed, and usually {usual.rate:.0%} do"
     advice = "Once the cause is corrected, 'cyme retry' runs the failed tasks again."
-    if stats.failures >= ONLY_FAILURES_MIN and idle_s >= FAILING_S and not by_chance:
+    if stats.failures >= ONLY_FAILURES_MIN and idle_s >= LATELY_S and not by_chance:
         how, seen = "fails every time", f"the last {stats.failures} tasks have failed"
     elif stats.failing.deviates:
         how = "fails more often than usual"
@@ -234,8 +231,8 @@ def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     is_long = case.waiting > FLOOD_MINUTES * case.per_minute and case.others_wait(name.name)
     if not ((is_new or stats.pace.deviates) and (case.is_overloaded or is_long)):
         return None
-    slots = sum(each.slots_max or 1 for each in case.consuming)
-    limit = Remedy(RemedyAction.LIMIT_AT_ONCE, name.app, name=name.name, size=max(1, slots // 2))
+    half = max(1, case.slots // 2)
+    limit = Remedy(RemedyAction.LIMIT_AT_ONCE, name.app, name=name.name, size=half)
     return _about(
         name,
         Cause.TASK_FLOODS,

@@ -14,58 +14,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from cyme.features.diagnosis.rules import brokers, consuming, holding, losses, redelivery, slots
 from cyme.features.diagnosis.rules.additions import additions_disabled, additions_missing
-from cyme.features.diagnosis.rules.brokers import (
-    backend_down,
-    broker_trouble,
-    key_taken,
-    queue_unreachable,
-    sent_elsewhere,
-    with_address,
-)
 from cyme.features.diagnosis.rules.case import Case, Rule
-from cyme.features.diagnosis.rules.consuming import (
-    FAILING,
-    instance_down,
-    no_consumer,
-    not_running,
-    paused,
-    unknown,
-    unread,
-)
 from cyme.features.diagnosis.rules.deviations import deviations
 from cyme.features.diagnosis.rules.doubled_runs import doubled
 from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
-from cyme.features.diagnosis.rules.holding import (
-    consumer_stalled,
-    prefetch_full,
-    runs_text,
-    tasks_held,
-)
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.limits import limit_too_low
-from cyme.features.diagnosis.rules.losses import (
-    lost_with_worker,
-    messages_expire,
-    other_consumer,
-    queue_full,
-    unrouted,
-)
 from cyme.features.diagnosis.rules.not_run import not_run, why_not_sent
-from cyme.features.diagnosis.rules.redelivery import (
-    consumer_timeout,
-    task_ends_workers,
-    tasks_stranded,
-    visibility_timeout,
-)
-from cyme.features.diagnosis.rules.slots import (
-    hangs,
-    pool_stalled,
-    slots_busy,
-    slots_unused,
-    tasks_hang,
-)
 from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
 from cyme.features.diagnosis.rules.watched import discarded, watched_slots_busy
 from cyme.models.inspection import HeldTask, Holding
@@ -74,26 +32,25 @@ from cyme.text.words import counted, duration
 
 RULES: Final[tuple[Rule, ...]] = (
     lambda _case: "the broker answers and accepts messages",  # otherwise no rule would run
-    queue_unreachable,
-    key_taken,
-    not_running,
-    no_consumer,
-    consumer_timeout,
-    visibility_timeout,
-    task_ends_workers,
-    lost_with_worker,
-    tasks_stranded,
-    prefetch_full,
-    consumer_stalled,
-    pool_stalled,
-    slots_unused,
-    tasks_held,
-    queue_full,
-    slots_busy,
+    brokers.queue_unusable,
+    consuming.not_running,
+    consuming.no_consumer,
+    redelivery.consumer_timeout,
+    redelivery.visibility_timeout,
+    redelivery.task_ends_workers,
+    losses.lost_with_worker,
+    redelivery.tasks_stranded,
+    holding.prefetch_full,
+    holding.consumer_stalled,
+    slots.pool_stalled,
+    slots.slots_unused,
+    holding.tasks_held,
+    losses.queue_full,
+    slots.slots_busy,
     watched_slots_busy,
-    other_consumer,
-    messages_expire,
-    sent_elsewhere,
+    losses.other_consumer,
+    losses.messages_expire,
+    brokers.sent_elsewhere,
 )
 
 #: A finding of these causes names the tasks that hang on its workers.
@@ -109,7 +66,7 @@ _OVER: Final = {
 
 
 def diagnose(facts: Facts) -> Diagnosis:
-    trouble = broker_trouble(facts)
+    trouble = brokers.broker_trouble(facts)
     if trouble is not None:
         gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
         return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
@@ -117,14 +74,14 @@ def diagnose(facts: Facts) -> Diagnosis:
     named = {name for found in queues.findings for name in found.instances}
     names = {queue.name for queue in facts.queues}
     down = [
-        instance_down(each)
+        consuming.instance_down(each)
         for each in facts.workers
-        if each.state in FAILING
+        if each.state in consuming.FAILING
         and not (each.runs or each.instance in named)
         and (each.instance in facts.instances or not each.queues.isdisjoint(names))
     ]
     found = (*down, *_of_workers(facts, queues.findings), *_of_names(facts))
-    gaps = (*facts.gaps, *unread(facts.queues))
+    gaps = (*facts.gaps, *consuming.unread(facts.queues))
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
     states = (f"{each.instance} is {each.state}." for each in idle)
     state = " ".join((*states, *additions_disabled(facts)))
@@ -133,8 +90,9 @@ def diagnose(facts: Facts) -> Diagnosis:
 
 
 def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
-    yield from filter(None, [facts.drops.finding(facts.broker, with_address(facts, "redis-cli"))])
-    yield from map(backend_down, facts.backends)
+    if dropped := facts.drops.finding(facts.broker, brokers.with_address(facts, "redis-cli")):
+        yield dropped
+    yield from map(brokers.backend_down, facts.backends)
     yield from additions_missing(facts)
     for each in facts.unmanaged:
         if found := unmanaged_worker(facts, each):
@@ -143,15 +101,15 @@ def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]
     hanging: dict[tuple[str, str], list[tuple[WorkerFacts, HeldTask]]] = {}
     for worker in facts.workers:
         if worker.instance not in named and (worker.answer is not None or worker.is_silent):
-            for task in (each for each in worker.active if hangs(facts, each)):
+            for task in (each for each in worker.active if slots.hangs(facts, each)):
                 hanging.setdefault((worker.app, task.name), []).append((worker, task))
-    yield from (tasks_hang(facts, each) for each in hanging.values())
+    yield from (slots.tasks_hang(facts, each) for each in hanging.values())
 
 
 def _of_names(facts: Facts) -> Iterator[Finding]:
     yield from not_run(facts)
     yield from discarded(facts)
-    yield from filter(None, [unrouted(facts)])
+    yield from filter(None, [losses.unrouted(facts)])
     yield from (doubled(facts, each) for each in facts.doubled)
     yield from deviations(facts)
     yield from filter(None, map(limit_too_low, facts.limits))
@@ -159,7 +117,7 @@ def _of_names(facts: Facts) -> Iterator[Finding]:
 
 def _of_queue(case: Case) -> Diagnosis:
     # No worker should consume from a paused queue, so the other rules do not apply.
-    verdicts = [rule(case) for rule in ((paused,) if case.queue.is_paused else RULES)]
+    verdicts = [rule(case) for rule in ((consuming.paused,) if case.queue.is_paused else RULES)]
     findings = [each for each in verdicts if isinstance(each, Finding)]
     queue = case.queue
     return Diagnosis(
@@ -167,7 +125,7 @@ def _of_queue(case: Case) -> Diagnosis:
             replace(each, queue=queue.name, app=each.app or queue.app) for each in findings
         ),
         ruled_out=tuple(each for each in verdicts if isinstance(each, str)),
-        unknown=tuple(unknown(case)),
+        unknown=tuple(consuming.unknown(case)),
         state=_state(case),
         depth=queue.depth or 0,
         reserved=case.reserved,
@@ -231,11 +189,13 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
         soon = duration(max(0.0, (task.eta or 0.0) - facts.now))
         state = f"{worker.instance} has reserved it, and its ETA is in {soon}."
         return replace(queues, findings=about, state=state)
-    if hangs(facts, task) and not any(each.cause is Cause.SUBTASK_DEADLOCK for each in about):
-        about = (tasks_hang(facts, [(worker, task)]),)
+    if slots.hangs(facts, task) and not any(each.cause is Cause.SUBTASK_DEADLOCK for each in about):
+        about = (slots.tasks_hang(facts, [(worker, task)]),)
     own = tuple(each for each in about if each.cause not in {Cause.SLOTS_BUSY, Cause.TASKS_HELD})
-    backends = tuple(map(backend_down, facts.backends))
-    return replace(queues, findings=backends + own, state=f"{runs_text(facts, worker, task)}.")
+    backends = tuple(map(brokers.backend_down, facts.backends))
+    return replace(
+        queues, findings=backends + own, state=f"{holding.runs_text(facts, worker, task)}."
+    )
 
 
 def over(task: TaskSighting, now: float) -> str:

@@ -6,12 +6,9 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
 from cyme.models.inspection import RedisInfo
 from cyme.text.words import counted
-
-#: A drop stays a finding for this many seconds.
-LATELY_S: Final = 600.0
 
 #: At the first look, a Redis this full has probably just evicted its last key.
 FULL_PART: Final = 0.9

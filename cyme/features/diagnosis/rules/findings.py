@@ -9,6 +9,13 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.remedies import Remedy
 
+#: An incident stays a finding for this many seconds after its latest sign.
+LATELY_S: Final = 600.0
+
+#: Maximum numbers of tasks that a finding has the ids of, and that its evidence shows.
+TASKS_MAX: Final = 200
+SHOWN_MAX: Final = 5
+
 
 class Cause(StrEnum):
     """The cause of a problem. A cause is listed before the causes that it explains.

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
@@ -18,9 +18,6 @@ LIMITED_S: Final = 120.0
 
 _RATE: Final = re.compile(r"(?P<count>\d+(?:\.\d+)?)(?:/(?P<unit>[smh]))?")
 _UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
-
-#: Maximum number of tasks that a finding lists.
-_SHOWN_MAX: Final = 5
 
 
 def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
@@ -72,7 +69,7 @@ def tasks_held(case: Case) -> Verdict:
             "run twice."
         ),
         instances=(holder, *names(idle)),
-        tasks=tuple(task.uuid for task in waiting[holder][:_SHOWN_MAX]),
+        tasks=tuple(task.uuid for task in waiting[holder][:SHOWN_MAX]),
     )
 
 
@@ -192,7 +189,7 @@ def _full_of_limited(
             "to its own queue."
         ),
         instances=(worker.instance,),
-        tasks=tuple(each.uuid for each in held[:_SHOWN_MAX]),
+        tasks=tuple(each.uuid for each in held[:SHOWN_MAX]),
         is_certain=bool(held),
     )
 

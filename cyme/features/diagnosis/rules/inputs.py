@@ -160,54 +160,36 @@ class WorkerFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TroubledTask:
-    """A task that was delivered more than once, or whose worker has ended.
+    """A task that was delivered repeatedly, ended with its worker, or has reached no worker.
 
     Attributes:
+        queue: Empty where the sender named only an exchange.
         deliveries: How often workers received it, not counting its own retries.
+        at_s: The age of its latest event, in seconds.
     """
 
     uuid: str
     name: str
-    instance: str
+    instance: str = ""
     queue: str = ""
     deliveries: int = 1
     at_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnrunTask:
+class UnrunTask(TroubledTask):
     """A task that a worker refused or found expired, or whose failure left others unsent.
 
     Attributes:
-        at_s: How long ago that was, in seconds.
         succeeded_since: How many tasks of its name have succeeded since.
         is_usual: Whether tasks of its name fail now and then anyway.
     """
 
-    uuid: str
-    name: str
-    instance: str
-    queue: str = ""
     exception: str = ""
-    at_s: float = 0.0
     followers: tuple[Follower, ...] = ()
     is_revoked: bool = False
     succeeded_since: int = 0
     is_usual: bool = False
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class UnreceivedTask:
-    """A task that was sent ``sent_s`` seconds ago, and that no worker has reported since.
-
-    Attributes:
-        queue: Empty where the sender named only an exchange.
-    """
-
-    uuid: str
-    name: str
-    queue: str = ""
-    sent_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -312,7 +294,7 @@ class Facts:
     awaiting: frozenset[str] = frozenset()
     receiving: frozenset[str] = frozenset()
     not_run: tuple[UnrunTask, ...] = ()
-    unreceived: tuple[UnreceivedTask, ...] = ()
+    unreceived: tuple[TroubledTask, ...] = ()
     names: tuple[NameFacts, ...] = ()
     missed_at: float = 0.0
     limits: tuple[LimitFacts, ...] = ()

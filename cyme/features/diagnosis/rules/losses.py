@@ -12,8 +12,8 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.brokers import with_address
 from cyme.features.diagnosis.rules.case import Case, Verdict
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, UnreceivedTask
+from cyme.features.diagnosis.rules.findings import TASKS_MAX, Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.seen import UNRECEIVED_FROM_S
 from cyme.text.words import counted, duration, listed
@@ -31,8 +31,10 @@ LOSSES_MIN: Final = 3
 #: Tasks that are found lost within this many seconds of each other ended with the same worker.
 _TOGETHER_S: Final = 3.0
 
-#: Maximum number of tasks that a finding lists.
-_TASKS_MAX: Final = 200
+_ADD_WORKERS: Final = (
+    "Add workers, or raise the limit. Those messages are lost unless the queue has a dead letter "
+    "exchange."
+)
 
 
 def queue_full(case: Case) -> Verdict:
@@ -48,10 +50,7 @@ def queue_full(case: Case) -> Verdict:
         remedy=case.one_more(case.consuming[0])
         if case.consuming
         else Remedy(RemedyAction.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
-        advice=(
-            "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
-            "letter exchange."
-        ),
+        advice=_ADD_WORKERS,
     )
 
 
@@ -63,7 +62,7 @@ def messages_expire(case: Case) -> Verdict:
     tasks = [
         each
         for each in case.facts.unreceived
-        if each.queue == queue.name and each.sent_s > ttl_s + UNRECEIVED_FROM_S
+        if each.queue == queue.name and each.at_s > ttl_s + UNRECEIVED_FROM_S
     ]
     if len(tasks) < LOSSES_MIN:
         return None
@@ -73,11 +72,8 @@ def messages_expire(case: Case) -> Verdict:
         f"{duration(ttl_s)}.",
         evidence=case.evidence(_never_received(tasks).text),
         remedy=Remedy(RemedyAction.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
-        advice=(
-            "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
-            "letter exchange."
-        ),
-        tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+        advice=_ADD_WORKERS,
+        tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         is_certain=False,
     )
 
@@ -108,7 +104,7 @@ def lost_with_worker(case: Case) -> Verdict:
                     "worker, so that other tasks are not lost with it."
                 ),
                 instances=(worker.instance,),
-                tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+                tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
             )
     return None
 
@@ -136,7 +132,7 @@ def other_consumer(case: Case) -> Verdict:
         ),
         command=with_address(case.facts, "rabbitmqctl list_consumers -p VHOST"),
         advice="Stop that program. Its unacknowledged messages then return to the queue.",
-        tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+        tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         is_certain=False,
     )
 
@@ -161,11 +157,11 @@ def unrouted(facts: Facts) -> Finding | None:
         remedy=Remedy(RemedyAction.DESCRIBE_APP, app=app),
         advice="Compare the exchange and routing_key in task_routes with the bindings in "
         "task_queues. The broker drops a message that matches no binding.",
-        tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+        tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         is_certain=False,
     )
 
 
-def _never_received(tasks: Sequence[UnreceivedTask]) -> Evidence:
+def _never_received(tasks: Sequence[TroubledTask]) -> Evidence:
     seen = f"no worker has received {counted(len(tasks), 'task')}, the last is {tasks[0].uuid}"
-    return Evidence(seen, tasks[0].sent_s)
+    return Evidence(seen, tasks[0].at_s)

@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Any, Final
 
 from cyme.features.diagnosis.rules.consuming import near
 from cyme.features.diagnosis.rules.deviations import in_short
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, UnrunTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.task_events import EXPIRED, REFUSALS, exception_class
 from cyme.text.words import counted, listed
 
-#: Such tasks stay a finding for this many seconds.
-LATELY_S: Final = 600.0
-
 #: Expired tasks are a finding if they are at least this fraction of the tasks of their name.
 EXPIRED_PART: Final = 0.1
-
-#: Maximum number of task ids that a finding lists.
-TASKS_MAX: Final = 200
 
 #: Maximum number of workflows that one command continues. The finding then names the next ones.
 CONTINUED_MAX: Final = 10
@@ -132,7 +126,7 @@ def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
         f"{worker.instance} discards {tasks[0].name}: the tasks expire before the worker can "
         "start them.",
         evidence=(_count(tasks, "expired"),),
-        remedy=Remedy(RemedyAction.DESCRIBE_INSTANCE, app=worker.app, instances=(worker.instance,)),
+        remedy=worker.remedy(RemedyAction.DESCRIBE_INSTANCE),
         advice="Send them with a later 'expires', or add workers. If they expire at once, compare "
         "the clocks and time zones of the sender and the worker.",
     )
@@ -176,14 +170,7 @@ def _count(tasks: Sequence[UnrunTask], what: str) -> Evidence:
 
 
 def _about(
-    cause: Cause,
-    worker: WorkerFacts,
-    tasks: Sequence[UnrunTask],
-    reason: str,
-    *,
-    evidence: tuple[Evidence, ...],
-    remedy: Remedy,
-    advice: str,
+    cause: Cause, worker: WorkerFacts, tasks: Sequence[UnrunTask], reason: str, **more: Any
 ) -> Finding:
     return Finding(
         cause=cause,
@@ -191,9 +178,7 @@ def _about(
         queue=tasks[0].queue,
         name=tasks[0].name,
         reason=reason,
-        evidence=evidence,
-        remedy=remedy,
-        advice=advice,
         instances=tuple(dict.fromkeys(each.instance for each in tasks)),
         tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
+        **more,
     )

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from cyme.features.diagnosis.rules.deviations import fails_now_and_then
-from cyme.features.diagnosis.rules.inputs import TroubledTask, UnreceivedTask, UnrunTask
+from cyme.features.diagnosis.rules.findings import LATELY_S
+from cyme.features.diagnosis.rules.inputs import TroubledTask, UnrunTask
 from cyme.models.inspection import DeliveredTask
 from cyme.models.stacks import Thread
 from cyme.models.task_events import TaskEventKind
@@ -37,21 +38,22 @@ _REFUSAL: Final = re.compile(r"\(\d{3}\) ([A-Z_]+ - .*)")
 #: A task counts as missing once no worker has reported it for this many seconds.
 UNRECEIVED_FROM_S: Final = 30.0
 
-#: A missing or lost task counts as evidence for this many seconds.
-MISSED_FOR_S: Final = 600.0
+
+def _in_trouble(task: SeenTask, now: float) -> TroubledTask:
+    return TroubledTask(
+        uuid=task.uuid,
+        name=task.name,
+        instance=task.worker.partition("@")[0],
+        queue=task.queue,
+        deliveries=task.deliveries,
+        at_s=max(0.0, now - task.at),
+    )
 
 
 def troubled(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
     """Return the unfinished tasks that were delivered more than once."""
     return [
-        TroubledTask(
-            uuid=task.uuid,
-            name=task.name,
-            instance=task.worker.partition("@")[0],
-            queue=task.queue,
-            deliveries=task.deliveries,
-            at_s=max(0.0, now - task.at),
-        )
+        _in_trouble(task, now)
         for task in tasks
         if task.deliveries > 1 and (task.ended_at is None or task.kind is TaskEventKind.REJECTED)
     ]
@@ -82,28 +84,20 @@ def lost(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
         if task.kind is TaskEventKind.SUCCEEDED:
             succeeded.add(task.name)
         elif task.kind is TaskEventKind.LOST and task.name not in succeeded:
-            found.append(
-                TroubledTask(
-                    uuid=task.uuid,
-                    name=task.name,
-                    instance=task.worker.partition("@")[0],
-                    queue=task.queue,
-                    at_s=max(0.0, now - task.at),
-                )
-            )
-    return [each for each in found if each.at_s < MISSED_FOR_S]
+            found.append(_in_trouble(task, now))
+    return [each for each in found if each.at_s < LATELY_S]
 
 
-def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[UnreceivedTask]:
+def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[TroubledTask]:
     """Return the tasks that were sent a while ago, and that no worker has reported.
 
     Args:
         missed_at: The last time that events may have been missed; earlier tasks may have been
             received.
     """
-    since = max(missed_at, now - MISSED_FOR_S)
+    since = max(missed_at, now - LATELY_S)
     return [
-        UnreceivedTask(uuid=task.uuid, name=task.name, queue=task.queue, sent_s=now - task.at)
+        _in_trouble(task, now)
         for task in tasks
         # RabbitMQ keeps a delayed task of a quorum queue elsewhere until it is due.
         if task.kind is TaskEventKind.SENT

@@ -10,7 +10,7 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.holding import limited, runs_text
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
@@ -31,8 +31,7 @@ BETWEEN_S: Final = 0.5
 #: A batch is a finding after this many seconds if no task of its name has ever ended.
 UNKNOWN_S: Final = 300.0
 
-#: Maximum numbers of tasks that a finding lists, and that its command ends.
-_SHOWN_MAX: Final = 5
+#: Maximum number of tasks that one command ends.
 _ENDED_MAX: Final = 20
 
 _Running = Sequence[tuple[WorkerFacts, HeldTask]]
@@ -90,7 +89,7 @@ def _all_busy(case: Case) -> Verdict:
     if is_seen_waiting or (is_long and uuids <= facts.parents):
         return _deadlock(case, running, is_certain=is_seen_waiting and bool(uuids & facts.parents))
     task_names = list(dict.fromkeys(task.name for _, task in running))
-    slots = _which(sum(each.slots_max or 1 for each in case.consuming))
+    slots = _which(case.slots)
     reason = f"{slots} busy with {listed(task_names) or 'short tasks'}"
     if not (is_held_up or case.is_overloaded):
         return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
@@ -119,7 +118,7 @@ def _all_busy(case: Case) -> Verdict:
         else case.one_more(case.consuming[0]),
         advice=advice,
         instances=names(case.consuming),
-        tasks=tuple(task.uuid for _, task in running[:_SHOWN_MAX]),
+        tasks=tuple(task.uuid for _, task in running[:SHOWN_MAX]),
     )
 
 
@@ -127,10 +126,9 @@ def _idle_between_tasks(case: Case) -> Finding | None:
     """Return the finding that a pool spends most of its time between tasks."""
     worker, usual_s = case.consuming[0], case.facts.usual_s
     run_s = max((usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
-    slots = sum(each.slots_max or 1 for each in case.consuming)
     of_queue = (each for each in case.facts.names if each.queue == case.queue.name)
     is_slower = any(each.outcomes.run_s.recent.outliers for each in of_queue)
-    if not is_slower and case.per_minute * (LONGER * run_s + BETWEEN_S) < slots * MINUTE_S:
+    if not is_slower and case.per_minute * (LONGER * run_s + BETWEEN_S) < case.slots * MINUTE_S:
         seen = f"its tasks take {fine_duration(run_s)}, and {case.queue.done_lately} ended lately"
         return _pool_stalled(case, worker, seen, "its pool is idle between them")
     return None
@@ -165,9 +163,9 @@ def _which(slots: int) -> str:
     return {1: "The only slot is", 2: "Both slots are"}.get(slots, f"All {slots} slots are")
 
 
-def _evidence(case: Case, running: _Running) -> tuple[Evidence, ...]:
-    some = running[:_SHOWN_MAX]
-    return case.evidence(*(f"{runs_text(case.facts, *each)} ({each[1].uuid})" for each in some))
+def _evidence(case: Case, running: _Running, *more: str) -> tuple[Evidence, ...]:
+    runs = (f"{runs_text(case.facts, *each)} ({each[1].uuid})" for each in running[:SHOWN_MAX])
+    return case.evidence(*runs, *more)
 
 
 def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
@@ -185,7 +183,7 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
             "of get(), or route the subtasks to a queue that has its own workers."
         ),
         instances=names(case.consuming),
-        tasks=tuple(task.uuid for _, task in running[:_SHOWN_MAX]),
+        tasks=tuple(task.uuid for _, task in running[:SHOWN_MAX]),
         is_certain=is_certain,
     )
 
@@ -269,14 +267,13 @@ def _is_blocked(facts: Facts, worker: WorkerFacts) -> bool:
 
 
 def _blocks(case: Case, worker: WorkerFacts) -> Finding:
-    running = sorted(worker.active, key=lambda task: -case.facts.age(task.began_at))[:_SHOWN_MAX]
+    running = sorted(worker.active, key=lambda task: -case.facts.age(task.began_at))[:SHOWN_MAX]
     name = worker.instance
     return Finding(
         cause=Cause.TASK_HANGS,
         reason=f"{name} hangs: one of its tasks blocks all the others.",
-        evidence=case.evidence(
-            *(f"{runs_text(case.facts, worker, task)} ({task.uuid})" for task in running),
-            f"{name} does not answer meanwhile",
+        evidence=_evidence(
+            case, [(worker, task) for task in running], f"{name} does not answer meanwhile"
         ),
         remedy=worker.remedy(RemedyAction.RESTART_NOW),
         advice=(
@@ -326,7 +323,7 @@ def tasks_hang(facts: Facts, running: _Running) -> Finding:
         app=worker.app,
         name=task.name,
         reason=f"{task.name} runs much longer than usual on {listed(instances)}.",
-        evidence=tuple(Evidence(runs_text(facts, *each)) for each in running[:_SHOWN_MAX]),
+        evidence=tuple(Evidence(runs_text(facts, *each)) for each in running[:SHOWN_MAX]),
         remedy=remedy,
         advice=f"First, 'cyme stack {quote(task.uuid)}' shows where it hangs. task_time_limit ends "
         "such tasks automatically.",

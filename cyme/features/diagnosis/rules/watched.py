@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cyme.features.diagnosis.rules.case import BUSY_S, Case, Verdict
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, UnrunTask
-from cyme.features.diagnosis.rules.not_run import LATELY_S, TASKS_MAX
 from cyme.models.task_events import REFUSALS, exception_class
 from cyme.text.words import counted, duration, listed
 
