@@ -119,6 +119,8 @@ class Application:
     #: Each task that takes only certain arguments, with their names, separated by spaces.
     arguments: tuple[tuple[str, str], ...] = field(default=(), repr=False, compare=False)
     targets: Targets = field(default=(), repr=False, compare=False)  # when it was loaded
+    #: The tasks that only one entry of its ``beat_schedule`` sends.
+    single_beat_tasks: tuple[str, ...] = field(default=(), compare=False)
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -176,6 +178,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         included=tuple(data.get("included", ())),
         autoscale=tuple(data.get("autoscale") or ()),
         beat_periods_s=tuple(sorted(data.get("beat_periods_s", {}).items())),
+        single_beat_tasks=tuple(data.get("single_beat_tasks", ())),
         own_strategies=tuple(data.get("own_strategies", ())),
         missing_additions=tuple(sorted(data.get("missing_additions", {}).items())),
         accepts_pickle=data.get("accepts_pickle", False),

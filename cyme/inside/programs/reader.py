@@ -249,6 +249,13 @@ def beat_periods_s(app: Any) -> dict[str, float]:
     return found
 
 
+def single_beat_tasks(app: Any) -> list[str]:
+    """Return the periodic tasks that only one entry sends."""
+    entries = (each for each in app.conf.beat_schedule.values() if isinstance(each, dict))
+    tasks = [str(each.get("task")) for each in entries]
+    return sorted(each for each in tasks if tasks.count(each) == 1)
+
+
 def check_result_backend(app: Any) -> None:
     """Raise an error if the parameter result_backend names none that the application has."""
     from celery.app.backends import by_url  # noqa: PLC0415 - Celery may be missing
@@ -296,6 +303,7 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
         "beat_periods_s": beat_periods_s(app),
+        "single_beat_tasks": single_beat_tasks(app),
         "arguments": task_arguments(app),
         "packages": own_packages({str(task.__module__) for task in app.tasks.values()}),
         "own_strategies": sorted(

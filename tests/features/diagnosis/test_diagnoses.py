@@ -266,6 +266,22 @@ def test_runs_under_ids_that_a_hook_chose_are_not_taken_for_those_of_a_beat(town
     assert (Cause.BEAT_DOUBLED in causes) is not is_own
 
 
+@pytest.mark.parametrize("single", [("tick",), ()])
+def test_two_runs_in_each_period_are_a_second_beat_unless_two_entries_send_them(town, single):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    leader.service.telemetry.collecting.judge()
+    application = Application(beat_periods_s=(("tick", 60.0),), single_beat_tasks=single)
+    leader.records.application = lambda *_: application
+    for pause_s in (20.0, 40.0) * 4:
+        leader.clock.advance(pause_s)
+        uuid, now = str(uuid4()), leader.clock.wall()
+        for kind in (TaskEventKind.RECEIVED, TaskEventKind.SUCCEEDED):
+            leader.listeners.deliver(BROKER, TaskEvent(kind, uuid, "w1@b2", now, name="tick"))
+    causes = {each.cause for each in leader.service.diagnoses.why().findings}
+    assert (Cause.BEAT_DOUBLED in causes) is bool(single)
+
+
 def watch_of(service):
     parts, collecting = service.parts, service.telemetry.collecting
     return DiagnosisWatch(service.diagnoses, parts.watching, collecting, parts.clock)

@@ -8,7 +8,7 @@ import pytest
 from cyme.brokers.urls import tool_options
 from cyme.features.diagnosis.rules.alerting import conditions_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.doubled_runs import comes_every
+from cyme.features.diagnosis.rules.doubled_runs import beats_behind
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import BackendFault, DoubledSchedule, TroubledTask
 from cyme.models.broker import REDIS
@@ -159,6 +159,10 @@ STUCK = {
         idle(doubled=(DoubledSchedule(app="shop", name="often", task="mail", period_s=5.0),)),
         Cause.BEAT_DOUBLED, "The schedule often runs twice: a beat sends mail too.",
     ),
+    "two beats send the entries of the application": (
+        idle(doubled=(DoubledSchedule(app="shop", task="mail", period_s=5.0, beats=2),)),
+        Cause.BEAT_DOUBLED, "mail is sent 2 times every 5 s: more than one beat is running.",
+    ),
     "tasks of the app wait in another database, while others are done": (
         idle(strays=stray(task="mail"), known_tasks={"mail"}, queue={"done_lately": 9}),
         Cause.SENT_ELSEWHERE, "Tasks wait in database 2",
@@ -269,21 +273,25 @@ def test_the_state_counts_the_tasks_in_the_queue_and_at_workers():
 
 
 @pytest.mark.parametrize(
-    ("ages_s", "version", "is_doubled"),
+    ("ages_s", "version", "beats"),
     [
-        ((10, 70, 130, 190), 4, True),
-        ((10, 70, 130, 190), 5, False),
-        ((10, 70, 130), 4, False),
-        ((10, 70, 100, 190), 4, False),
-        ((300, 360, 420, 480), 4, False),
+        ((10, 70, 130, 190), 4, 1),
+        ((10, 70, 130, 190), 5, 0),
+        ((10, 70, 130), 4, 0),
+        ((10, 70, 100, 190), 4, 0),
+        ((300, 360, 420, 480), 4, 0),
+        ((10, 10, 70, 70, 130, 130, 190, 190), 4, 2),
+        ((10, 35, 70, 95, 130, 155, 190, 215, 250), 4, 2),
+        ((10, 35, 70, 130, 190, 250, 310, 370), 4, 0),  # somebody has sent it by hand
+        (range(0, 600, 2), 4, 0),
     ],
 )
-def test_a_beat_shows_as_tasks_at_the_period_of_a_schedule(ages_s, version, is_doubled):
+def test_a_beat_shows_as_tasks_at_the_period_of_a_schedule(ages_s, version, beats):
     tasks = [
         SeenTask(str(UUID(int=age, version=version)), TaskEventKind.RECEIVED, received_at=NOW - age)
         for age in ages_s
     ]
-    assert comes_every(tasks, 60.0, NOW) is is_doubled
+    assert beats_behind(tasks, 60.0, NOW) == beats
 
 
 def test_a_stopped_instance_for_which_nothing_waits_is_no_finding():

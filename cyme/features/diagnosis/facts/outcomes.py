@@ -12,12 +12,13 @@ from typing import Final
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.case import MINUTE_S
-from cyme.features.diagnosis.rules.doubled_runs import comes_every
+from cyme.features.diagnosis.rules.doubled_runs import beats_behind
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, NameFacts, RunsOnWorker, UnrunTask
 from cyme.features.diagnosis.rules.seen import unrun
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import recurrence
+from cyme.models.application import Application
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
@@ -101,21 +102,23 @@ class OutcomeFactFinder(UseCases):
             if not outcomes.is_extended:  # another diagnosis may have been faster
                 outcomes.extend(each for each in figures.names if each.app in {"", *apps})
 
-    def _beat_periods(self, apps: Iterable[str]) -> dict[tuple[str, str], float]:
+    def _beat_periods(
+        self, apps: Iterable[str], *, single: bool = False
+    ) -> dict[tuple[str, str], float]:
         """Return the periods of the tasks that the apps' own beats send, by app and task."""
         periods: dict[tuple[str, str], float] = {}
         for app in filter(None, map(self._records.app, apps)):
-            application = self._records.application(None, app)
+            application = self._records.application(None, app) or Application()
             taken_over = {each.task for each in self._records.schedules_of(app.name)}
-            for task, period_s in application.beat_periods_s if application else ():
-                if task not in taken_over:
+            for task, period_s in application.beat_periods_s:
+                if task not in taken_over and (not single or task in application.single_beat_tasks):
                     periods[app.name, task] = period_s
         return periods
 
     def doubled(
-        self, asked: Asked, apps: Iterable[str], tasks: Sequence[SeenTask]
+        self, asked: Asked, apps: Collection[str], tasks: Sequence[SeenTask]
     ) -> Iterator[DoubledSchedule]:
-        """Yield the schedules of some apps whose tasks another sender sends too."""
+        """Yield the periodic tasks of some apps that have more than one sender."""
         now, concerns = self._clock.wall(), _filter(asked)
         by_name: dict[str, list[SeenTask]] = {}
         own = self._application_runs.chosen_ids()  # they look like those of a beat
@@ -128,10 +131,16 @@ class OutcomeFactFinder(UseCases):
             runs = recurrence(each)
             first = runs.after(now)
             second = None if first is None else runs.after(first)
-            if first and second and comes_every(by_name[each.task], second - first, now):
+            if first and second and beats_behind(by_name[each.task], second - first, now):
                 yield DoubledSchedule(
                     app=each.app, name=each.name, task=each.task, period_s=second - first
                 )
+        locate = cache(self._telemetry.locate)
+        for (app, name), period_s in self._beat_periods(apps, single=True).items():
+            # Another app with the same code has a beat of its own.
+            of_app = (each for each in by_name.get(name, ()) if locate(each.worker).app == app)
+            if (beats := beats_behind(of_app, period_s, now)) > 1:
+                yield DoubledSchedule(app=app, task=name, period_s=period_s, beats=beats)
 
     def _masked(self, text: str, instance: str) -> str:
         record = self._records.instance(instance)

@@ -1,13 +1,13 @@
-"""Rule: does a beat send the task of a schedule too?
+"""Rule: does a periodic task have more than one sender?
 
-No event identifies a beat. A beat shows as tasks without a known sender that arrive at the period
-of the schedule.
+No event identifies a beat. Each beat shows as a series of tasks without a known sender that arrive
+at the period of the schedule.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import pairwise
+from operator import sub
 from typing import Final
 
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
@@ -22,15 +22,20 @@ SHORT_INTERVALS_MIN: Final = 5
 SHORT_S: Final = 30.0
 
 #: An interval may differ from the period by this many seconds, or by this fraction of the period.
+#: The maximum tells the minutes of a crontab apart.
 TOLERANCE_S: Final = 0.25
 TOLERANCE_PART: Final = 0.02
+TOLERANCE_MAX_S: Final = 30.0
+
+#: More tasks than this in one period are a stream, in which any period can be found.
+BEATS_MAX: Final = 8
 
 #: The position of the version in a UUID. Celery uses version 4, and Cyme's runs have version 5.
 _VERSION: Final = slice(14, 15)
 
 
-def comes_every(tasks: Iterable[SeenTask], period_s: float, now: float) -> bool:
-    """Return whether the latest tasks arrived periodically from a sender other than Cyme."""
+def beats_behind(tasks: Iterable[SeenTask], period_s: float, now: float) -> int:
+    """Return how many senders other than Cyme have sent the latest tasks periodically."""
     moments = sorted(
         moment
         for task in tasks
@@ -39,31 +44,33 @@ def comes_every(tasks: Iterable[SeenTask], period_s: float, now: float) -> bool:
         and (moment := task.sent_at or task.received_at)
     )
     needed = SHORT_INTERVALS_MIN if period_s < SHORT_S else INTERVALS_MIN
-    latest = moments[-needed - 1 :]
-    tolerance_s = max(TOLERANCE_S, TOLERANCE_PART * period_s)
-    return (
-        len(latest) > needed
-        and now - latest[-1] < 2 * period_s
-        and all(
-            abs(later - earlier - period_s) <= tolerance_s for earlier, later in pairwise(latest)
-        )
-    )
+    tolerance_s = min(max(TOLERANCE_S, TOLERANCE_PART * period_s), TOLERANCE_MAX_S)
+    if not moments or now - moments[-1] >= 2 * period_s:
+        return 0
+    for beats in range(1, min(BEATS_MAX, len(moments) // (needed + 1)) + 1):
+        latest = moments[-beats * (needed + 1) :]
+        intervals_s = map(sub, latest[beats:], latest)
+        if all(abs(each - period_s) <= tolerance_s for each in intervals_s):
+            return beats
+    return 0
 
 
 def doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
     nodes = sorted(facts.beats) or [each.node for each in facts.unmanaged if each.answers]
     suspects = (Evidence(f"workers that Cyme does not manage: {listed(nodes)}"),) if nodes else ()
-    seen = (
-        f"{schedule.task} arrives every {duration(schedule.period_s)}, in addition to the runs "
-        "that Cyme sends"
-    )
+    task, every = schedule.task, f"every {duration(schedule.period_s)}"
+    reason = f"{task} is sent {schedule.beats} times {every}: more than one beat is running."
+    seen = f"the application's beat_schedule sends it once {every}"
+    if schedule.name:
+        reason = f"The schedule {schedule.name} runs twice: a beat sends {task} too."
+        seen = f"{task} arrives {every}, in addition to the runs that Cyme sends"
     return Finding(
         cause=Cause.BEAT_DOUBLED,
         app=schedule.app,
-        name=schedule.name,
-        reason=f"The schedule {schedule.name} runs twice: a beat sends {schedule.task} too.",
+        name=schedule.name or task,
+        reason=reason,
         evidence=(Evidence(seen), *suspects),
         command="pgrep -af 'celery.*(beat|-B)'",
-        advice="Stop that beat, or the worker that was started with -B. It may be on any machine "
-        "that reaches the broker.",
+        advice="Stop the extra beat, or the worker that was started with -B. It may be on any "
+        "machine that reaches the broker.",
     )

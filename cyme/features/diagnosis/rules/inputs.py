@@ -226,12 +226,13 @@ class NameFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DoubledSchedule:
-    """A schedule whose task another sender sends at the same period."""
+    """A periodic task with too many senders. ``name`` is empty unless Cyme has its schedule."""
 
     app: str
-    name: str
+    name: str = ""
     task: str
     period_s: float
+    beats: int = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
