@@ -127,6 +127,8 @@ class TaskEvent(Struct, frozen=True, gc=False):
     followers: tuple[Follower, ...] = ()  # of a failed task: those that will not be sent
     plan: str = ""  # its place in its workflow, as ``cyme.worker_protocol.workflows`` describes
     outer_group: str = ""  # the outermost group that waits for it
+    #: A hash of its arguments if it has a parent; else 0. It is valid in this process only.
+    call: int = 0
 
 
 @dataclass(frozen=True, slots=True)

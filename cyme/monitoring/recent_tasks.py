@@ -116,6 +116,7 @@ class SeenTask:
     followers: tuple[Follower, ...] = ()
     plan: str = ""
     outer_group: str = ""
+    call: int = 0
     tries: tuple[Try, ...] = ()
 
     @property
@@ -183,7 +184,7 @@ class SeenTask:
         self.deliveries = 1 if retries > self.received_retries else self.deliveries + 1
         self.received_retries = max(self.received_retries, retries)
         self.has_eta = event.has_eta
-        self.plan, self.outer_group = event.plan, event.outer_group
+        self.plan, self.outer_group, self.call = event.plan, event.outer_group, event.call
         if self.started_at is not None and self.started_at < event.at:
             self.tries = self.tries_with_last(event.at, is_retry=retries > self.retries)
 

@@ -240,6 +240,7 @@ def _named(
         kwargs=kwargs,
         plan=raw.cyme_plan if len(raw.cyme_plan) <= PLAN_CHARS_MAX else "",
         outer_group=raw.cyme_outer_group[:UUID_CHARS_MAX],
+        call=hash((bytes(raw.args), bytes(raw.kwargs))) if raw.parent_id and raw.args else 0,
     )
 
 

@@ -16,6 +16,7 @@ from cyme.features.diagnosis.rules.seen import (
     awaits_result,
     longest_runtimes,
     parents,
+    self_sent,
     troubled,
     unrun,
 )
@@ -244,6 +245,42 @@ def test_a_flood_is_limited_so_that_other_tasks_pass(is_new):
 def test_the_usual_task_of_a_queue_does_not_flood_it():
     broker = Broker().run("." * 5, name="export").run("." * 900, after_s=0.3)
     assert [each.cause for each in broker.findings(**GROWS)] == [Cause.SLOTS_BUSY]
+
+
+def test_a_task_that_multiplies_is_the_cause_of_its_backlog():
+    broker, multiplies = Broker().run("." * 50), {"self_sent": 50}
+    [found] = broker.findings(of_names=multiplies, **GROWS)
+    assert found.reason == "mail sends itself, and orders keeps growing."
+    assert found.command == "cyme limit mail -a shop --rate 1/m"
+    assert broker.reason(of_names=multiplies, **DRAINS) == ""
+
+
+def test_a_task_that_repeats_its_own_call_probably_loops_until_it_stops():
+    broker, repeats = Broker().run("." * 50), {"self_sent": 400, "repeated": 400}
+    [found] = broker.findings(of_names=repeats)
+    assert (found.cause, found.is_certain) == (Cause.TASK_LOOPS, False)
+    assert broker.reason(of_names={"self_sent": 400}) == ""  # it works through pages
+    broker.now += 15.0
+    assert broker.reason(of_names=repeats, workers=[worker()]) == ""
+
+
+@pytest.mark.parametrize(
+    ("child", "found"),
+    [
+        ({}, [("mail", True)]),
+        ({"call": 8}, [("mail", False)]),
+        ({"has_eta": True}, []),
+        ({"name": "bill"}, []),
+        ({"parent": "b"}, []),  # Celery names a task as the parent of its own retry
+    ],
+)
+def test_events_show_the_tasks_that_send_themselves(child, found):
+    broker = Broker()
+    broker.add_event("received", "a", call=7)
+    broker.add_event("received", "b", **{"parent": "a", "call": 7} | child)
+    tasks = list(broker.ledger.recents)
+    assert list(self_sent(tasks, broker.now)) == found
+    assert not list(self_sent(tasks, broker.now + 200.0))
 
 
 def test_tasks_wait_longer_than_they_used_to():

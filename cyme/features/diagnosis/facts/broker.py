@@ -173,7 +173,7 @@ class BrokerFactFinder(UseCases):
             awaiting=frozenset(uuid for uuid in stacks if seen.awaits_result(stacks[uuid])),
             receiving=frozenset(uuid for uuid in stacks if seen.awaits_network(stacks[uuid])),
             names=tuple(
-                self._outcome_facts.names(asked, ledger.outcomes, asked.apps, ledger.recents)
+                self._outcome_facts.names(asked, ledger.outcomes, asked.apps, list(ledger.recents))
             ),
             not_run=self._outcome_facts.not_run(asked, ledger.outcomes),
             limits=tuple(

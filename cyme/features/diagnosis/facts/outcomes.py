@@ -14,7 +14,7 @@ from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.doubled_runs import beats_behind
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, NameFacts, RunsOnWorker, UnrunTask
-from cyme.features.diagnosis.rules.seen import unrun
+from cyme.features.diagnosis.rules.seen import self_sent, unrun
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import recurrence
@@ -46,7 +46,7 @@ class OutcomeFactFinder(UseCases):
     _telemetry: TaskMonitor
 
     def names(
-        self, asked: Asked, outcomes: Outcomes, apps: Collection[str], tasks: Iterable[SeenTask]
+        self, asked: Asked, outcomes: Outcomes, apps: Collection[str], tasks: Collection[SeenTask]
     ) -> Iterator[NameFacts]:
         """Yield the names of the tasks that concern a question."""
         now, concerns, locate = self._clock.wall(), _filter(asked), cache(self._telemetry.locate)
@@ -54,6 +54,7 @@ class OutcomeFactFinder(UseCases):
         for task in sorted(tasks, key=lambda each: each.received_at or 0.0):
             heads[task.queue].append(task.name)
         received = Counter(chain.from_iterable(heads.values()))
+        loops = Counter(self_sent(tasks, now))
         runs: dict[str, list[RunsOnWorker]] = {}
         for (name, queue, node), each in outcomes.by_worker.items():
             if now - each.at < RUNS_S:
@@ -79,6 +80,8 @@ class OutcomeFactFinder(UseCases):
                     app=app,
                     queue=latest.queue,
                     received=received[name],
+                    self_sent=loops[name, False] + loops[name, True],
+                    repeated=loops[name, True],
                     failed_on=failed_on,
                     exception=stats.exception and self._masked(stats.exception, failed_on),
                     runs=tuple(runs.get(name, ())),

@@ -15,13 +15,13 @@ from dataclasses import replace
 from statistics import median
 from typing import Any, Final
 
-from cyme.features.diagnosis.rules.case import Case
+from cyme.features.diagnosis.rules.case import BUSY_S, Case
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, RunsOnWorker
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.monitoring.baselines import DAY_S, FACTOR, SAMPLES_MIN, Baseline, Tally
 from cyme.monitoring.outcomes import FAILED, NameOutcomes
-from cyme.text.words import counted, duration, fine_duration, listed
+from cyme.text.words import duration, fine_duration, listed
 
 #: So many failures are a finding if no task has succeeded lately, unless the usual rate gives
 #: them the probability ``CHANCE_MIN``.
@@ -44,6 +44,11 @@ SLOW_FACTOR: Final = 5.0
 FLOOD_PART: Final = 0.75
 FLOOD_MINUTES: Final = 10.0
 
+#: A task loops if it has sent itself this often within this many seconds, with the same arguments.
+#: One that works through pages has other arguments each time, and one that polls has a countdown.
+LOOPS_MIN: Final = 300
+LOOP_S: Final = 120.0
+
 #: A periodic task is missing after two periods and this many seconds.
 BEAT_MARGIN_S: Final = 30.0
 
@@ -59,7 +64,7 @@ def deviations(facts: Facts) -> Iterator[Finding]:
     cases = {each.name: Case.of(facts, each) for each in facts.queues}
     for name in facts.names:
         case = cases.get(name.queue)
-        for rule in (_failing, _worker_differs, _slower, _floods, _waits_longer, _stopped):
+        for rule in (_failing, _worker_differs, _slower, _loops, _floods, _waits_longer, _stopped):
             if found := rule(facts, name, case):
                 yield found
 
@@ -217,15 +222,40 @@ def _waits_longer(facts: Facts, name: NameFacts, case: Case | None) -> Finding |
 # --- arrivals ------------------------------------------------------------------------------------
 
 
+def _fills(facts: Facts, name: NameFacts) -> bool:
+    """Return whether most tasks that workers took last from a queue have one name."""
+    total = sum(each.received for each in facts.names if each.queue == name.queue)
+    return name.received >= max(SAMPLES_MIN, FLOOD_PART * total)
+
+
+def _loops(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+    """A task sends itself again and again, or multiplies faster than its queue drains."""
+    grows = case and case.is_overloaded and _fills(facts, name) and name.self_sent >= name.received
+    repeats = name.repeated >= LOOPS_MIN and facts.age(name.outcomes.arrived_at) < BUSY_S
+    if not (grows or repeats):
+        return None
+    how = f", and {name.queue} keeps growing" if grows else " in a loop, with the same arguments"
+    limit = Remedy(RemedyAction.LIMIT_RATE, name.app, name=name.name, size=1)
+    return _about(
+        name,
+        Cause.TASK_LOOPS,
+        f"{name.name} sends itself{how}.",
+        f"that happened {name.self_sent} times in {duration(LOOP_S)}",
+        remedy=limit if name.app and facts.kind.has_limits else None,
+        advice="A limit halts the loop. Correct the task, or the signal handler that sends it. "
+        "Then remove the waiting tasks with 'cyme cancel --name', and delete the limit.",
+        is_certain=bool(grows),
+    )
+
+
 def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     """Unusually many tasks of one name fill a queue, and those of other names wait behind them."""
     if case is None or not case.waiting or not case.consuming:
         return None
     others = [each for each in facts.names if each.queue == name.queue and each is not name]
-    total = name.received + sum(each.received for each in others)
     stats = name.outcomes
     usual = [each for each in others if each.outcomes.arrivals >= SAMPLES_MIN]
-    if not usual or name.received < max(SAMPLES_MIN, FLOOD_PART * total):
+    if not usual or not _fills(facts, name):
         return None
     is_new = facts.age(stats.first_at) <= (case.queue.oldest_s or 0.0) + LASTS_S
     is_long = case.waiting > FLOOD_MINUTES * case.per_minute and case.others_wait(name.name)
@@ -238,7 +268,7 @@ def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
         Cause.TASK_FLOODS,
         f"{name.name} floods {name.queue}, and other tasks wait behind it.",
         evidence=case.evidence(
-            f"it is {name.received} of the last {counted(total, 'task')}",
+            f"it is {name.received} of the tasks that workers took last",
             f"the queue also has {listed([each.name for each in usual])}",
         ),
         remedy=limit if name.app and facts.kind.has_limits else None,

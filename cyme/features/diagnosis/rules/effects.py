@@ -22,8 +22,8 @@ _EXPLAINS: Final = (
     ({Cause.WORKER_DIFFERS}, {Cause.TASK_SLOWER}, "name"),
     ({Cause.WORKER_DIFFERS}, {Cause.WORKER_DIFFERS}, "instances"),  # with another name of tasks
     ({Cause.TASKS_FAILING}, {Cause.SLOTS_BUSY, Cause.TASK_FLOODS, Cause.TASK_SLOWER}, "name"),
-    ({Cause.TASK_SLOWER}, {Cause.TASK_FLOODS}, "queue"),
-    (_SLOWING, {Cause.SLOTS_BUSY}, "queue"),
+    ({Cause.TASK_SLOWER, Cause.TASK_LOOPS}, {Cause.TASK_FLOODS}, "queue"),
+    ({Cause.TASK_LOOPS, *_SLOWING}, {Cause.SLOTS_BUSY}, "queue"),
     (set(filter(stops_a_queue, Cause)), {Cause.WAITS_LONGER, Cause.QUEUE_DEEP}, "queue"),
 )
 

@@ -208,6 +208,8 @@ class NameFacts:
 
     Attributes:
         received: How many of the tasks that workers took last from their queue have this name.
+        self_sent: How many of the recent tasks were sent by a task of this name, at once.
+        repeated: How many of those had the arguments of their sender.
         failed_on: The worker of the latest failure, which raised ``exception``.
         beat_period_s: The longest time between two runs, if the application's own beat sends it.
     """
@@ -217,6 +219,8 @@ class NameFacts:
     app: str = ""
     queue: str = ""
     received: int = 0
+    self_sent: int = 0
+    repeated: int = 0
     failed_on: str = ""
     exception: str = ""
     runs: tuple[RunsOnWorker, ...] = ()

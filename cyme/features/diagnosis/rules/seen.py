@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
-from cyme.features.diagnosis.rules.deviations import fails_now_and_then
+from cyme.features.diagnosis.rules.deviations import LOOP_S, fails_now_and_then
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import TroubledTask, UnrunTask
 from cyme.models.inspection import DeliveredTask
@@ -119,6 +119,19 @@ def parents(tasks: Iterable[SeenTask]) -> frozenset[str]:
     """Return the ids of the tasks that have sent a task which has not begun."""
     waiting = {TaskEventKind.SENT, TaskEventKind.RECEIVED}
     return frozenset(task.parent for task in tasks if task.parent and task.kind in waiting)
+
+
+def self_sent(tasks: Collection[SeenTask], now: float) -> Iterator[tuple[str, bool]]:
+    """Yield the names of recent tasks that a task of their own name has sent without a countdown.
+
+    Each comes with whether both had the same arguments.
+    """
+    by_id = {task.uuid: task for task in tasks}
+    for task in tasks:
+        parent = by_id.get(task.parent, task)
+        is_recent = now - (task.received_at or 0.0) < LOOP_S
+        if parent is not task and parent.name == task.name and is_recent and not task.has_eta:
+            yield task.name, task.call == parent.call != 0
 
 
 def awaits_result(threads: Iterable[Thread]) -> bool:
