@@ -141,6 +141,7 @@ class BrokerFactFinder(UseCases):
         inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX])
         searching = helpers.spawn(self._queue_facts.strays, asked, list(ledger.recents))
         checking = helpers.spawn(self._backends, running)
+        measuring = helpers.spawn(self._cluster_facts.memory_floors, running)
         helpers.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
         limiting = helpers.spawn(
             self._limit_facts.with_trends, asked.apps, ledger.recents, deadline - began
@@ -170,6 +171,7 @@ class BrokerFactFinder(UseCases):
             ),
             strays=strays,
             backends=checking.value or (),
+            memory_floors=measuring.value or {},
             awaiting=frozenset(uuid for uuid in stacks if seen.awaits_result(stacks[uuid])),
             receiving=frozenset(uuid for uuid in stacks if seen.awaits_network(stacks[uuid])),
             names=tuple(

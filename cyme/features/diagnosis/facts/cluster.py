@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -12,8 +13,11 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
+from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.memory import MINUTES
+from cyme.latest import Latest
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance
@@ -32,11 +36,30 @@ _RELEASE: Final = AlertKind.RELEASE_FAILED
 EVENTS_MAX: Final = 1_000
 EVENTS_S: Final = 0.8
 
+FLOORS_MAX: Final = 20_000
+
 
 class ClusterFactFinder(UseCases):
     _statuses: InstanceStatuses
     _vitals: Vitals
     _feed: Feed
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._floors: Latest[tuple[str, int, int], int] = Latest(FLOORS_MAX)
+
+    def memory_floors(self, instances: Collection[Instance]) -> dict[str, tuple[int, ...]]:
+        """Note the memory of some workers, and return the least of each of their last minutes."""
+        minute, floors, found = int(self._clock.monotonic() // MINUTE_S), self._floors, {}
+        with suppress(CymeError):
+            vitals = self._vitals.cluster().instances if instances else {}
+            for name in vitals.keys() & {each.name for each in instances}:
+                used, processes = vitals[name].proportional_bytes or 0, vitals[name].processes
+                # A pool that gains processes does not leak, so it begins another series.
+                keys = [(name, processes, minute - back) for back in reversed(range(MINUTES))]
+                floors[keys[-1]] = min(used, floors.get(keys[-1], used))
+                found[name] = tuple(floors[key] for key in keys if key in floors)
+        return found
 
     def gather(self) -> ClusterFacts:
         """Return the facts about the cluster, as this branch sees it."""

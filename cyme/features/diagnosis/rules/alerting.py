@@ -9,7 +9,9 @@ from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.models.alerts import AlertKey, AlertKind, Condition
 
 #: The branch that observes one of these raises its alert itself, without asking any worker.
-_OBSERVED: Final = frozenset({Cause.BROKER_AWAY, Cause.INSTANCE_NOT_RUNNING, Cause.QUEUE_PAUSED})
+_OBSERVED: Final = frozenset(
+    {Cause.BROKER_AWAY, Cause.INSTANCE_NOT_RUNNING, Cause.QUEUE_PAUSED, Cause.MEMORY_GROWING}
+)
 
 #: Every other cause raises ``queue-stuck``.
 _KINDS: Final = {

@@ -14,6 +14,7 @@ from cyme.features.diagnosis.rules.consuming import instance_down
 from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Evidence, Finding, together
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.memory import LEAK_ADVICE
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchInfo, BranchState
@@ -102,8 +103,7 @@ _MEANINGS: Final = {
     ),
     AlertKind.MEMORY_GROWING: _Meaning(
         Cause.MEMORY_GROWING, "{} may leak memory: {}.", RemedyAction.DESCRIBE_INSTANCE,
-        "Find the leak. Until then, set max_memory, so that Cyme replaces the worker before the "
-        "machine runs out of memory.",
+        LEAK_ADVICE,
     ),
     AlertKind.CLOCK_DIFFERS: _Meaning(
         Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", RemedyAction.DESCRIBE_BRANCH,
@@ -127,7 +127,8 @@ _OF_BRANCHES: Final = frozenset({AlertKind.DATABASE_LOST, AlertKind.CLOCK_DIFFER
 def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     """Return the diagnosis of the brokers with the findings of the cluster that it lacks."""
     findings = list(_of_branches(facts))
-    findings += _of_instances(facts.instances, _down(brokers.findings))
+    down = _having(Cause.INSTANCE_NOT_RUNNING, brokers.findings)
+    findings += _of_instances(facts.instances, down)
     known = [*brokers.findings, *findings]
     holding = (each for each in facts.alerts if each.holds and each.kind in _MEANINGS)
     findings += (_of_alert(each, facts.now) for each in holding if not _is_among(each, known))
@@ -138,9 +139,8 @@ def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     return without_effects(together([brokers, cluster]))
 
 
-def _down(findings: Sequence[Finding]) -> set[str]:
-    down = (each for each in findings if each.cause is Cause.INSTANCE_NOT_RUNNING)
-    return {name for each in down for name in each.instances}
+def _having(cause: Cause, findings: Sequence[Finding]) -> set[str]:
+    return {name for each in findings if each.cause is cause for name in each.instances}
 
 
 def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
@@ -190,11 +190,10 @@ def _of_instances(instances: Sequence[WorkerFacts], named: Collection[str]) -> I
 
 def _is_among(alert: Alert, findings: Sequence[Finding]) -> bool:
     """Return whether a fresh finding reports the same problem as an alert."""
-    if alert.kind is AlertKind.INSTANCE_DISABLED:
-        return alert.subject in _down(findings)
-    return alert.kind is AlertKind.BROKER_LOST and any(
-        each.broker == alert.subject for each in findings
-    )
+    if alert.kind is AlertKind.BROKER_LOST:
+        return any(each.broker == alert.subject for each in findings)
+    cause = _MEANINGS[alert.kind].cause
+    return alert.kind in _OF_INSTANCES and alert.subject in _having(cause, findings)
 
 
 def _of_alert(alert: Alert, now: float) -> Finding:

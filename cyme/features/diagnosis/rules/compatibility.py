@@ -32,6 +32,7 @@ _NEAREST: Final = {
     Cause.LIMIT_TOO_LOW: Cause.SLOTS_BUSY,
     Cause.TASKS_STOPPED: Cause.SENT_ELSEWHERE,
     Cause.WAITS_LONGER: Cause.SLOTS_BUSY,
+    Cause.MEMORY_GROWING: Cause.SLOTS_BUSY,
 }
 
 

@@ -23,6 +23,7 @@ from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.limits import limit_too_low
+from cyme.features.diagnosis.rules.memory import leaks
 from cyme.features.diagnosis.rules.not_run import not_run, why_not_sent
 from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
 from cyme.features.diagnosis.rules.watched import discarded, watched_slots_busy
@@ -94,6 +95,7 @@ def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]
         yield dropped
     yield from map(brokers.backend_down, facts.backends)
     yield from additions_missing(facts)
+    yield from filter(None, (leaks(facts, each) for each in facts.workers))
     for each in facts.unmanaged:
         if found := unmanaged_worker(facts, each):
             yield found

@@ -1,0 +1,46 @@
+"""Rule: does the memory of a worker grow so fast that it cannot wait for the alert?
+
+The supervisor needs half an hour to tell a leak from a task that gathers data. The diagnosis knows
+the running tasks, so five minutes are enough.
+"""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import MINUTE_S
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
+from cyme.features.diagnosis.rules.remedies import RemedyAction
+from cyme.text.sizes import rounded_size
+
+#: The least memory of this many minutes is compared. It must rise in each, and by this much in all.
+MINUTES: Final = 5
+STEP_BYTES_MIN: Final = 16 * 1024**2
+RISE_BYTES_MIN: Final = 400 * 1024**2
+
+LEAK_ADVICE: Final = (
+    "Find the leak. Until then, set max_memory, so that Cyme replaces the worker before the "
+    "machine runs out of memory."
+)
+
+
+def leaks(facts: Facts, worker: WorkerFacts) -> Finding | None:
+    floors = facts.memory_floors.get(worker.instance, ())
+    if len(floors) < MINUTES or floors[-1] - floors[0] < RISE_BYTES_MIN:
+        return None
+    is_steady = all(later - earlier >= STEP_BYTES_MIN for earlier, later in pairwise(floors))
+    has_long_task = any(facts.age(task.began_at) > MINUTE_S for task in worker.active)
+    if not is_steady or has_long_task or not worker.done_lately:
+        return None
+    hourly = (floors[-1] - floors[0]) * 60 / (MINUTES - 1)
+    return Finding(
+        cause=Cause.MEMORY_GROWING,
+        app=worker.app,
+        reason=f"{worker.instance} may leak memory: it grows by {rounded_size(hourly)} an hour.",
+        evidence=(Evidence(f"minute by minute: {', '.join(map(rounded_size, floors))}"),),
+        remedy=worker.remedy(RemedyAction.RESTART),
+        advice=LEAK_ADVICE,
+        instances=(worker.instance,),
+    )

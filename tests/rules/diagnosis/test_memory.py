@@ -1,0 +1,39 @@
+"""A fast leak is a finding long before its alert."""
+
+import pytest
+
+from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.findings import Cause
+from cyme.models.alerts import AlertKind
+from tests.rules.diagnosis.test_diagnosis import active, facts, worker
+from tests.rules.diagnosis.test_verdict import alert, causes, verdict
+
+LEAK = (100, 250, 400, 550, 700)
+
+
+def findings(megabytes, *tasks, done_lately=60):
+    floors = {"w1": tuple(each * 1024**2 for each in megabytes)}
+    busy = worker("w1", *tasks, done_lately=done_lately)
+    return diagnose(facts(busy, depth=0, memory_floors=floors)).findings
+
+
+def test_a_fast_leak_is_one_finding_with_its_alert():
+    [found] = findings(LEAK, active(1.0))
+    assert found.reason == "w1 may leak memory: it grows by 8.79G an hour."
+    assert found.command == "cyme restart w1"
+    assert conditions_of([found]) == []
+    both = verdict(found, alerts=(alert(AlertKind.MEMORY_GROWING),))
+    assert causes(both) == [Cause.MEMORY_GROWING]
+
+
+@pytest.mark.parametrize(
+    "megabytes", [LEAK[1:], (100, 140, 180, 220, 260), (100, 101, 900, 901, 902)]
+)
+def test_a_short_rise_a_slow_one_and_a_step_are_no_finding(megabytes):
+    assert not findings(megabytes)
+
+
+def test_a_long_task_may_gather_data():
+    assert not findings(LEAK, active(250.0))
+    assert not findings(LEAK, done_lately=0)
