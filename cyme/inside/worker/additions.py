@@ -78,6 +78,7 @@ ALL = (
             _ON_MESSAGE,
             _QUEUE_OF_MESSAGE,
             {_CONSUMER: "on_unknown_task on_invalid_task on_decode_error on_unknown_message"},
+            {"kombu.transport.virtual.base": "_deliver"},
         ),
     ),
     Addition(

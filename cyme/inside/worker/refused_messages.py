@@ -3,17 +3,23 @@
 Celery discards a message when its task is not registered, its serializer is not accepted, or its
 body or headers are invalid. Here the worker first keeps the message like that of a failed task, and
 sends the events of a task that was received and failed. Celery then proceeds as usual.
+
+On Redis, Kombu ends the worker if an item of a queue is not a message at all. Such an item gets an
+envelope here, so that it is refused in the same way.
 """
 
 from __future__ import annotations
 
+import json
 import logging
+import sys
 from collections.abc import Mapping
 from typing import Any
 from uuid import uuid4
 
 from celery.exceptions import InvalidTaskError
 from kombu.exceptions import ContentDisallowed, DecodeError
+from kombu.transport.virtual import Transport
 
 from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker.deliveries import fields_of, queue_of
@@ -25,10 +31,44 @@ logger = logging.getLogger(__name__)
 #: The body of a task has its args, its kwargs, and the options of its workflow.
 _BODY_PARTS = 3
 
+#: The header of a message whose body is an item that had no envelope.
+_BARE = "cyme_bare"
+_NO_ENVELOPE = "the message is not JSON with the properties that Kombu adds"
+
 
 def install(hooks: Hooks) -> None:
     hooks.extend_consumer(ReportedRefusals)
     hooks.on_message(_refuse_malformed)
+    if redis := sys.modules.get("kombu.transport.redis"):  # it is loaded if the worker uses it
+        hooks.wrap(redis, "loads", _json_or_text)
+        hooks.wrap(Transport, "_deliver", _deliver_in_envelope)
+
+
+def _json_or_text(loads: Any, text: Any) -> Any:
+    try:
+        return loads(text)
+    except ValueError:
+        return text
+
+
+def _deliver_in_envelope(deliver: Any, transport: Any, item: Any, queue: str) -> Any:
+    try:
+        properties = item["properties"]
+        route = properties["delivery_info"]
+        has_envelope = (
+            "delivery_tag" in properties and "exchange" in route and "routing_key" in route
+        )
+    except (KeyError, TypeError):
+        has_envelope = False
+    if not has_envelope:
+        route = {"exchange": "", "routing_key": queue}
+        item = {
+            "body": json.dumps(item, default=str),
+            "content-type": "application/json",
+            "headers": {_BARE: True},
+            "properties": {"delivery_tag": str(uuid4()), "delivery_info": route},
+        }
+    return deliver(transport, item, queue)
 
 
 class ReportedRefusals:
@@ -57,7 +97,7 @@ class ReportedRefusals:
 
 def _refuse_malformed(consumer: Any, message: Any) -> bool:
     """Refuse a message of the wrong shape, on which Celery's handler would end the worker."""
-    fault = _fault_of(consumer, message)
+    fault = _NO_ENVELOPE if _BARE in (message.headers or ()) else _fault_of(consumer, message)
     if fault:
         consumer.on_invalid_task(None, message, InvalidTaskError(fault))
     return bool(fault)

@@ -58,6 +58,20 @@ def test_refused_messages_are_listed_and_run_after_the_cause_is_fixed(post):
 
 
 @pytest.mark.rare
+@pytest.mark.redis
+def test_an_item_of_a_redis_list_that_is_no_message_is_refused_and_the_worker_goes_on(open_post):
+    post = open_post("redis")
+    items = ('{"task": "post.mail"}', "hello", "[1]", '{"body": "e30=", "properties": {}}')
+    with post.app.connection_for_write() as connection:
+        connection.default_channel.client.lpush(post.queue, *items)
+    post.send("mail", "after")
+    eventually(lambda: post.runs("mail") == ["after"], 20)
+    eventually(lambda: len(post.tasks(f"state=FAILURE&queue={post.queue}")) == len(items), 20)
+    assert "not JSON with the properties" in post.cyme("why post", code=1)
+    assert post.branch.instance("post", "w1")["restarts"] == 0
+
+
+@pytest.mark.rare
 def test_a_worker_started_by_hand_is_listed_with_the_messages_that_it_discarded(post):
     assert post.branch.get("/cluster/unmanaged-workers/") == []
     with post.worker_by_hand("-E"), post.stopped():
