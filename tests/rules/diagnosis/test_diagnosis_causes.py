@@ -221,6 +221,12 @@ WELL = {
     "a task is slow, as others of its name were": idle(
         worker("w1", active(90.0), has=FIVE), usual_s={"mail": 1.0}, longest_s={"mail": 80.0}
     ),
+    "a task of very uneven run times keeps others for half a minute": idle(
+        worker("w1", active(25.0), reserved()),
+        worker("w2"),
+        usual_s={"mail": 0.5},
+        longest_s={"mail": 5.0},
+    ),
     "a worker holds a task until an ordinary one ends": idle(
         worker("w1", active(12.0), reserved()), worker("w2"), usual_s={"mail": 15.0}
     ),

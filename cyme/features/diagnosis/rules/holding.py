@@ -77,7 +77,8 @@ def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
     """Return whether no slot of a busy worker is expected to become free soon."""
     for task in worker.active:
         runs_s, usual_s = facts.age(task.began_at), facts.usual_s.get(task.name, MINUTE_S)
-        if runs_s < BUSY_S or (usual_s < MINUTE_S and runs_s <= facts.longest(task.name)):
+        # A task that is usually short gets a minute, because run times can be very uneven.
+        if runs_s < (max(MINUTE_S, facts.longest(task.name)) if usual_s < MINUTE_S else BUSY_S):
             return False
     return True
 
