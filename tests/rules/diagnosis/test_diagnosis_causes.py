@@ -227,6 +227,12 @@ WELL = {
         usual_s={"mail": 0.5},
         longest_s={"mail": 5.0},
     ),
+    "a task of very uneven run times takes three times as long as any before": idle(
+        worker("w1", active(125.0), reserved()),
+        worker("w2"),
+        usual_s={"mail": 0.5},
+        longest_s={"mail": 41.0},
+    ),
     "a worker holds a task until an ordinary one ends": idle(
         worker("w1", active(12.0), reserved()), worker("w2"), usual_s={"mail": 15.0}
     ),

@@ -103,7 +103,7 @@ def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]
     hanging: dict[tuple[str, str], list[tuple[WorkerFacts, HeldTask]]] = {}
     for worker in facts.workers:
         if worker.instance not in named and (worker.answer is not None or worker.is_silent):
-            for task in (each for each in worker.active if slots.hangs(facts, each)):
+            for task in (each for each in worker.active if holding.hangs(facts, each)):
                 hanging.setdefault((worker.app, task.name), []).append((worker, task))
     yield from (slots.tasks_hang(facts, each) for each in hanging.values())
 
@@ -191,7 +191,9 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
         soon = duration(max(0.0, (task.eta or 0.0) - facts.now))
         state = f"{worker.instance} has reserved it, and its ETA is in {soon}."
         return replace(queues, findings=about, state=state)
-    if slots.hangs(facts, task) and not any(each.cause is Cause.SUBTASK_DEADLOCK for each in about):
+    if holding.hangs(facts, task) and not any(
+        each.cause is Cause.SUBTASK_DEADLOCK for each in about
+    ):
         about = (slots.tasks_hang(facts, [(worker, task)]),)
     own = tuple(each for each in about if each.cause not in {Cause.SLOTS_BUSY, Cause.TASKS_HELD})
     backends = tuple(map(brokers.backend_down, facts.backends))

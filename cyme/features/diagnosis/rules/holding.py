@@ -13,11 +13,27 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.text.words import counted, does, duration, listed
 
+#: A task may hang if it has run ``LONGER`` times its usual time, ``LONGER_THAN_ALL`` times the
+#: longest recent run of its name, and at least ``LONG_S`` seconds.
+LONGER: Final = 5.0
+LONGER_THAN_ALL: Final = 2.0
+LONG_S: Final = 60.0
+
 #: A rate limit is a finding if it keeps tasks at their worker for this many seconds.
 LIMITED_S: Final = 120.0
 
 _RATE: Final = re.compile(r"(?P<count>\d+(?:\.\d+)?)(?:/(?P<unit>[smh]))?")
 _UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
+
+
+def hangs(facts: Facts, task: HeldTask, *, least_s: float = LONG_S) -> bool:
+    """Return whether a task runs much longer than others of its name."""
+    usual_s, longest_s = facts.usual_s.get(task.name), facts.longest(task.name)
+    if usual_s is None:
+        return False
+    # The more the run times differ, the further the next long one may exceed the longest so far.
+    factor = LONGER if longest_s > LONGER**2 * usual_s else LONGER_THAN_ALL
+    return facts.age(task.began_at) > max(least_s, LONGER * usual_s, factor * longest_s)
 
 
 def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
@@ -75,12 +91,12 @@ def tasks_held(case: Case) -> Verdict:
 
 def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
     """Return whether no slot of a busy worker is expected to become free soon."""
-    for task in worker.active:
-        runs_s, usual_s = facts.age(task.began_at), facts.usual_s.get(task.name, MINUTE_S)
-        # A task that is usually short gets a minute, because run times can be very uneven.
-        if runs_s < (max(MINUTE_S, facts.longest(task.name)) if usual_s < MINUTE_S else BUSY_S):
-            return False
-    return True
+    return all(
+        hangs(facts, task)
+        if facts.usual_s.get(task.name, MINUTE_S) < MINUTE_S
+        else facts.age(task.began_at) >= BUSY_S
+        for task in worker.active
+    )
 
 
 def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:

@@ -11,19 +11,20 @@ from typing import Final
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.holding import limited, runs_text
+from cyme.features.diagnosis.rules.holding import (
+    LONG_S,
+    LONGER,
+    LONGER_THAN_ALL,
+    hangs,
+    limited,
+    runs_text,
+)
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
 from cyme.text.words import counted, does, duration, fine_duration, listed
-
-#: A task may hang if it has run ``LONGER`` times its usual time, ``LONGER_THAN_ALL`` times the
-#: longest recent run of its name, and at least ``LONG_S`` seconds.
-LONGER: Final = 5.0
-LONGER_THAN_ALL: Final = 2.0
-LONG_S: Final = 60.0
 
 #: A slot counts as idle if it loses this many seconds between two tasks.
 BETWEEN_S: Final = 0.5
@@ -299,14 +300,6 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
         ),
         instances=(worker.instance,),
         is_certain=False,
-    )
-
-
-def hangs(facts: Facts, task: HeldTask, *, least_s: float = LONG_S) -> bool:
-    """Return whether a task runs much longer than others of its name."""
-    usual_s = facts.usual_s.get(task.name)
-    return usual_s is not None and facts.age(task.began_at) > max(
-        least_s, LONGER * usual_s, LONGER_THAN_ALL * facts.longest(task.name)
     )
 
 
