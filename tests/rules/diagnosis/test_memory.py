@@ -5,17 +5,19 @@ import pytest
 from cyme.features.diagnosis.rules.alerting import conditions_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
+from cyme.features.diagnosis.rules.inputs import NameFacts, RunsOnWorker
 from cyme.models.alerts import AlertKind
+from cyme.monitoring.outcomes import NameOutcomes
 from tests.rules.diagnosis.test_diagnosis import active, facts, worker
 from tests.rules.diagnosis.test_verdict import alert, causes, verdict
 
 LEAK = (100, 250, 400, 550, 700)
 
 
-def findings(megabytes, *tasks, done_lately=60):
+def findings(megabytes, *tasks, done_lately=60, **more):
     floors = {"w1": tuple(each * 1024**2 for each in megabytes)}
     busy = worker("w1", *tasks, done_lately=done_lately)
-    return diagnose(facts(busy, depth=0, memory_floors=floors)).findings
+    return diagnose(facts(busy, depth=0, memory_floors=floors, **more)).findings
 
 
 def test_a_fast_leak_is_one_finding_with_its_alert():
@@ -37,3 +39,8 @@ def test_a_short_rise_a_slow_one_and_a_step_are_no_finding(megabytes):
 def test_a_long_task_may_gather_data():
     assert not findings(LEAK, active(250.0))
     assert not findings(LEAK, done_lately=0)
+
+
+def test_the_memory_of_a_long_task_that_has_just_ended_is_no_leak():
+    runs = (RunsOnWorker(worker="w1", runs_s=(420.0,)),)
+    assert not findings(LEAK, names=(NameFacts(name="report", outcomes=NameOutcomes(), runs=runs),))

@@ -319,6 +319,10 @@ class Facts:
         """Return the longest run of a name that is known, in seconds."""
         return max(self.longest_s.get(name, 0.0), self.usual_s.get(name, 0.0))
 
+    def runs_on(self, instance: str) -> list[tuple[float, ...]]:
+        """Return the run times of each name that has ended on an instance lately."""
+        return [each.runs_s for name in self.names for each in name.runs if each.worker == instance]
+
     def age(self, moment: float | None) -> float:
         """Return the seconds since a moment. Never negative, although clocks differ a little."""
         return 0.0 if moment is None else max(0.0, self.now - moment)

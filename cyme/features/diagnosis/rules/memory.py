@@ -6,7 +6,7 @@ the running tasks, so five minutes are enough.
 
 from __future__ import annotations
 
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import MINUTE_S
@@ -31,8 +31,10 @@ def leaks(facts: Facts, worker: WorkerFacts) -> Finding | None:
     if len(floors) < MINUTES or floors[-1] - floors[0] < RISE_BYTES_MIN:
         return None
     is_steady = all(later - earlier >= STEP_BYTES_MIN for earlier, later in pairwise(floors))
-    has_long_task = any(facts.age(task.began_at) > MINUTE_S for task in worker.active)
-    if not is_steady or has_long_task or not worker.done_lately:
+    running_s = (facts.age(task.began_at) for task in worker.active)
+    # Memory is measured seldom, so it may still be that of a task that has ended.
+    longest_s = max(chain(running_s, *facts.runs_on(worker.instance)), default=0.0)
+    if not is_steady or longest_s > MINUTE_S or not worker.done_lately:
         return None
     hourly = (floors[-1] - floors[0]) * 60 / (MINUTES - 1)
     return Finding(
