@@ -29,7 +29,7 @@ from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_charts import NameFigures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
-from tests.rules.diagnosis.test_diagnosis import NOW, active, facts, worker
+from tests.rules.diagnosis.test_diagnosis import NOW, active, facts, reserved, worker
 
 GROWS = {"depth": 500, "queue": {"is_growing": True, "per_minute": 20.0, "oldest_s": 50.0}}
 DRAINS = {"depth": 500, "queue": {"in_rate": 0.0, "out_rate": 1.0, "per_minute": 60.0}}
@@ -281,6 +281,18 @@ def test_events_show_the_tasks_that_send_themselves(child, found):
     tasks = list(broker.ledger.recents)
     assert list(self_sent(tasks, broker.now)) == found
     assert not list(self_sent(tasks, broker.now + 200.0))
+
+
+def test_a_pool_that_idles_between_tasks_is_found_before_its_queue_is_overloaded():
+    broker, waiting = Broker().run("." * 50, run_s=0.05), worker("w1", reserved())
+    rates = {"in_rate": 1.0, "out_rate": 0.8, "per_minute": 50.0, "done_lately": 50}
+    known = {"depth": 30, "workers": [waiting], "usual_s": {"mail": 0.05}}
+    [found] = broker.findings(queue=rates | {"oldest_s": 25.0}, **known)
+    assert "because new processes start slowly" in found.reason
+    assert broker.reason(queue=rates | {"oldest_s": 5.0}, **known) == ""
+    assert broker.reason(queue=rates | {"oldest_s": 25.0, "in_rate": 0.1}, **known) == ""
+    broker.run(".", name="report", run_s=40.0)  # it had the slot until now
+    assert broker.reason(queue=rates | {"oldest_s": 25.0}, **known) == ""
 
 
 def test_tasks_wait_longer_than_they_used_to():

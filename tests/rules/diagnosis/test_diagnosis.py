@@ -224,7 +224,7 @@ STUCK = {
             worker("w1", active(0.01), reserved()), depth=400, usual_s={"mail": 0.02},
             queue={"is_growing": True, "per_minute": 40.0},
         ),
-        Cause.SLOTS_UNUSED, "its pool is idle between them", "cyme restart w1",
+        Cause.SLOTS_UNUSED, "its pool is idle between them", "cyme logs w1",
     ),
     "quick tasks come faster than a worker takes them": (
         facts(

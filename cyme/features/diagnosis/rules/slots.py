@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from math import ceil, inf
 from shlex import quote
-from statistics import mode
+from statistics import mean, mode
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
@@ -92,10 +92,10 @@ def _all_busy(case: Case) -> Verdict:
     task_names = list(dict.fromkeys(task.name for _, task in running))
     slots = _which(case.slots)
     reason = f"{slots} busy with {listed(task_names) or 'short tasks'}"
-    if not (is_held_up or case.is_overloaded):
-        return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
     if not is_long and (idle := _idle_between_tasks(case)):
         return idle
+    if not (is_held_up or case.is_overloaded):
+        return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
     odd = next((task for _, task in running if is_held_up and _is_odd(facts, task)), None)
     if odd is None and case.may_grow:
         return f"the scaler adds workers for {case.queue.name}"
@@ -125,13 +125,21 @@ def _all_busy(case: Case) -> Verdict:
 
 def _idle_between_tasks(case: Case) -> Finding | None:
     """Return the finding that a pool spends most of its time between tasks."""
-    worker, usual_s = case.consuming[0], case.facts.usual_s
-    run_s = max((usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
-    of_queue = (each for each in case.facts.names if each.queue == case.queue.name)
+    worker, facts, queue = case.consuming[0], case.facts, case.queue
+    # Tasks that have waited for a while show it earlier, unless they are a batch that drains.
+    keeps_coming = 2 * (queue.in_rate or 0.0) > (queue.out_rate or inf)
+    has_backlog = keeps_coming and min(queue.oldest_s or 0.0, worker.state_s) >= SETTLED_S
+    if not (case.is_overloaded or (has_backlog and queue.done_lately)):
+        return None
+    ended_s = (mean(runs_s) for each in case.consuming for runs_s in facts.runs_on(each.instance))
+    usual_s = max((facts.usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
+    run_s = max([usual_s, *ended_s])
+    of_queue = (each for each in facts.names if each.queue == queue.name)
     is_slower = any(each.outcomes.run_s.recent.outliers for each in of_queue)
     if not is_slower and case.per_minute * (LONGER * run_s + BETWEEN_S) < case.slots * MINUTE_S:
-        seen = f"its tasks take {fine_duration(run_s)}, and {case.queue.done_lately} ended lately"
-        return _pool_stalled(case, worker, seen, "its pool is idle between them")
+        seen = f"its tasks take {fine_duration(run_s)}, and {queue.done_lately} ended lately"
+        why = "its pool is idle between them, probably because new processes start slowly"
+        return _pool_stalled(case, worker, seen, why, RemedyAction.LOGS)
     return None
 
 
@@ -196,13 +204,16 @@ def pool_stalled(case: Case) -> Verdict:
         has_waited = min(worker.took_s or 0.0, worker.state_s) >= SETTLED_S
         if worker.answer and worker.reserved and is_idle and has_waited and not worker.done_lately:
             seen = f"it runs no task, and received its last one {duration(worker.took_s or 0)} ago"
-            return _pool_stalled(case, worker, seen, "its pool does not accept them")
+            why = "its pool does not accept them"
+            return _pool_stalled(case, worker, seen, why, RemedyAction.RESTART)
     return None
 
 
-def _pool_stalled(case: Case, worker: WorkerFacts, evidence: str, why: str) -> Finding:
-    seen, action = [evidence], RemedyAction.RESTART
-    advice = "If its processes start slowly, raise worker_max_tasks_per_child or remove it."
+def _pool_stalled(
+    case: Case, worker: WorkerFacts, evidence: str, why: str, action: RemedyAction
+) -> Finding:
+    seen = [evidence]
+    advice = "Do less in worker_process_init, or raise worker_max_tasks_per_child."
     if worker.late_starts:
         seen.append(f"it logged 'Timed out waiting for UP message' {worker.late_starts} times")
         why, action = "its pool processes are killed before they have started", RemedyAction.LOGS
