@@ -4,8 +4,8 @@ Celery discards a message when its task is not registered, its serializer is not
 body or headers are invalid. Here the worker first keeps the message like that of a failed task, and
 sends the events of a task that was received and failed. Celery then proceeds as usual.
 
-On Redis, Kombu ends the worker if an item of a queue is not a message at all. Such an item gets an
-envelope here, so that it is refused in the same way.
+On Redis, Kombu drops an item of a queue that is not a message at all, and the worker reconnects or
+ends. Such an item gets an envelope here, so that it is refused in the same way.
 """
 
 from __future__ import annotations
