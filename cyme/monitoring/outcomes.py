@@ -35,7 +35,8 @@ WAIT_MARGIN_S: Final = 30.0
 #: Stands for a failure among run times.
 FAILED: Final = -1.0
 
-_GAP_MIN_S: Final = 0.001
+#: Arrivals within this many seconds are one sample of the pace, so that a flood costs little.
+PACE_S: Final = 0.1
 
 
 @dataclass(slots=True)
@@ -43,7 +44,7 @@ class NameOutcomes:
     """The tasks of one name; moments are seconds since 1970 UTC.
 
     Attributes:
-        pace: Of the arrivals, as one over the seconds since the previous one.
+        pace: Of the arrivals, in tasks per second.
         arrivals: How many tasks workers have received from ``first_at`` to ``arrived_at``.
         longest_gap_s: The longest time between two of those.
         failures: The failures since the last success; ``retries`` counts late retries likewise.
@@ -67,15 +68,17 @@ class NameOutcomes:
     latest: SeenTask | None = None
     last: SeenTask | None = None
     exception: str = ""
+    _paced: int = 0  # the arrivals until the latest sample of the pace
+    _paced_at: float = 0.0
 
     def arrive(self, task: SeenTask, now: float) -> None:
-        if self.arrivals:
-            gap_s = max(_GAP_MIN_S, now - self.arrived_at)
-            self.pace.measure(1 / gap_s, now)
-            self.longest_gap_s = max(self.longest_gap_s, gap_s)
-        else:
-            self.first_at = now
         self.arrivals += 1
+        if self.arrivals == 1:
+            self.first_at, self._paced, self._paced_at = now, 1, now
+        elif abs(now - self._paced_at) >= PACE_S:  # the clock may have been set back
+            self.pace.measure((self.arrivals - self._paced) / abs(now - self._paced_at), now)
+            self._paced, self._paced_at = self.arrivals, now
+            self.longest_gap_s = max(self.longest_gap_s, now - self.arrived_at)
         self.arrived_at, self.latest = now, task
 
 
@@ -105,17 +108,28 @@ class Outcomes:
         self.not_run: Latest[str, tuple[SeenTask, int]] = Latest(NOT_RUN_MAX)
         self.began_at: float | None = None
         self.is_extended = False
+        self._counters = {
+            TaskEventKind.RECEIVED: self._received,
+            TaskEventKind.STARTED: self._started,
+            TaskEventKind.SUCCEEDED: self._succeeded,
+            TaskEventKind.FAILED: self._failed,
+            TaskEventKind.RETRIED: self._retried,
+        }
 
     def take(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
         """Record an event of a task."""
-        is_refused = bool(task.exception) and exception_class(task.exception) in REFUSALS
-        is_broken = bool(task.followers) and task.kind is not TaskEventKind.SUCCEEDED
-        self.not_run.pop(task.uuid, None)
-        if (is_refused or is_broken or task.exception == EXPIRED) and task.is_over:
-            stats = self.by_name.get(task.name)
-            self.not_run[task.uuid] = task, stats.succeeded if stats else 0
-        if task.name and not is_refused:
-            self._count(task, kind, now)
+        if self.not_run:
+            self.not_run.pop(task.uuid, None)
+        if task.exception or task.followers:
+            is_refused = exception_class(task.exception) in REFUSALS
+            is_broken = bool(task.followers) and task.kind is not TaskEventKind.SUCCEEDED
+            if (is_refused or is_broken or task.exception == EXPIRED) and task.is_over:
+                stats = self.by_name.get(task.name)
+                self.not_run[task.uuid] = task, stats.succeeded if stats else 0
+            if is_refused:
+                return
+        if task.name and (count := self._counters.get(kind)):
+            count(self.by_name.get(task.name) or self._of(task.name), task, now)
 
     def extend(self, earlier: Iterable[NameFigures]) -> None:
         """Add the tasks from before ``began_at`` to the references."""
@@ -128,36 +142,33 @@ class Outcomes:
                 count = min(each.runs, UNDECIDED_MAX)
                 stats.run_s.extend(Tally(count, 0, count * log(each.run_s / each.runs)))
 
-    def _count(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
-        if kind is TaskEventKind.RECEIVED:
-            self.began_at = self.began_at or now
-            self._of(task.name).arrive(task, now)
-        elif kind is TaskEventKind.STARTED:
-            since = task.sent_at or task.received_at
-            if since and task.started_at and not (task.has_eta or task.retries or task.parked_at):
-                wait_s = task.started_at - since
-                self._of(task.name).wait_s.measure(wait_s, now, margin=WAIT_MARGIN_S)
-        elif kind is TaskEventKind.SUCCEEDED:
-            stats = self._of(task.name)
-            stats.failing.add(now, is_outlier=False)
-            stats.succeeded += 1
-            stats.failures, stats.retries, stats.succeeded_at = 0, 0, now
-            if task.runtime_s is not None:
-                stats.run_s.measure(task.runtime_s, now, margin=RUN_MARGIN_S)
-                self._add_run(task, task.runtime_s, now)
-        elif kind is TaskEventKind.FAILED:
-            stats = self._of(task.name)
-            stats.failing.add(now, is_outlier=True)
-            stats.failures += 1
-            stats.last, stats.exception, stats.failed_at = task, task.exception, now
-            self._add_run(task, FAILED, now)
+    def _received(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
+        self.began_at = self.began_at or now
+        self.by_name.move_to_end(task.name)
+        stats.arrive(task, now)
+
+    def _started(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
+        since = task.sent_at or task.received_at
+        if since and task.started_at and not (task.has_eta or task.retries or task.parked_at):
+            stats.wait_s.measure(task.started_at - since, now, margin=WAIT_MARGIN_S)
+
+    def _succeeded(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
+        stats.failing.add(now, is_outlier=False)
+        stats.succeeded += 1
+        stats.failures, stats.retries, stats.succeeded_at = 0, 0, now
+        if task.runtime_s is not None:
+            stats.run_s.measure(task.runtime_s, now, margin=RUN_MARGIN_S)
+            self._add_run(task, task.runtime_s, now)
+
+    def _failed(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
+        stats.failing.add(now, is_outlier=True)
+        stats.failures += 1
+        stats.last, stats.exception, stats.failed_at = task, task.exception, now
+        self._add_run(task, FAILED, now)
+
+    def _retried(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         # A retry without an exception is how a task waits for something.
-        elif (
-            kind is TaskEventKind.RETRIED
-            and task.retries >= RETRIES_MIN
-            and task.exception not in {"", "None"}
-        ):
-            stats = self._of(task.name)
+        if task.retries >= RETRIES_MIN and task.exception not in {"", "None"}:
             stats.retries += 1
             stats.last, stats.exception, stats.failed_at = task, task.exception, now
 
@@ -172,8 +183,6 @@ class Outcomes:
         del runs.runs_s[:-RUNS_MAX]
 
     def _of(self, name: str) -> NameOutcomes:
-        if name in self.by_name:
-            self.by_name.move_to_end(name)
-        else:
+        if name not in self.by_name:
             self.by_name[name] = NameOutcomes()
         return self.by_name[name]
