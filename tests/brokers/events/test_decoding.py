@@ -99,6 +99,12 @@ def test_a_task_reports_what_it_belongs_to():
     assert (alone.root, alone.parent) == ("", "")
 
 
+def test_tasks_with_a_parent_show_whether_they_have_the_same_arguments():
+    child = {**RECEIVED, "parent_id": "p"}
+    first, same, other = events_of(child, {**child, "uuid": "u2"}, {**child, "args": "(2,)"})
+    assert first.call == same.call != other.call
+
+
 def test_of_a_failure_the_frames_are_kept():
     frames = 'Traceback (most recent call last):\n  File "a.py", line 1, in f\n    g()'
     failed = {"type": "task-failed", "uuid": "u1", "hostname": "w1@b1", "exception": "E('x')"}
