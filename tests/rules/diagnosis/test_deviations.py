@@ -16,6 +16,7 @@ from cyme.features.diagnosis.rules.seen import (
     awaits_result,
     longest_runtimes,
     parents,
+    self_sent,
     troubled,
     unrun,
 )
@@ -28,7 +29,7 @@ from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_charts import NameFigures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
-from tests.rules.diagnosis.test_diagnosis import NOW, active, facts, worker
+from tests.rules.diagnosis.test_diagnosis import NOW, active, facts, reserved, worker
 
 GROWS = {"depth": 500, "queue": {"is_growing": True, "per_minute": 20.0, "oldest_s": 50.0}}
 DRAINS = {"depth": 500, "queue": {"in_rate": 0.0, "out_rate": 1.0, "per_minute": 60.0}}
@@ -244,6 +245,54 @@ def test_a_flood_is_limited_so_that_other_tasks_pass(is_new):
 def test_the_usual_task_of_a_queue_does_not_flood_it():
     broker = Broker().run("." * 5, name="export").run("." * 900, after_s=0.3)
     assert [each.cause for each in broker.findings(**GROWS)] == [Cause.SLOTS_BUSY]
+
+
+def test_a_task_that_multiplies_is_the_cause_of_its_backlog():
+    broker, multiplies = Broker().run("." * 50), {"self_sent": 50}
+    [found] = broker.findings(of_names=multiplies, **GROWS)
+    assert found.reason == "mail sends itself, and orders keeps growing."
+    assert found.command == "cyme limit mail -a shop --rate 1/m"
+    assert broker.reason(of_names=multiplies, **DRAINS) == ""
+
+
+def test_a_task_that_repeats_its_own_call_probably_loops_until_it_stops():
+    broker, repeats = Broker().run("." * 50), {"self_sent": 400, "repeated": 400}
+    [found] = broker.findings(of_names=repeats)
+    assert (found.cause, found.is_certain) == (Cause.TASK_LOOPS, False)
+    assert broker.reason(of_names={"self_sent": 400}) == ""  # it works through pages
+    broker.now += 15.0
+    assert broker.reason(of_names=repeats, workers=[worker()]) == ""
+
+
+@pytest.mark.parametrize(
+    ("child", "found"),
+    [
+        ({}, [("mail", True)]),
+        ({"call": 8}, [("mail", False)]),
+        ({"has_eta": True}, []),
+        ({"name": "bill"}, []),
+        ({"parent": "b"}, []),  # Celery names a task as the parent of its own retry
+    ],
+)
+def test_events_show_the_tasks_that_send_themselves(child, found):
+    broker = Broker()
+    broker.add_event("received", "a", call=7)
+    broker.add_event("received", "b", **{"parent": "a", "call": 7} | child)
+    tasks = list(broker.ledger.recents)
+    assert list(self_sent(tasks, broker.now)) == found
+    assert not list(self_sent(tasks, broker.now + 200.0))
+
+
+def test_a_pool_that_idles_between_tasks_is_found_before_its_queue_is_overloaded():
+    broker, waiting = Broker().run("." * 50, run_s=0.05), worker("w1", reserved())
+    rates = {"in_rate": 1.0, "out_rate": 0.8, "per_minute": 50.0, "done_lately": 50}
+    known = {"depth": 30, "workers": [waiting], "usual_s": {"mail": 0.05}}
+    [found] = broker.findings(queue=rates | {"oldest_s": 25.0}, **known)
+    assert "because new processes start slowly" in found.reason
+    assert broker.reason(queue=rates | {"oldest_s": 5.0}, **known) == ""
+    assert broker.reason(queue=rates | {"oldest_s": 25.0, "in_rate": 0.1}, **known) == ""
+    broker.run(".", name="report", run_s=40.0)  # it had the slot until now
+    assert broker.reason(queue=rates | {"oldest_s": 25.0}, **known) == ""
 
 
 def test_tasks_wait_longer_than_they_used_to():

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from cyme.controller.results import FreshStatus
@@ -11,8 +13,11 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
-from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, InstanceFacts
+from cyme.features.diagnosis.rules.case import MINUTE_S
+from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.memory import MINUTES
+from cyme.latest import Latest
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance
@@ -21,7 +26,7 @@ from cyme.models.status import InstanceState
 from cyme.reports.vitals import Vitals
 
 #: The events that show why an instance is being started again.
-_FAILED: Final = ("instance.failed", "instance.disabled")
+FAILED: Final = ("instance.failed", "instance.disabled")
 _ANSWERED: Final = ("instance.started", "instance.adopted", "instance.answers")
 _STOPPED: Final = "instance.stopped"
 
@@ -31,11 +36,30 @@ _RELEASE: Final = AlertKind.RELEASE_FAILED
 EVENTS_MAX: Final = 1_000
 EVENTS_S: Final = 0.8
 
+FLOORS_MAX: Final = 20_000
+
 
 class ClusterFactFinder(UseCases):
     _statuses: InstanceStatuses
     _vitals: Vitals
     _feed: Feed
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._floors: Latest[tuple[str, int, int], int] = Latest(FLOORS_MAX)
+
+    def memory_floors(self, instances: Collection[Instance]) -> dict[str, tuple[int, ...]]:
+        """Note the memory of some workers, and return the least of each of their last minutes."""
+        minute, floors, found = int(self._clock.monotonic() // MINUTE_S), self._floors, {}
+        with suppress(CymeError):
+            vitals = self._vitals.cluster().instances if instances else {}
+            for name in vitals.keys() & {each.name for each in instances}:
+                used, processes = vitals[name].proportional_bytes or 0, vitals[name].processes
+                # A pool that gains processes does not leak, so it begins another series.
+                keys = [(name, processes, minute - back) for back in reversed(range(MINUTES))]
+                floors[keys[-1]] = min(used, floors.get(keys[-1], used))
+                found[name] = tuple(floors[key] for key in keys if key in floors)
+        return found
 
     def gather(self) -> ClusterFacts:
         """Return the facts about the cluster, as this branch sees it."""
@@ -91,7 +115,7 @@ class ClusterFactFinder(UseCases):
             changed_s=max(0.0, now - instance.updated_at),
         )
 
-    def _not_running(self) -> tuple[InstanceFacts, ...]:
+    def _not_running(self) -> tuple[WorkerFacts, ...]:
         down = [
             (each, fresh)
             for each in self._records.instances()
@@ -104,10 +128,7 @@ class ClusterFactFinder(UseCases):
         }
         failed = again - self._restarted_on_request(again)
         return tuple(
-            InstanceFacts(
-                worker=self.worker(each, fresh),
-                has_failed=each.name in failed,
-            )
+            replace(self.worker(each, fresh), failures=int(each.name in failed))
             for each, fresh in down
         )
 
@@ -115,9 +136,9 @@ class ClusterFactFinder(UseCases):
         """Return the instances that were stopped, and have not failed since they last answered."""
         if not names:
             return set()
-        wanted = EventFilter(kinds=(_STOPPED, *_FAILED, *_ANSWERED))
+        wanted = EventFilter(kinds=(_STOPPED, *FAILED, *_ANSWERED))
         is_calm: dict[str | None, bool] = {}
         for event in self._feed.history(wanted, EVENTS_MAX, timeout_s=EVENTS_S).events:
             if event.kind != _STOPPED or event.instance not in is_calm:
-                is_calm[event.instance] = event.kind not in _FAILED
+                is_calm[event.instance] = event.kind not in FAILED
         return {name for name in names if is_calm.get(name)}

@@ -14,6 +14,7 @@ from cyme.features.diagnosis.rules.consuming import instance_down
 from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Evidence, Finding, together
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.memory import LEAK_ADVICE
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchInfo, BranchState
@@ -28,38 +29,18 @@ STARTING: Final = frozenset({InstanceState.STARTING, InstanceState.PENDING})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class InstanceFacts:
-    """An instance whose worker does not run.
-
-    Attributes:
-        has_failed: Whether it is being started after a failure, and not on request.
-    """
-
-    worker: WorkerFacts
-    has_failed: bool = False
-
-    @property
-    def is_well(self) -> bool:
-        state = self.worker.state
-        if state in STARTING:
-            return not self.has_failed and self.worker.state_s <= START_S
-        if state is InstanceState.STOPPED:
-            return not self.worker.is_enabled
-        return state is InstanceState.STOPPING
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterFacts:
     """The cluster as the branch that is asked sees it.
 
     Attributes:
+        instances: Those whose workers do not run.
         fenced: The id of that branch if it is fenced; else empty.
         silent: The branches that did not report their alerts in time.
     """
 
     now: float
     branches: tuple[BranchInfo, ...] = ()
-    instances: tuple[InstanceFacts, ...] = ()
+    instances: tuple[WorkerFacts, ...] = ()
     alerts: tuple[Alert, ...] = ()
     fenced: str = ""
     silent: tuple[str, ...] = ()
@@ -122,8 +103,7 @@ _MEANINGS: Final = {
     ),
     AlertKind.MEMORY_GROWING: _Meaning(
         Cause.MEMORY_GROWING, "{} may leak memory: {}.", RemedyAction.DESCRIBE_INSTANCE,
-        "Find the leak. Until then, set max_memory, so that Cyme replaces the worker before the "
-        "machine runs out of memory.",
+        LEAK_ADVICE,
     ),
     AlertKind.CLOCK_DIFFERS: _Meaning(
         Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", RemedyAction.DESCRIBE_BRANCH,
@@ -147,7 +127,8 @@ _OF_BRANCHES: Final = frozenset({AlertKind.DATABASE_LOST, AlertKind.CLOCK_DIFFER
 def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     """Return the diagnosis of the brokers with the findings of the cluster that it lacks."""
     findings = list(_of_branches(facts))
-    findings += _of_instances(facts.instances, _down(brokers.findings))
+    down = _having(Cause.INSTANCE_NOT_RUNNING, brokers.findings)
+    findings += _of_instances(facts.instances, down)
     known = [*brokers.findings, *findings]
     holding = (each for each in facts.alerts if each.holds and each.kind in _MEANINGS)
     findings += (_of_alert(each, facts.now) for each in holding if not _is_among(each, known))
@@ -158,9 +139,8 @@ def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     return without_effects(together([brokers, cluster]))
 
 
-def _down(findings: Sequence[Finding]) -> set[str]:
-    down = (each for each in findings if each.cause is Cause.INSTANCE_NOT_RUNNING)
-    return {name for each in down for name in each.instances}
+def _having(cause: Cause, findings: Sequence[Finding]) -> set[str]:
+    return {name for each in findings if each.cause is cause for name in each.instances}
 
 
 def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
@@ -187,12 +167,19 @@ def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _of_instances(instances: Sequence[InstanceFacts], named: Collection[str]) -> Iterator[Finding]:
+def _is_well(worker: WorkerFacts) -> bool:
+    if worker.state in STARTING:
+        return not worker.failures and worker.state_s <= START_S
+    if worker.state is InstanceState.STOPPED:
+        return not worker.is_enabled
+    return worker.state is InstanceState.STOPPING
+
+
+def _of_instances(instances: Sequence[WorkerFacts], named: Collection[str]) -> Iterator[Finding]:
     """Yield one finding for all instances of an app that are down in the same way."""
     alike: dict[object, list[WorkerFacts]] = {}
-    for each in instances:
-        worker = each.worker
-        if not each.is_well and worker.instance not in named:
+    for worker in instances:
+        if not _is_well(worker) and worker.instance not in named:
             key = worker.app, worker.state, worker.reason, worker.lost_branch
             alike.setdefault(key, []).append(worker)
     for first, *others in alike.values():
@@ -203,11 +190,10 @@ def _of_instances(instances: Sequence[InstanceFacts], named: Collection[str]) ->
 
 def _is_among(alert: Alert, findings: Sequence[Finding]) -> bool:
     """Return whether a fresh finding reports the same problem as an alert."""
-    if alert.kind is AlertKind.INSTANCE_DISABLED:
-        return alert.subject in _down(findings)
-    return alert.kind is AlertKind.BROKER_LOST and any(
-        each.broker == alert.subject for each in findings
-    )
+    if alert.kind is AlertKind.BROKER_LOST:
+        return any(each.broker == alert.subject for each in findings)
+    cause = _MEANINGS[alert.kind].cause
+    return alert.kind in _OF_INSTANCES and alert.subject in _having(cause, findings)
 
 
 def _of_alert(alert: Alert, now: float) -> Finding:

@@ -7,11 +7,17 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.text.words import counted, does, duration, listed
+
+#: A task may hang if it has run ``LONGER`` times its usual time, ``LONGER_THAN_ALL`` times the
+#: longest recent run of its name, and at least ``LONG_S`` seconds.
+LONGER: Final = 5.0
+LONGER_THAN_ALL: Final = 2.0
+LONG_S: Final = 60.0
 
 #: A rate limit is a finding if it keeps tasks at their worker for this many seconds.
 LIMITED_S: Final = 120.0
@@ -19,8 +25,15 @@ LIMITED_S: Final = 120.0
 _RATE: Final = re.compile(r"(?P<count>\d+(?:\.\d+)?)(?:/(?P<unit>[smh]))?")
 _UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
 
-#: Maximum number of tasks that a finding lists.
-_SHOWN_MAX: Final = 5
+
+def hangs(facts: Facts, task: HeldTask, *, least_s: float = LONG_S) -> bool:
+    """Return whether a task runs much longer than others of its name."""
+    usual_s, longest_s = facts.usual_s.get(task.name), facts.longest(task.name)
+    if usual_s is None:
+        return False
+    # The more the run times differ, the further the next long one may exceed the longest so far.
+    factor = LONGER if longest_s > LONGER**2 * usual_s else LONGER_THAN_ALL
+    return facts.age(task.began_at) > max(least_s, LONGER * usual_s, factor * longest_s)
 
 
 def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
@@ -72,17 +85,18 @@ def tasks_held(case: Case) -> Verdict:
             "run twice."
         ),
         instances=(holder, *names(idle)),
-        tasks=tuple(task.uuid for task in waiting[holder][:_SHOWN_MAX]),
+        tasks=tuple(task.uuid for task in waiting[holder][:SHOWN_MAX]),
     )
 
 
 def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
     """Return whether no slot of a busy worker is expected to become free soon."""
-    for task in worker.active:
-        runs_s, usual_s = facts.age(task.began_at), facts.usual_s.get(task.name, MINUTE_S)
-        if runs_s < BUSY_S or (usual_s < MINUTE_S and runs_s <= facts.longest(task.name)):
-            return False
-    return True
+    return all(
+        hangs(facts, task)
+        if facts.usual_s.get(task.name, MINUTE_S) < MINUTE_S
+        else facts.age(task.began_at) >= BUSY_S
+        for task in worker.active
+    )
 
 
 def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
@@ -192,7 +206,7 @@ def _full_of_limited(
             "to its own queue."
         ),
         instances=(worker.instance,),
-        tasks=tuple(each.uuid for each in held[:_SHOWN_MAX]),
+        tasks=tuple(each.uuid for each in held[:SHOWN_MAX]),
         is_certain=bool(held),
     )
 

@@ -160,54 +160,36 @@ class WorkerFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TroubledTask:
-    """A task that was delivered more than once, or whose worker has ended.
+    """A task that was delivered repeatedly, ended with its worker, or has reached no worker.
 
     Attributes:
+        queue: Empty where the sender named only an exchange.
         deliveries: How often workers received it, not counting its own retries.
+        at_s: The age of its latest event, in seconds.
     """
 
     uuid: str
     name: str
-    instance: str
+    instance: str = ""
     queue: str = ""
     deliveries: int = 1
     at_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnrunTask:
+class UnrunTask(TroubledTask):
     """A task that a worker refused or found expired, or whose failure left others unsent.
 
     Attributes:
-        at_s: How long ago that was, in seconds.
         succeeded_since: How many tasks of its name have succeeded since.
         is_usual: Whether tasks of its name fail now and then anyway.
     """
 
-    uuid: str
-    name: str
-    instance: str
-    queue: str = ""
     exception: str = ""
-    at_s: float = 0.0
     followers: tuple[Follower, ...] = ()
     is_revoked: bool = False
     succeeded_since: int = 0
     is_usual: bool = False
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class UnreceivedTask:
-    """A task that was sent ``sent_s`` seconds ago, and that no worker has reported since.
-
-    Attributes:
-        queue: Empty where the sender named only an exchange.
-    """
-
-    uuid: str
-    name: str
-    queue: str = ""
-    sent_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -226,6 +208,8 @@ class NameFacts:
 
     Attributes:
         received: How many of the tasks that workers took last from their queue have this name.
+        self_sent: How many of the recent tasks were sent by a task of this name, at once.
+        repeated: How many of those had the arguments of their sender.
         failed_on: The worker of the latest failure, which raised ``exception``.
         beat_period_s: The longest time between two runs, if the application's own beat sends it.
     """
@@ -235,6 +219,8 @@ class NameFacts:
     app: str = ""
     queue: str = ""
     received: int = 0
+    self_sent: int = 0
+    repeated: int = 0
     failed_on: str = ""
     exception: str = ""
     runs: tuple[RunsOnWorker, ...] = ()
@@ -244,12 +230,13 @@ class NameFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DoubledSchedule:
-    """A schedule whose task another sender sends at the same period."""
+    """A periodic task with too many senders. ``name`` is empty unless Cyme has its schedule."""
 
     app: str
-    name: str
+    name: str = ""
     task: str
     period_s: float
+    beats: int = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -278,6 +265,7 @@ class Facts:
         sizes: How many instances apps have.
         usual_s: How long tasks usually run, in seconds, by name.
         longest_s: How long the longest of them ran lately, in seconds, by name.
+        memory_floors: The least memory of each instance in each of the last minutes, in bytes.
         parents: The ids of tasks that have sent a task which has not begun.
         awaiting: The ids of running tasks whose stacks show that they wait for a result.
         receiving: The same for those that wait for the network.
@@ -308,11 +296,12 @@ class Facts:
     sizes: Mapping[str, int] = field(default_factory=dict)
     usual_s: Mapping[str, float] = field(default_factory=dict)
     longest_s: Mapping[str, float] = field(default_factory=dict)
+    memory_floors: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
     parents: frozenset[str] = frozenset()
     awaiting: frozenset[str] = frozenset()
     receiving: frozenset[str] = frozenset()
     not_run: tuple[UnrunTask, ...] = ()
-    unreceived: tuple[UnreceivedTask, ...] = ()
+    unreceived: tuple[TroubledTask, ...] = ()
     names: tuple[NameFacts, ...] = ()
     missed_at: float = 0.0
     limits: tuple[LimitFacts, ...] = ()
@@ -329,6 +318,10 @@ class Facts:
     def longest(self, name: str) -> float:
         """Return the longest run of a name that is known, in seconds."""
         return max(self.longest_s.get(name, 0.0), self.usual_s.get(name, 0.0))
+
+    def runs_on(self, instance: str) -> list[tuple[float, ...]]:
+        """Return the run times of each name that has ended on an instance lately."""
+        return [each.runs_s for name in self.names for each in name.runs if each.worker == instance]
 
     def age(self, moment: float | None) -> float:
         """Return the seconds since a moment. Never negative, although clocks differ a little."""

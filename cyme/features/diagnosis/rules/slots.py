@@ -5,13 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from math import ceil, inf
 from shlex import quote
-from statistics import mode
+from statistics import mean, mode
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.holding import limited, runs_text
+from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.holding import (
+    LONG_S,
+    LONGER,
+    LONGER_THAN_ALL,
+    hangs,
+    limited,
+    runs_text,
+)
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, WorkerAnswer
@@ -19,20 +26,13 @@ from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
 from cyme.text.words import counted, does, duration, fine_duration, listed
 
-#: A task may hang if it has run ``LONGER`` times its usual time, ``LONGER_THAN_ALL`` times the
-#: longest recent run of its name, and at least ``LONG_S`` seconds.
-LONGER: Final = 5.0
-LONGER_THAN_ALL: Final = 2.0
-LONG_S: Final = 60.0
-
 #: A slot counts as idle if it loses this many seconds between two tasks.
 BETWEEN_S: Final = 0.5
 
 #: A batch is a finding after this many seconds if no task of its name has ever ended.
 UNKNOWN_S: Final = 300.0
 
-#: Maximum numbers of tasks that a finding lists, and that its command ends.
-_SHOWN_MAX: Final = 5
+#: Maximum number of tasks that one command ends.
 _ENDED_MAX: Final = 20
 
 _Running = Sequence[tuple[WorkerFacts, HeldTask]]
@@ -90,12 +90,12 @@ def _all_busy(case: Case) -> Verdict:
     if is_seen_waiting or (is_long and uuids <= facts.parents):
         return _deadlock(case, running, is_certain=is_seen_waiting and bool(uuids & facts.parents))
     task_names = list(dict.fromkeys(task.name for _, task in running))
-    slots = _which(sum(each.slots_max or 1 for each in case.consuming))
+    slots = _which(case.slots)
     reason = f"{slots} busy with {listed(task_names) or 'short tasks'}"
-    if not (is_held_up or case.is_overloaded):
-        return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
     if not is_long and (idle := _idle_between_tasks(case)):
         return idle
+    if not (is_held_up or case.is_overloaded):
+        return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
     odd = next((task for _, task in running if is_held_up and _is_odd(facts, task)), None)
     if odd is None and case.may_grow:
         return f"the scaler adds workers for {case.queue.name}"
@@ -119,20 +119,27 @@ def _all_busy(case: Case) -> Verdict:
         else case.one_more(case.consuming[0]),
         advice=advice,
         instances=names(case.consuming),
-        tasks=tuple(task.uuid for _, task in running[:_SHOWN_MAX]),
+        tasks=tuple(task.uuid for _, task in running[:SHOWN_MAX]),
     )
 
 
 def _idle_between_tasks(case: Case) -> Finding | None:
     """Return the finding that a pool spends most of its time between tasks."""
-    worker, usual_s = case.consuming[0], case.facts.usual_s
-    run_s = max((usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
-    slots = sum(each.slots_max or 1 for each in case.consuming)
-    of_queue = (each for each in case.facts.names if each.queue == case.queue.name)
+    worker, facts, queue = case.consuming[0], case.facts, case.queue
+    # Tasks that have waited for a while show it earlier, unless they are a batch that drains.
+    keeps_coming = 2 * (queue.in_rate or 0.0) > (queue.out_rate or inf)
+    has_backlog = keeps_coming and min(queue.oldest_s or 0.0, worker.state_s) >= SETTLED_S
+    if not (case.is_overloaded or (has_backlog and queue.done_lately)):
+        return None
+    ended_s = (mean(runs_s) for each in case.consuming for runs_s in facts.runs_on(each.instance))
+    usual_s = max((facts.usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
+    run_s = max([usual_s, *ended_s])
+    of_queue = (each for each in facts.names if each.queue == queue.name)
     is_slower = any(each.outcomes.run_s.recent.outliers for each in of_queue)
-    if not is_slower and case.per_minute * (LONGER * run_s + BETWEEN_S) < slots * MINUTE_S:
-        seen = f"its tasks take {fine_duration(run_s)}, and {case.queue.done_lately} ended lately"
-        return _pool_stalled(case, worker, seen, "its pool is idle between them")
+    if not is_slower and case.per_minute * (LONGER * run_s + BETWEEN_S) < case.slots * MINUTE_S:
+        seen = f"its tasks take {fine_duration(run_s)}, and {queue.done_lately} ended lately"
+        why = "its pool is idle between them, probably because new processes start slowly"
+        return _pool_stalled(case, worker, seen, why, RemedyAction.LOGS)
     return None
 
 
@@ -165,9 +172,9 @@ def _which(slots: int) -> str:
     return {1: "The only slot is", 2: "Both slots are"}.get(slots, f"All {slots} slots are")
 
 
-def _evidence(case: Case, running: _Running) -> tuple[Evidence, ...]:
-    some = running[:_SHOWN_MAX]
-    return case.evidence(*(f"{runs_text(case.facts, *each)} ({each[1].uuid})" for each in some))
+def _evidence(case: Case, running: _Running, *more: str) -> tuple[Evidence, ...]:
+    runs = (f"{runs_text(case.facts, *each)} ({each[1].uuid})" for each in running[:SHOWN_MAX])
+    return case.evidence(*runs, *more)
 
 
 def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
@@ -185,7 +192,7 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
             "of get(), or route the subtasks to a queue that has its own workers."
         ),
         instances=names(case.consuming),
-        tasks=tuple(task.uuid for _, task in running[:_SHOWN_MAX]),
+        tasks=tuple(task.uuid for _, task in running[:SHOWN_MAX]),
         is_certain=is_certain,
     )
 
@@ -197,13 +204,16 @@ def pool_stalled(case: Case) -> Verdict:
         has_waited = min(worker.took_s or 0.0, worker.state_s) >= SETTLED_S
         if worker.answer and worker.reserved and is_idle and has_waited and not worker.done_lately:
             seen = f"it runs no task, and received its last one {duration(worker.took_s or 0)} ago"
-            return _pool_stalled(case, worker, seen, "its pool does not accept them")
+            why = "its pool does not accept them"
+            return _pool_stalled(case, worker, seen, why, RemedyAction.RESTART)
     return None
 
 
-def _pool_stalled(case: Case, worker: WorkerFacts, evidence: str, why: str) -> Finding:
-    seen, action = [evidence], RemedyAction.RESTART
-    advice = "If its processes start slowly, raise worker_max_tasks_per_child or remove it."
+def _pool_stalled(
+    case: Case, worker: WorkerFacts, evidence: str, why: str, action: RemedyAction
+) -> Finding:
+    seen = [evidence]
+    advice = "Do less in worker_process_init, or raise worker_max_tasks_per_child."
     if worker.late_starts:
         seen.append(f"it logged 'Timed out waiting for UP message' {worker.late_starts} times")
         why, action = "its pool processes are killed before they have started", RemedyAction.LOGS
@@ -269,14 +279,13 @@ def _is_blocked(facts: Facts, worker: WorkerFacts) -> bool:
 
 
 def _blocks(case: Case, worker: WorkerFacts) -> Finding:
-    running = sorted(worker.active, key=lambda task: -case.facts.age(task.began_at))[:_SHOWN_MAX]
+    running = sorted(worker.active, key=lambda task: -case.facts.age(task.began_at))[:SHOWN_MAX]
     name = worker.instance
     return Finding(
         cause=Cause.TASK_HANGS,
         reason=f"{name} hangs: one of its tasks blocks all the others.",
-        evidence=case.evidence(
-            *(f"{runs_text(case.facts, worker, task)} ({task.uuid})" for task in running),
-            f"{name} does not answer meanwhile",
+        evidence=_evidence(
+            case, [(worker, task) for task in running], f"{name} does not answer meanwhile"
         ),
         remedy=worker.remedy(RemedyAction.RESTART_NOW),
         advice=(
@@ -305,14 +314,6 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
     )
 
 
-def hangs(facts: Facts, task: HeldTask, *, least_s: float = LONG_S) -> bool:
-    """Return whether a task runs much longer than others of its name."""
-    usual_s = facts.usual_s.get(task.name)
-    return usual_s is not None and facts.age(task.began_at) > max(
-        least_s, LONGER * usual_s, LONGER_THAN_ALL * facts.longest(task.name)
-    )
-
-
 def tasks_hang(facts: Facts, running: _Running) -> Finding:
     """Return one finding for hanging tasks of one name."""
     (worker, task), uuids = running[0], tuple(each.uuid for _, each in running[:_ENDED_MAX])
@@ -326,7 +327,7 @@ def tasks_hang(facts: Facts, running: _Running) -> Finding:
         app=worker.app,
         name=task.name,
         reason=f"{task.name} runs much longer than usual on {listed(instances)}.",
-        evidence=tuple(Evidence(runs_text(facts, *each)) for each in running[:_SHOWN_MAX]),
+        evidence=tuple(Evidence(runs_text(facts, *each)) for each in running[:SHOWN_MAX]),
         remedy=remedy,
         advice=f"First, 'cyme stack {quote(task.uuid)}' shows where it hangs. task_time_limit ends "
         "such tasks automatically.",
