@@ -65,7 +65,7 @@ class NoApplications:
         return None
 
     last_good = is_behind = is_outdated = is_here = is_due = has_failed = source = _nothing
-    load_for = of_spec = check_for = break_off_for = _nothing
+    load_for = of_spec = check_for = break_off_for = doubt_password_of = _nothing
     failures = tuple
     spec_in_use = staticmethod(explicit_spec)
 
