@@ -142,7 +142,8 @@ def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop
     assert worker["tasks"][0]["uuid"] == uuid
 
     shop.branch.put("/shop/instances/spare/queues/holder/")
-    assert shop.comes_to("holder", "tasks-held")["command"] == "cyme restart holder"
+    # If other tests have shown that naps are short, this one must run for a minute first.
+    assert shop.comes_to("holder", "tasks-held", 120)["command"] == "cyme restart holder"
 
 
 @pytest.mark.rare
