@@ -43,7 +43,9 @@ def test_several_instances_restart_one_after_the_other(workshop, open_page):
         workshop.running("turning", name)
     page = open_page(workshop, "/admin/instances?app=turning")
     for name in ("turn1", "turn2"):
-        page.get_by_role("row", name=name).get_by_role("checkbox").check()
+        box = page.get_by_role("row", name=name).get_by_role("checkbox")
+        box.click()  # the table ticks it after the click, which is too late for check()
+        expect(box).to_be_checked()
     press(page, "Restart")
     press(dialog(page, "Restart 2 instances?"), "Restart")
     expect(page.get_by_text("2 instances asked to restart")).to_be_visible(timeout=WORKER_MS)

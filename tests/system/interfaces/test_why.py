@@ -131,7 +131,7 @@ def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop
     uuid = shop.send("holder", "nap", FOR_EVER)
     shop.send("holder", "late_nap", 1, times=4)
     assert "nap" in shop.comes_to("holder", "slots-busy")["reason"]
-    assert not shop.why(uuid)["stuck"]
+    assert shop.why(uuid)["findings"] == []
     stats = shop.branch.get("/shop/queues/holder/stats/")
     assert (stats["waiting"], stats["depth"], stats["reserved"]) == (4, 2, 2)
 
