@@ -38,8 +38,9 @@ def hear(self, word):
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def branches():
+    """Each test has its own, because the broker of an earlier test is gone and raises an alert."""
     with together(branch1=(), branch2=()) as both:
         yield both
 
