@@ -203,9 +203,9 @@ def test_the_command_for_too_many_logs_follows_the_same_instances(workshop, open
     names = [f"crowd{number}" for number in range(9)]
     for name in names:
         workshop.put(f"/crowd/instances/{name}/", is_enabled=False)
-    workshop.put("/apart/instances/loner/", is_enabled=False)
+    workshop.put("/apart/instances/hermit/", is_enabled=False)
     page = open_page(workshop, "/admin/logs?app=crowd")
     command = page.locator(".log-troubles code")
     expect(command).to_have_text("cyme logs -f -a crowd")
-    page.evaluate(GO, "/admin/logs?app=crowd&instance=loner,no such")
-    expect(command).to_have_text(f"cyme logs -f loner {' '.join(names)}")
+    page.evaluate(GO, "/admin/logs?app=crowd&instance=hermit,no such")
+    expect(command).to_have_text(f"cyme logs -f hermit {' '.join(names)}")
