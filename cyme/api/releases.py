@@ -27,7 +27,7 @@ from cyme.models import releases
 from cyme.models.access import Clearance
 from cyme.models.changes import what_changed
 from cyme.models.records import Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import COMPARISON, OPEN, SAME_CODE, WATCH_S, RolloutOptions, read_part
+from cyme.models.releases import COMPARISON, OPEN, SAME_CODE, RolloutOptions, read_part
 
 Part = Annotated[
     Annotated[int, Meta(ge=1)] | Annotated[str, Meta(max_length=16)],
@@ -162,7 +162,7 @@ class ReleasesResource(Resource):
         options = RolloutOptions(
             gate=given.pop("gate", None),
             at_a_time=read_part(part or 1),
-            watch_s=WATCH_S if watch_s is None else watch_s,
+            watch_s=self._service.releases.default_watch_s(app) if watch_s is None else watch_s,
             start_timeout_s=given.pop("start_timeout", None),
             waived=tuple(check for flag, check in _WAIVERS.items() if given.pop(flag)),
         )

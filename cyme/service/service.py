@@ -291,6 +291,7 @@ class Service:
             self.links,
             references,
             stand_ins,
+            tasks,
             self._judge,
         )
 

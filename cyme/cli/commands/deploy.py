@@ -48,7 +48,8 @@ _COMMON = together(
 @click.argument("words", nargs=-1, metavar="APP [PARAMETER=VALUE]...", type=APP_NAME)
 @option("--gate TASK", "A task without arguments that must succeed on the first worker.")
 @option(
-    "--watch SECONDS", "Continue after this long if too few tasks have arrived.  [default: 120]"
+    "--watch SECONDS",
+    "Continue after this long if too few tasks have arrived.  [default: 120; 60 for a quiet app]",
 )
 @option(
     "--start-timeout SECONDS",

@@ -41,6 +41,11 @@ COMPARE_S = 1.0
 EARLIER_S = 3600.0
 COMPARED_MAX = 200
 
+#: An app is quiet if it had fewer tasks in that time. Its default watch is shorter, in seconds,
+#: because the chance that another minute brings a task is below one in ten.
+QUIET_TASKS = 6
+QUIET_WATCH_S = 60.0
+
 #: One comparison reads the lists of at most this many workers, and of this many failing tasks.
 WORKERS_MAX = 10
 NAMES_MAX = 5
@@ -78,6 +83,11 @@ class TrialTasks(UseCases):
 
     def forget(self, app: str) -> None:
         self._memories.pop(app, None)
+
+    def default_watch_s(self, app: str) -> float:
+        lately = TaskFilter(apps=(app,), since=self._clock.wall() - EARLIER_S)
+        tasks = self._task_reports.count(lately)
+        return QUIET_WATCH_S if tasks.is_exact and tasks.count < QUIET_TASKS else releases.WATCH_S
 
     def compared(self, release: Release, fleet: Fleet) -> Comparison:
         is_tried = release.state in (ReleaseState.FIRST, ReleaseState.RUNNING)

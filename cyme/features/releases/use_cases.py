@@ -19,6 +19,7 @@ from cyme.features.releases.rules import code
 from cyme.features.releases.rules.fleet import CodeCheck, Fleet
 from cyme.features.releases.rules.rollout import next_step
 from cyme.features.releases.stand_ins import StandIns
+from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.models import releases
 from cyme.models.access import Caller, Role, require
@@ -43,6 +44,7 @@ class Releases(UseCases):
     _links: Links
     _references: References
     _stand_ins: StandIns
+    _trial_tasks: TrialTasks
     _judge: Judge
 
     def all(self, app: str) -> list[Release]:
@@ -52,6 +54,10 @@ class Releases(UseCases):
         return self._release_writer.get(app, number)
 
     # --- deploy ---------------------------------------------------------------------------------
+
+    def default_watch_s(self, app: str) -> float:
+        """Return how long a deploy watches its first workers, unless its caller names a time."""
+        return self._trial_tasks.default_watch_s(app)
 
     def deploy(
         self,

@@ -13,6 +13,7 @@ from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from cyme.models.releases import CodeLocation, RolloutOptions
 from cyme.models.workers import WorkerProgress
+from cyme.monitoring.task_filter import TaskCount
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing.brokers import FakeControl
 from tests.controller.town import Town
@@ -265,3 +266,15 @@ def test_going_back_ends_only_the_hung_worker_and_only_if_it_blocks_its_successo
         )
         first.service.release_checks.release_report_here(app, back)
     assert (first.supervisor.ended, first.supervisor.limited) == ([(release.first, 77)], [])
+
+
+@pytest.mark.parametrize(
+    ("tasks", "is_cut", "watch_s"),
+    [(0, False, 60), (5, False, 60), (6, False, 120), (0, True, 120)],
+)
+def test_the_default_watch_is_shorter_only_for_an_app_that_is_known_to_be_quiet(
+    town, monkeypatch, tasks, is_cut, watch_s
+):
+    monkeypatch.setattr(town["b2"].service.telemetry, "count", lambda *_, **__: TaskCount(tasks))
+    town.cut.update(["b2"] if is_cut else [])
+    assert town["b1"].service.releases.default_watch_s("shop") == watch_s

@@ -42,7 +42,7 @@ async function deploy({ api, session }, name) {
       name: "watch",
       label: "Watch the first workers, in seconds",
       placeholder: "120",
-      hint: "The release continues after this long if too few tasks have arrived.",
+      hint: "The release continues after this long if too few tasks have arrived. A quiet app gets 60.",
     }),
     skip_comparison: field({
       name: "skip_comparison",
