@@ -19,8 +19,6 @@ _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 #: Part of the error for a request that did nothing, because its application takes long to load.
 STILL_LOADING = "it is still being loaded; try again"
-#: Part of the error for an application whose broker can never work.
-UNUSABLE_BROKER = "cannot use its broker"
 
 
 #: The words of each remedy for users of the HTTP API and of the Python client.
@@ -290,6 +288,10 @@ class DeadlineExceeded(CymeError):
 
 class WorkerStartFailed(CymeError):
     """A worker process could not be started."""
+
+
+class UnusableBroker(WorkerStartFailed):
+    """An application names a broker on which no worker can run."""
 
 
 class ProtocolError(CymeError):

@@ -8,7 +8,7 @@ from functools import partial
 
 import msgspec
 
-from cyme.api.conditions import CONDITIONS, send_tag, tag_of
+from cyme.api.conditions import CONDITIONS, prefers_strict, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, WorkerListParameters, WorkerParameters
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.queues import QueueReply, queue_reply
@@ -81,10 +81,16 @@ class AppsResource(Resource):
         "PUT [/!]/{app}",
         takes=WorkerParameters,
         statuses=(200, 201),
-        headers=CONDITIONS,
+        headers={
+            **CONDITIONS,
+            "Prefer": "With handling=strict, load the application of a new app first, and refuse "
+            "a broker that cannot work.",
+        },
     )
     def put_app(self, req: ApiRequest, app: str) -> AppReply:
         changes = app_changes(self._service, app, req.given)
+        if prefers_strict(req):
+            self._service.apps.check_broker(app, changes, caller=req.caller)
         written = self._write(
             req,
             partial(self._service.apps.put, app, changes),

@@ -79,6 +79,11 @@ def prefers_async(req: falcon.Request) -> bool:
     return "respond-async" in _preferences(req)
 
 
+def prefers_strict(req: falcon.Request) -> bool:
+    """Return whether the client prefers a slower answer with more checks."""
+    return "handling=strict" in _preferences(req)
+
+
 def preferred_wait_s(req: falcon.Request) -> float | None:
     """Return how long the client prefers to wait for the work, in seconds; None for no wait."""
     for preference in _preferences(req):

@@ -23,7 +23,7 @@ import gevent
 from gevent.util import wrap_errors
 
 from cyme.application.locations import targets_of
-from cyme.errors import UNUSABLE_BROKER, WorkerStartFailed
+from cyme.errors import UnusableBroker, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 from cyme.latest import Latest
@@ -133,8 +133,8 @@ class ApplicationLoader:
         if lack := answer.get("lack_of_transport"):
             reason = reason or f"{lack}; correct its URL, or install its driver for {source.python}"
         if reason:
-            raise WorkerStartFailed(
-                f"The application {source.celery_app!r} {UNUSABLE_BROKER}: {reason}"
+            raise UnusableBroker(
+                f"The application {source.celery_app!r} cannot use its broker: {reason}"
             )
         cleared.add(source)
         self._checked[source] = application, repr(dict(answer))

@@ -14,7 +14,7 @@ from cyme.client.calls import value_of
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
 from cyme.client.messages import ASYNC, path_of, written_path
-from cyme.errors import UNUSABLE_BROKER
+from cyme.client.models import STRICT
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
@@ -52,6 +52,8 @@ def create(
     else:
         path = _path(session, kind, app, name)
         headers = {} if may_exist else {"If-None-Match": "*"}
+        if kind is kinds.APPS and not session.given.nowait:
+            headers |= STRICT
         try:
             reply = ask("PUT", path, members=members, headers=headers)
         except PreconditionFailed as exc:
@@ -68,12 +70,6 @@ def create(
         how += f" on the branch {written['branch']}"
         how += " and pinned to it" if written.get("pinned") else ""
     warnings = application.warnings_of(session, written) if kind is kinds.APPS else ()
-    # Code that does not load may be repaired or copied later. Such a broker never works.
-    if reply.status != _NOTHING_NEW and (
-        fault := next((e for e in warnings if UNUSABLE_BROKER in e), "")
-    ):
-        session.delete(str(written["name"]))
-        raise CommandFailed(f"The app {name} is not created. {fault}", Exit.USAGE)
     _done(session, f"The {_called(kind, app, name or written['name'])} is {how}.")
     for each in warnings:
         session.warn(each)

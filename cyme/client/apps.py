@@ -10,7 +10,7 @@ from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limits
 from cyme.client.messages import path_of
-from cyme.client.models import RunsWorkers, WorkerChanges, WorkerOptions, names
+from cyme.client.models import STRICT, RunsWorkers, WorkerChanges, WorkerOptions, names
 from cyme.client.queues import Queues
 from cyme.client.releases import Releases
 from cyme.client.scaling import Scaling
@@ -102,6 +102,7 @@ class Apps(Section[App]):
         *,
         must_be_new: bool = False,
         if_match: str | None = None,
+        strict: bool = False,
         **options: Unpack[WorkerOptions],
     ) -> App:
         """Create an app, or change one, and return it.
@@ -110,6 +111,7 @@ class Apps(Section[App]):
             broker: The URL of its broker, or the parts of one; the branch's default if None.
             arguments: Options of its workers.
             extra_config: Celery's settings for its workers, ``key=value``.
+            strict: Load the application of a new app first, and refuse a broker that cannot work.
             options: Its other parameters, by their names in the HTTP API.
         """
         members = {
@@ -118,7 +120,14 @@ class Apps(Section[App]):
             "extra_config": extra_config,
             **options,
         }
-        return self._put(name, members, nowait=nowait, must_be_new=must_be_new, if_match=if_match)
+        return self._put(
+            name,
+            members,
+            nowait=nowait,
+            must_be_new=must_be_new,
+            if_match=if_match,
+            headers=STRICT if strict else None,
+        )
 
     def __repr__(self) -> str:
         return "<Apps>"

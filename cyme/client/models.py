@@ -203,6 +203,10 @@ class RunsWorkers(Model):
     version: Field[int] = Field("How often it was changed.")
 
 
+#: The header field that lets a branch check the application of a new app.
+STRICT = {"Prefer": "handling=strict"}
+
+
 def conditions(if_match: str | None = None, *, must_be_new: bool = False) -> dict[str, str]:
     """Return the header fields of a conditional write."""
     fields = {}

@@ -196,6 +196,11 @@ class Applications(UseCases):
             raise failure
         return self._known.of_spec(spec)
 
+    def load_if_here(self, spec: WorkerSpec, timeout_s: float) -> None:
+        """Do as ``load_here`` if this machine has the application's paths."""
+        if spec.celery_app is not None and self._has_paths(spec):
+            self.load_here(spec, timeout_s)
+
     def doubt_password(self, spec: WorkerSpec) -> None:
         """Make the next load read the broker's password again."""
         self._known.doubt_password_of(spec)

@@ -11,7 +11,15 @@ from cyme.controller.proposals import Judge
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict, Remedy, TooLarge
+from cyme.errors import (
+    Conflict,
+    DeadlineExceeded,
+    InvalidRequest,
+    Remedy,
+    TooLarge,
+    UnusableBroker,
+    WorkerStartFailed,
+)
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
 from cyme.models.records import EPOCH_STAMP, App, AppName, Instance, Record, WorkerSpec
@@ -19,6 +27,9 @@ from cyme.peers.remote import remote
 from cyme.text.words import listed
 
 APPS_MAX = 10_000
+
+#: The check of a new app's broker waits this long for its application, in seconds.
+LOAD_S = 10.0
 
 
 class Apps(UseCases):
@@ -73,6 +84,23 @@ class Apps(UseCases):
                 action = f"{', '.join(changed)} changed" if changed else "URLs confirmed"
                 self._writes.record("app.changed", caller, action, app=name, changed=changed)
         return Written(after, created=before is None, changed=True)
+
+    def check_broker(self, name: str, changes: Mapping[str, object], *, caller: Caller) -> None:
+        """Refuse a new app whose application names a broker that can never work.
+
+        Code that is missing, broken or slow passes, because it may be copied or repaired later.
+        """
+        require(caller, Role.OPERATOR, "create or change apps")
+        if self._records.app(name) is not None:
+            return
+        proposal = self._judge.app(self._new_app(name), changes, caller)
+        proposal.allow(caller)  # loading runs the code
+        try:
+            self._applications.load_if_here(proposal.record.spec, LOAD_S)
+        except UnusableBroker as exc:
+            raise InvalidRequest(f"The app {name!r} is not created. {exc.detail}") from exc
+        except (WorkerStartFailed, DeadlineExceeded):
+            return
 
     def _new_app(self, name: str) -> App:
         if len(self._records.apps()) >= APPS_MAX:

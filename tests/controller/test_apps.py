@@ -14,7 +14,7 @@ from cyme.errors import (
 from cyme.models.application import Application
 from cyme.models.records import Broker, WorkerSpec
 from cyme.text.words import NAMES_MAX
-from tests.controller.house import ADMIN, BROKER
+from tests.controller.house import ADMIN, BROKER, OPERATOR
 
 
 def _put(house, name="shop", **changes):
@@ -134,3 +134,13 @@ def test_the_policies_of_an_app_are_deleted_with_it(house):
     limit = house.operator.limits.put("shop", "shop.call", {"at_once": 2}).record
     house.operator.apps.delete("shop")
     assert house.records.same(limit).deleted
+
+
+def test_the_check_of_a_broker_runs_code_only_for_an_administrator(house):
+    house.code.there["shop"] = Application()
+    with pytest.raises(Forbidden):
+        house.service.apps.check_broker("shop", {"celery_app": "shop"}, caller=OPERATOR)
+    assert not house.code.loaded
+    house.service.apps.check_broker("shop", {"celery_app": "broken"}, caller=ADMIN)
+    house.service.apps.check_broker("shop", {"celery_app": "shop"}, caller=ADMIN)
+    assert [each.celery_app for each in house.code.loaded] == ["shop"]

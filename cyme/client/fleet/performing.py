@@ -61,6 +61,11 @@ _PARAMETERS: Mapping[Kind, Callable[[Info], Parameters]] = {
     Kind.LIMIT: limit_parameters,
 }
 
+#: An instance with one of these may work although the application of its app cannot.
+_CHOOSE_BROKER = frozenset(
+    {"arguments", "broker", "celery_app", "env", "extra_config", "python", "workdir"}
+)
+
 #: Called after each attempted change, with the change and its error, or None.
 OnStep = Callable[[Change, ClientError | None], None]
 
@@ -103,12 +108,17 @@ def apply(client: Client, plan: Plan, on_step: OnStep | None = None) -> Outcome:
     failed: list[Failure] = []
     not_tried: list[Change] = []
     has_ended = False
+    own_brokers = {
+        each.app
+        for each in plan.changes
+        if each.kind == Kind.INSTANCE and not _CHOOSE_BROKER.isdisjoint(each.parameters)
+    }
     for change in plan.changes:
         if has_ended or _needs_any(change, failed, not_tried):
             not_tried.append(change)
             continue
         try:
-            _perform(client, change)
+            _perform(client, change, is_strict=change.app not in own_brokers)
         except ClientError as exc:
             failed.append(Failure(change, exc))
             has_ended = isinstance(exc, ConnectionFailed | NotAuthenticated)
@@ -150,12 +160,14 @@ def _queues_of(change: Change) -> tuple[str, ...]:
     return (*(change.parameters.get("queues") or ()), *([queue] if queue else []))
 
 
-def _perform(client: Client, change: Change) -> None:
+def _perform(client: Client, change: Change, *, is_strict: bool) -> None:
     if change.kind == Kind.SCALING:
         scaling.perform(client, change)
         return
     section = _section(client, change)
     match change.action:
+        case Action.CREATE if change.kind == Kind.APP:
+            client.apps.add(change.name, must_be_new=True, strict=is_strict, **change.parameters)
         case Action.CREATE:
             section.add(change.name, must_be_new=True, **change.parameters)
         case Action.UPDATE:

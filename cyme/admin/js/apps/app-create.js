@@ -21,7 +21,8 @@ export function createApp({ api, live, session }) {
     const wanted = name.value().trim();
     const { values, faults } = form.read();
     check({ name: nameFault(wanted), ...faults });
-    const row = await api.put(api.path(wanted), { body: values, headers: { "If-None-Match": "*" } });
+    const headers = { "If-None-Match": "*", Prefer: "handling=strict" };
+    const row = await api.put(api.path(wanted), { body: values, headers });
     live.apps.put(row);
     toast(`The app ${row.name} was created`);
     return row.name;
