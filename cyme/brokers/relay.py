@@ -9,10 +9,18 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Protocol
 
+from cyme.errors import BrokerUnavailable
 from cyme.models.records import BranchId, Broker
 
 #: A remote control command of Celery, and its arguments.
 Command = tuple[str, Mapping[str, object]]
+
+
+class BrokerLate(BrokerUnavailable):
+    """A request outlasted its caller's timeout, and nothing shows that the broker has failed.
+
+    The application may still be loading, or the broker may be far away.
+    """
 
 
 class LocalChannels(Protocol):
@@ -52,7 +60,7 @@ class Relay(Protocol):
         """
 
     def at_broker(self, broker: Broker, action: str, of: object, *, timeout_s: float) -> Any:
-        """Ask ``inside.programs.sender.broker``. Raises ``BrokerUnavailable``."""
+        """Ask ``inside.programs.sender.broker``. Raises ``BrokerUnavailable`` or ``BrokerLate``."""
 
     def branches(self, broker: Broker) -> Mapping[BranchId, bool]:
         """Return the present branches, each with whether it has an instance of the broker's app."""

@@ -19,11 +19,11 @@ from gevent.util import wrap_errors
 from cyme.application.launch import OWN_APP, source_of
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.keys import channel_name
-from cyme.brokers.relay import Command, LocalChannels
+from cyme.brokers.relay import BrokerLate, Command, LocalChannels
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import OWN_PYTHON, Applications
 from cyme.controller.use_cases import UseCases
-from cyme.errors import BrokerUnavailable, CymeError, NotFound
+from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded, NotFound
 from cyme.greenlets.gather import for_all
 from cyme.latest import Latest
 from cyme.models.prepared_tasks import AppCode
@@ -43,6 +43,11 @@ DETOUR_S: Final = 0.5
 CHECK_PERIOD_S: Final = timer_s(10.0)
 #: The timeout of a check and of any request to the interpreter, in seconds. Drivers retry for long.
 BROKER_S: Final = 30.0
+
+#: Parts of a caller's timeout: after the first, the interpreter begins nothing more, and after the
+#: second its branch answers without it.
+BEGIN_PART: Final = 0.7
+WAIT_PART: Final = 0.9
 
 REQUESTS_MAX: Final = 256
 BROKERS_MAX: Final = 256
@@ -66,6 +71,8 @@ class BrokerRelay(UseCases):
         super().__post_init__()
         self._pool = Pool(REQUESTS_MAX)
         self._health: Latest[Broker, _Health] = Latest(BROKERS_MAX)
+        #: Why the last request of this branch's interpreter failed; None if it succeeded.
+        self._failures: Latest[Broker, object] = Latest(BROKERS_MAX)
 
     def stop(self, timeout_s: float) -> None:
         self._pool.kill(timeout=timeout_s)
@@ -127,7 +134,7 @@ class BrokerRelay(UseCases):
     def _run_check(self, broker: Broker, health: _Health) -> None:
         try:
             # An application that does not load is no outage, and has its own report.
-            why = self._request(broker, "depths", [], BROKER_S + ASK_S).get("unavailable")
+            why = self._request(broker, "depths", [], 2 * BROKER_S).get("unavailable")
             health.failure = None if why is None else unavailable(broker.url, why)
         finally:
             health.due_at = self._clock.monotonic() + CHECK_PERIOD_S
@@ -172,16 +179,21 @@ class BrokerRelay(UseCases):
             raise unavailable(broker.url, reply["unavailable"])
         if "unasked" in reply:
             raise BrokerUnavailable(reply["unasked"], reason=reply["unasked"].rstrip("."))
+        if "answer" not in reply:
+            late = f"gave no answer within {timeout_s:.1f} s"
+            raise BrokerLate(f"The broker {broker.masked_url} {late}.", reason=f"it {late}")
         return reply["answer"]
 
     def _request(self, broker: Broker, action: str, of: object, timeout_s: float) -> Any:
-        """Return the reply of the application, or why it stays ``unasked``."""
+        """Return the reply of the application, or why it stays ``unasked``; nothing if late."""
         request = {"broker": broker, "action": action, "of": json.dumps(of)}
         try:
             branch = self._with_code(broker)
             return json.loads(
                 self._peers.ask(branch, self.at_broker_here, timeout_s=timeout_s, **request)
             )
+        except DeadlineExceeded:
+            return {}
         except CymeError as exc:
             return {"unasked": exc.detail}
 
@@ -205,16 +217,22 @@ class BrokerRelay(UseCases):
 
     @remote(writes=True)
     def at_broker_here(self, broker: Broker, action: str, of: str, *, timeout_s: float) -> str:
-        code, until = self._code_for(broker), self._clock.monotonic() + timeout_s
+        code, until = self._code_for(broker), self._clock.monotonic() + BEGIN_PART * timeout_s
         request = {"action": action, "of": json.loads(of), "until": until}
-        done: object = {"unavailable": f"its driver gave no answer within {timeout_s:.1f} s"}
-        with gevent.Timeout(timeout_s, False):
+        done: object = {}
+        with gevent.Timeout(WAIT_PART * timeout_s, False):
             # A separate greenlet, so that a caller's timeout does not end the interpreter.
-            ask = wrap_errors(CymeError, self._gateway.at_broker)
-            done = self._pool.spawn(ask, code, request, timeout_s=BROKER_S).get()
+            done = self._pool.spawn(wrap_errors(CymeError, self._ask), broker, code, request).get()
         if isinstance(done, CymeError):
             raise done
-        return json.dumps(done)
+        failure = self._failures.get(broker)
+        return json.dumps(done or ({"unavailable": failure} if failure else {}))
+
+    def _ask(self, broker: Broker, code: AppCode, request: Mapping[str, object]) -> object:
+        reply = self._gateway.at_broker(code, request, timeout_s=BROKER_S)
+        if reply:
+            self._failures[broker] = reply.get("unavailable")
+        return reply
 
     def _code_for(self, broker: Broker) -> AppCode:
         """Return the code that uses a broker: that of its app, or of an instance with its own."""

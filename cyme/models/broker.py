@@ -33,6 +33,8 @@ class BrokerKind:
     #: It delivers a task again after a time, even if a worker still has it. This is Kombu's
     #: default for that time, in seconds; 0 if it has none.
     visibility_timeout_s: float = 0.0
+    #: Each queue has its own visibility timeout. The application's applies only to new queues.
+    has_queue_timeouts: bool = False
     has_identity: bool = False  # Cyme can find out whether two host names lead to it
     has_nodes: bool = False  # its other host names may work while one is down
     has_leases: bool = False  # so that only one branch sends the runs of schedules
@@ -57,8 +59,10 @@ class BrokerKind:
             "limits are refused": not self.has_limits,
             "peek and cancel do not see the tasks that wait in queues": self.is_relayed,
             "a scheduled run may be sent twice during a partition": not self.has_leases,
+            "a scheduled run is lost if its branch dies while it sends": not self.has_leases,
             "a takeover cannot ask the worker first": self.is_relayed,
             "workers that Cyme did not start stay unseen": self.is_relayed,
+            "--uid is refused": self.is_relayed,
         }
         return [clause for clause, applies in lacks.items() if applies]
 
@@ -86,7 +90,9 @@ REDIS = BrokerKind(
     has_limits=True,
     stores_results=True,
 )
-SQS = BrokerKind(name="Amazon SQS", is_relayed=True, visibility_timeout_s=1800.0)
+SQS = BrokerKind(
+    name="Amazon SQS", is_relayed=True, visibility_timeout_s=1800.0, has_queue_timeouts=True
+)
 
 #: The branch opens these itself, if it has their drivers, because their remote control works.
 _CONTROLLED = frozenset({"gcpubsub", "librabbitmq", "pgmq", "qpid"})

@@ -39,6 +39,8 @@ class HeldTask:
     queue: str = ""
     is_acknowledged: bool = False  # whether the broker has forgotten it
     pid: int | None = None
+    #: That of its queue, in seconds; None unless each queue has its own, and it is known.
+    visibility_timeout_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

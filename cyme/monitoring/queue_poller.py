@@ -12,7 +12,7 @@ from typing import Final
 from gevent.event import Event as Signalled
 
 from cyme.brokers.interfaces import QueueProbe, QueueStatus
-from cyme.errors import CymeError
+from cyme.errors import CymeError, DeadlineExceeded
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
@@ -131,6 +131,8 @@ class BrokerQueuePoller(PeriodicTask):
         self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float
     ) -> QueueVitals:
         statuses = self._statuses([queue], timeout_s)
+        if queue not in statuses:
+            raise DeadlineExceeded(f"The broker did not answer within {timeout_s:g} s.")
         self._note(statuses, self.reserved(self.queues) if with_reserved else None)
         return replace(self._known[queue].row, app=app, age_s=0.0)
 

@@ -5,7 +5,7 @@ import pytest
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.keys import broker_key
 from cyme.cluster.codec import calls
-from cyme.errors import BrokerUnavailable, Conflict
+from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded
 from cyme.models.application import Application
 from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchState
 from cyme.models.inspection import WorkerAnswer
@@ -350,3 +350,9 @@ def test_who_asks_uses_a_login_of_its_own_and_hears_that_it_does_not_work(house)
         house.watch.purge(other, "mails", count_max=9, timeout_s=T)
     assert house.watch.ask(BROKER, "shop", "mails", timeout_s=T).depth == 9
     assert house.probes.closed == [other.url] * 3
+
+
+def test_a_queue_that_the_broker_has_no_time_for_is_late(house):
+    house.probes.late.add("mails")
+    with pytest.raises(DeadlineExceeded):
+        house.watch.look(BROKER, "shop", "mails", timeout_s=T)

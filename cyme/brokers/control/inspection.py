@@ -49,6 +49,9 @@ T = TypeVar("T")
 BEGIN_S = 0.02
 YIELD_S = 0.2
 
+#: An inspection waits this much longer for the visibility timeouts of queues, in seconds.
+TIMEOUTS_S = 0.5
+
 
 class CeleryInspections:
     """The ``Inspections`` port."""
@@ -69,7 +72,11 @@ class CeleryInspections:
             found = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
-        return replace(found or Inspection(), workers=_answers(asked))
+        workers = _answers(asked)
+        if self._relay is not None and broker.kind.has_queue_timeouts:
+            with suppress(CymeError):
+                workers = _with_queue_timeouts(workers, self._relay, broker)
+        return replace(found or Inspection(), workers=workers)
 
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
@@ -174,6 +181,27 @@ def _redis_info(connection: Connection) -> RedisInfo:
 
 def _answers(asked: Sequence[PendingCommand]) -> dict[str, WorkerAnswer]:
     return {node: answer_of(replies) for node, replies in complete_replies(asked).items()}
+
+
+def _with_queue_timeouts(
+    workers: dict[str, WorkerAnswer], relay: Relay, broker: Broker
+) -> dict[str, WorkerAnswer]:
+    """Give each unacknowledged task the visibility timeout of its queue."""
+    tasks = (task for each in workers.values() for task in each.tasks)
+    queues = sorted({each.queue for each in tasks if each.queue and not each.is_acknowledged})
+    if not queues:
+        return workers
+    timeouts = relay.at_broker(broker, "visibility_timeouts", queues, timeout_s=TIMEOUTS_S)
+    return {
+        node: replace(
+            answer,
+            tasks=tuple(
+                replace(each, visibility_timeout_s=timeouts.get(each.queue))
+                for each in answer.tasks
+            ),
+        )
+        for node, answer in workers.items()
+    }
 
 
 def _refuse(_reason: str) -> None:

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
 from cyme.brokers.interfaces import MISSING, QueueStatus
-from cyme.brokers.relay import Relay
+from cyme.brokers.relay import BrokerLate, Relay
 from cyme.brokers.surveys import LimitReader
 from cyme.errors import Conflict
 from cyme.models.limits import LimitUsage, TaskLimit
@@ -25,7 +25,10 @@ class RelayedProbe:
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
         if not queues:
             return {}
-        depths = self.relay.at_broker(self.broker, "depths", list(queues), timeout_s=timeout_s)
+        try:
+            depths = self.relay.at_broker(self.broker, "depths", list(queues), timeout_s=timeout_s)
+        except BrokerLate:
+            return {}
         return {
             name: QueueStatus(depth=depth)
             if isinstance(depth, int)

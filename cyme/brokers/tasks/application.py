@@ -186,6 +186,8 @@ class ApplicationTasks:
             )
         except (OSError, RuntimeError) as exc:
             answer = {"unavailable": exc}
+        if not answer:  # its caller has given up, and the broker was not tried
+            return answer
         self._has_failed = "unavailable" in answer
         return {"unavailable": self._masked(answer["unavailable"])} if self._has_failed else answer
 

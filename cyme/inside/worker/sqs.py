@@ -21,6 +21,7 @@ from celery.exceptions import WorkerShutdown
 from celery.worker import state
 from kombu.transport import get_transport_cls
 
+from cyme.inside.sqs_errors import is_refused
 from cyme.inside.worker.hooks import Hooks
 
 logger = logging.getLogger(__name__)
@@ -31,9 +32,6 @@ READ_S = 1
 
 #: SQS may answer this many seconds after the wait of a request has ended.
 ANSWER_S = 3.0
-
-#: The last one is for a name of more than 80 characters.
-_FORBIDDEN = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue")
 
 
 def blocks_event_loop() -> bool:
@@ -66,7 +64,7 @@ class _DirectQueue:
         try:
             return original(channel, queue, *args, **kwargs)
         except Exception as exc:
-            if queue != self._name or not any(each in repr(exc) for each in _FORBIDDEN):
+            if queue != self._name or not is_refused(exc):
                 raise
             logger.info("This worker runs without its direct queue %s: %s", queue, exc)
             self._is_forbidden = True

@@ -13,6 +13,7 @@ import pytest
 from tests import own_servers
 from tests.system.branches import lives
 from tests.system.brokers.shop import Shop, shop_with
+from tests.system.brokers.sqs_front import DENIED, front_of
 from tests.system.clusters import know_each_other, seconds_of, show
 from tests.waiting import eventually
 
@@ -31,12 +32,13 @@ def call(port, action, **body):
 
 @contextmanager
 def on_sqs(more="", transport=lambda _: {}, **options):
-    with own_servers.moto_server() as (server, port):
+    with own_servers.moto_server() as (server, moto_port), front_of(moto_port) as front:
+        port = front.port
         given = {"is_secure": False, "wait_time_seconds": 1, **transport(port)}
         url = f"http://127.0.0.1:{port}"
         settings = f"broker_transport='sqs', broker_url={url!r}, broker_transport_options={given}"
         with shop_with(f"{settings}, {more}", own_servers.aws_variables(port), **options) as shop:
-            shop.server, shop.port = server, port
+            shop.server, shop.port, shop.front = server, port, front
             shop.create()
             yield shop
 
@@ -48,6 +50,7 @@ def test_a_predefined_fifo_queue_is_all_that_a_worker_and_its_gate_need():
         return {"predefined_queues": {"mail.fifo": {"url": made["QueueUrl"]}}}
 
     with on_sqs("task_default_queue='mail.fifo'", predefined) as shop:
+        shop.front.faults = {"CreateQueue": DENIED, "ListQueues": DENIED}
         shop.start("w1")
         uuid = shop.cyme("send shop weigh parcel")
         shop.reaches(uuid, "FAILURE")
@@ -56,8 +59,61 @@ def test_a_predefined_fifo_queue_is_all_that_a_worker_and_its_gate_need():
         shop.ran("parcel")
         shop.cyme(f"deploy shop workdir={shop.release('v2')} --gate selftest --watch 1")
         assert "predefined_queues" in shop.cyme("send shop mail direct --queue dq.w1", None)
-        assert len(call(shop.port, "ListQueues")["QueueUrls"]) == 1
+        assert (shop.front.count("CreateQueue"), shop.front.count("ListQueues")) == (1, 0)
         eventually(lambda: "Nothing is stuck" in shop.cyme("why", None), 60)
+
+
+@pytest.mark.rare
+def test_a_user_who_may_not_create_or_purge_queues_uses_those_that_exist():
+    with on_sqs() as shop:
+        for name in ("celery", "parked"):
+            call(shop.port, "CreateQueue", QueueName=name)
+        shop.front.faults = {"CreateQueue": DENIED, "PurgeQueue": DENIED}
+        shop.start("w1")
+        shop.cyme("send shop mail first")
+        shop.ran("first")
+        shop.cyme("create queue parked -a shop")
+        shop.cyme("send shop mail parked --queue parked")
+        eventually(lambda: shop.depth("parked") == 1, 60)
+        assert "AccessDenied" in shop.cyme("purge parked -a shop --yes", None)
+
+
+@pytest.mark.rare
+def test_a_user_who_may_not_list_queues_learns_the_remedy():
+    with on_sqs() as shop:
+        shop.front.faults = {"ListQueues": DENIED}
+        shop.branch.put("/shop/instances/w1/")
+        eventually(lambda: "allow sqs:ListQueues, or name" in shop.cyme("why", None), 60)
+        assert "Start it" not in shop.cyme("why", None)
+
+
+@pytest.mark.rare
+def test_a_slow_start_and_a_distant_broker_are_no_outage():
+    with on_sqs("slow=time.sleep(2)") as shop:
+        shop.front.delay_s = 0.6
+        for name in "abcd":
+            call(shop.port, "CreateQueue", QueueName=name)
+            shop.branch.put(f"/shop/queues/{name}/")
+        shop.branch.put("/shop/instances/w1/", queues=list("abcd"))
+        shop.python("mail.apply_async(['far'], queue='d')")
+        answers = []
+        eventually(lambda: answers.append(shop.cyme("why", None)) or shop.runs()["far"], 90)
+        assert [each for each in answers if "cannot be used" in each] == []
+        eventually(lambda: shop.depth("d") == 0, 60)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
+@pytest.mark.parametrize("fault", [None, (503, {})], ids=["silence", "error"])
+def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
+    with on_sqs(timer_factor=1) as shop:
+        shop.start("w1", pool=pool)
+        shop.front.faults, asked = {"ReceiveMessage": fault}, shop.front.count("ReceiveMessage")
+        eventually(lambda: shop.front.count("ReceiveMessage") > asked, 30)
+        time.sleep(3)  # for the requests of the other queue
+        shop.front.faults = {}
+        shop.python("mail.delay('after')")
+        show("tasks run again", seconds_of(lambda: shop.ran("after", 200)))
 
 
 @pytest.mark.rare
@@ -98,12 +154,14 @@ def test_an_app_without_an_application_requests_urls(start_branch, target):
         assert "GET was here" in shop.cyme(f"queue shop urls {target.url}/ -X GET --wait")
 
 
-@pytest.mark.soak
-def test_a_task_that_outlasts_the_visibility_timeout_is_a_finding():
-    with on_sqs("task_acks_late=True", lambda _: {"visibility_timeout": 3}) as shop:
+@pytest.mark.rare
+def test_a_task_that_outlasts_the_visibility_timeout_of_its_queue_is_a_finding():
+    with on_sqs("task_acks_late=True", lambda _: {"visibility_timeout": 3600}) as shop:
+        call(shop.port, "CreateQueue", QueueName="celery", Attributes={"VisibilityTimeout": "3"})
         shop.start("w1", min_concurrency=2, max_concurrency=2)
         shop.cyme("send shop mail long 100")
-        eventually(lambda: "Amazon SQS delivers mail again" in shop.cyme("why", None), 60)
+        eventually(lambda: "its visibility_timeout is 3 s" in shop.cyme("why", None), 60)
+        assert "VisibilityTimeout of the queue celery" in shop.cyme("why", None)
 
 
 @pytest.mark.soak
@@ -126,13 +184,15 @@ def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
 
 
 @pytest.mark.soak
-def test_an_outage_is_reported_and_restarts_no_worker():
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_an_outage_is_reported_and_restarts_no_worker(is_silent):
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
         shop.start("w2", 1, pool="gevent")
-        shop.server.kill()
+        shop.server.send_signal(signal.SIGSTOP if is_silent else signal.SIGKILL)
         eventually(lambda: "cannot be used" in shop.cyme("why", None), 120)
         time.sleep(120)
+        shop.server.kill()
         restarts = [shop.branch.instance("shop", each)["restarts"] for each in ("w1", "w2")]
         assert restarts == [0, 0], shop.cyme("events")
 

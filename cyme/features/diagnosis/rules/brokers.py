@@ -94,6 +94,8 @@ def broker_trouble(facts: Facts) -> Finding | None:
         )
     is_refused = "refuses the login" in facts.failure
     mend = "Correct the password in its URL" if is_refused else "Start it, or correct its URL"
+    if "refuses the application's user" in facts.failure:
+        mend = "Correct the credentials or their permissions"
     reason = f"The broker {facts.broker} cannot be used: {facts.failure}"
     lasts = f"it has failed for {duration(facts.failure_s)}"
     seen = lasts if since else "the last attempt has just failed"

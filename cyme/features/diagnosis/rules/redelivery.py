@@ -91,12 +91,12 @@ def visibility_timeout(case: Case) -> Verdict:
     copies = Counter(task.uuid for tasks in lists for task in tasks)
     often = {each.uuid: each.deliveries for each in case.facts.tasks}
     for worker in case.consuming:
-        limit_s = _limit_s(case, worker)
         for task in worker.tasks:
             if task.is_acknowledged or not case.came_by(task):
                 continue
             # A task that retries itself has two copies for a moment. Its events count only one.
             deliveries = often.get(task.uuid, 1) if worker.is_heard else copies[task.uuid]
+            limit_s = task.visibility_timeout_s or _limit_s(case, worker)
             if _held_s(case, task) > limit_s or min(deliveries, copies[task.uuid]) > 1:
                 return _redelivered(case, worker, task, deliveries)
     return f"no task exceeds the visibility_timeout of {case.facts.kind.name}"
@@ -122,8 +122,18 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
         if waits
         else f"has been running for {duration(held_s)}"
     )
+    if task.holding is Holding.RESERVED:
+        does = "waits for a free slot"
     times = f"it was delivered {deliveries} times"
-    limit = f"its visibility_timeout is {duration(_limit_s(case, worker))}"
+    limit_s = task.visibility_timeout_s or _limit_s(case, worker)
+    limit = f"its visibility_timeout is {duration(limit_s)}"
+    setting = (
+        f"Set the attribute VisibilityTimeout of the queue {task.queue} to SECONDS at the broker; "
+        "the application's option applies only to new queues."
+        if case.facts.kind.has_queue_timeouts
+        else "Set broker_transport_options = {'visibility_timeout': SECONDS} in the application "
+        "and in the sender."
+    )
     reason = f"{broker} delivers {task.name} again while {worker.instance} still has it: {limit}."
     if waits and deliveries == 1:
         reason = f"{task.name} {does}, and {broker} will deliver it again before it ends: {limit}."
@@ -135,10 +145,7 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
             *([Evidence(times)] if deliveries > 1 else []),
         ),
         remedy=Remedy(RemedyAction.DESCRIBE_APP, app=worker.app),
-        advice=(
-            "Set broker_transport_options = {'visibility_timeout': SECONDS} in the application and "
-            "in the sender. SECONDS must exceed the longest task and the longest countdown."
-        ),
+        advice=f"{setting} SECONDS must exceed the longest task and the longest countdown.",
         instances=(worker.instance,),
         tasks=(task.uuid,),
     )

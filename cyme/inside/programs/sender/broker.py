@@ -10,27 +10,30 @@ from base64 import b64decode
 from contextlib import suppress
 from typing import Any
 
+from cyme.inside import sqs_errors
 from cyme.inside.programs.sender.sending import last_line
 
 #: Each request to SQS costs money, so the depth of a queue is kept for this many seconds. That
 #: makes fewer than ten requests a minute.
 DEPTH_KEPT_S = 7.0
 
-#: Errors that concern one queue, and not the broker.
-_REFUSALS = ("UndefinedQueueException", "AccessDenied", "InvalidParameterValue", "InvalidMessage")
-_MISSING = ("NonExistentQueue", "QueueDoesNotExist")
-
 #: The connections for reading and for writing, which may lead to different servers.
 _connections: dict[str, Any] = {}
 #: The depth of a queue, and until when it is kept.
 _depths: dict[str, tuple[int | str | None, float]] = {}
+#: The visibility timeout of a queue, which is kept with its depth.
+_timeouts: dict[str, int] = {}
 
 
 def at_broker(app: Any, request: dict[str, Any]) -> dict[str, Any]:
-    """Return the ``answer`` to a request, or why the broker is ``unavailable``."""
+    """Return the ``answer`` to a request, or why the broker is ``unavailable``.
+
+    A request whose time is over is not begun, and its reply is empty.
+    """
     action = _ACTIONS[request["action"]]
+    reply: dict[str, Any] = {}
     # An idle connection may have been closed. Reading again does no harm.
-    for is_last in (False, True) if _connections and action is _depths_of else (True,):
+    for _ in range(2 if _connections and action is _depths_of else 1):
         if time.monotonic() > request["until"]:
             break
         try:
@@ -38,9 +41,8 @@ def at_broker(app: Any, request: dict[str, Any]) -> dict[str, Any]:
         except Exception as exc:  # noqa: BLE001 - drivers share no exception class
             traceback.print_exc()
             _disconnect()
-            if is_last:
-                return {"unavailable": last_line(exc)}
-    return {"unavailable": "it does not answer in time"}
+            reply = {"unavailable": sqs_errors.explained(exc) or last_line(exc)}
+    return reply
 
 
 def _channel(app: Any, purpose: str) -> Any:
@@ -64,6 +66,7 @@ def _depths_of(app: Any, queues: list[str], until: float) -> dict[str, int | str
     now, found = time.monotonic(), {}
     for queue in [each for each, (_, kept_until) in _depths.items() if now >= kept_until]:
         del _depths[queue]
+        _timeouts.pop(queue, None)
     for queue in queues or [app.conf.task_default_queue]:
         if queue in _depths:
             found[queue] = _depths[queue][0]
@@ -77,13 +80,11 @@ def _depths_of(app: Any, queues: list[str], until: float) -> dict[str, int | str
 
 def _depth(channel: Any, queue: str) -> int | str | None:
     try:
-        if _is_sqs(channel) and not _exists_at_sqs(channel, queue):
-            return None
-        return int(channel._size(queue))
+        return _depth_at_sqs(channel, queue) if _is_sqs(channel) else int(channel._size(queue))
     except Exception as exc:
-        if _is_among(exc, _MISSING):
+        if sqs_errors.is_missing(exc):
             return None
-        if _is_among(exc, _REFUSALS):
+        if sqs_errors.is_refused(exc):
             return last_line(exc)
         raise
 
@@ -92,16 +93,25 @@ def _is_sqs(channel: Any) -> bool:
     return hasattr(channel, "canonical_queue_name")
 
 
-def _exists_at_sqs(channel: Any, queue: str) -> bool:
-    """Return whether a queue exists. Kombu would create it to measure it."""
+def _depth_at_sqs(channel: Any, queue: str) -> int | None:
+    """Read a depth and a visibility timeout in one request. Kombu would create a missing queue."""
     name = channel.canonical_queue_name(queue)
     if name not in channel._queue_cache:
         channel._update_queue_cache(name)
-    return name in channel._queue_cache
+    if name not in channel._queue_cache:
+        return None
+    attributes = channel.sqs(queue=name).get_queue_attributes(
+        QueueUrl=channel._queue_cache[name],
+        AttributeNames=["ApproximateNumberOfMessages", "VisibilityTimeout"],
+    )["Attributes"]
+    if "VisibilityTimeout" in attributes:  # imitations of SQS may lack it
+        _timeouts[queue] = int(attributes["VisibilityTimeout"])
+    return int(attributes["ApproximateNumberOfMessages"])
 
 
-def _is_among(error: Exception, names: tuple[str, ...]) -> bool:
-    return any(each in f"{error!r} {error}" for each in names)
+def _visibility_timeouts(app: Any, queues: list[str], until: float) -> dict[str, int]:
+    """Return the visibility timeouts of queues at SQS, in seconds."""
+    return {each: _timeouts[each] for each in _depths_of(app, queues, until) if each in _timeouts}
 
 
 def _purge(app: Any, queue: str, _until: float) -> int | str:
@@ -114,7 +124,7 @@ def _purge(app: Any, queue: str, _until: float) -> int | str:
     try:
         removed = channel.queue_purge(queue)
     except Exception as exc:
-        if _is_among(exc, (*_REFUSALS, "PurgeQueueInProgress")):
+        if sqs_errors.is_refused(exc):
             return last_line(exc)
         raise
     # Kombu adds up ten readings of the depth on SQS.
@@ -141,7 +151,7 @@ def _publish(app: Any, messages: list[dict[str, Any]], until: float) -> list[str
                 raise TimeoutError("the broker took too long")  # noqa: TRY301 - as its own timeout
             _publish_one(app, message)
         except Exception as exc:
-            if not (reasons or _is_among(exc, _REFUSALS)):
+            if not (reasons or sqs_errors.is_refused(exc)):
                 raise
             reasons.append(last_line(exc))
         else:
@@ -186,4 +196,5 @@ _ACTIONS: dict[str, Any] = {
     "limits": _limits,
     "publish": _publish,
     "purge": _purge,
+    "visibility_timeouts": _visibility_timeouts,
 }
