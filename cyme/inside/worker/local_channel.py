@@ -2,8 +2,8 @@
 
 Laws:
 
-* The socket accepts requests only while the consumer is connected. So a worker that has lost its
-  broker is silent, as it is on any other broker.
+* A worker answers only while its consumer is connected. So a worker that has lost its broker is
+  silent, as it is on any other broker.
 * Where Celery has an event loop that never blocks, that loop answers. So a worker whose loop hangs
   is silent too. Elsewhere a thread answers.
 * A worker that wakes up after a pause runs no command that the branch has given up.
@@ -18,6 +18,7 @@ import signal
 import socket
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -65,10 +66,9 @@ def install(hooks: Hooks) -> None:
     # On Redis, other monitors may listen, so Celery sends the events there too.
     hooks.wrap(EventDispatcher, "_publish", _Events(is_broadcast=driver == "redis").publish)
     hooks.after(partial(setattr, EventDispatcher, "DISABLED_TRANSPORTS", frozenset()))
-    hooks.add_step("consumer", LocalControl)
+    is_connected = sqs.install(hooks) if driver == "sqs" else lambda: True
+    hooks.add_step("consumer", LocalControl, is_connected=staticmethod(is_connected))
     hooks.add_command(RUN_COMMAND, _run)
-    if driver == "sqs":
-        sqs.install(hooks)
 
 
 class _Events:
@@ -96,6 +96,8 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
 
     requires = ("celery.worker.consumer.tasks:Tasks",)
 
+    #: For a transport that does not report a lost connection to Celery.
+    is_connected: Callable[[], bool]
     _listener: socket.socket | None = None
     _hub: Any = None
 
@@ -106,16 +108,16 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
         with socket_address(directory, name) as address:
             listener.bind(address)
         listener.listen()
-        node = Pidbox(consumer).node
+        answer = partial(_answer_next, listener, Pidbox(consumer).node, self.is_connected)
         # A solo pool runs its tasks in the event loop.
         is_solo = type(consumer.pool).__module__ == "celery.concurrency.solo"
         is_blocked = consumer.connection.transport.driver_type == "sqs" and sqs.blocks_event_loop()
         self._hub = None if is_solo or is_blocked else consumer.hub
         if self._hub is None:
-            threading.Thread(target=_serve, args=(listener, node), daemon=True).start()
+            threading.Thread(target=_serve, args=(listener, answer), daemon=True).start()
         else:
             listener.settimeout(0.0)
-            self._hub.add_reader(listener, _answer_next, listener, node)
+            self._hub.add_reader(listener, answer)
 
     def stop(self, _consumer: Any) -> None:
         listener, self._listener = self._listener, None
@@ -129,13 +131,13 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
     shutdown = stop
 
 
-def _serve(listener: socket.socket, node: Any) -> None:
+def _serve(listener: socket.socket, answer_next: Callable[[], bool]) -> None:
     while listener.fileno() >= 0:
-        if not _answer_next(listener, node):
+        if not answer_next():
             time.sleep(0.1)
 
 
-def _answer_next(listener: socket.socket, node: Any) -> bool:
+def _answer_next(listener: socket.socket, node: Any, is_connected: Callable[[], bool]) -> bool:
     """Answer one request; return whether there was one."""
     try:
         connection, _ = listener.accept()
@@ -144,7 +146,7 @@ def _answer_next(listener: socket.socket, node: Any) -> bool:
     with connection, connection.makefile("rb") as lines, suppress(OSError, ValueError):
         connection.settimeout(BRANCH_S)
         request = json.loads(lines.readline(REQUEST_BYTES_MAX))
-        if time.monotonic() < request["until"]:
+        if time.monotonic() < request["until"] and is_connected():
             answers = [_answer(node, *command) for command in request["commands"]]
             text = dumps([node.hostname, answers], default=repr, skipkeys=True)
             connection.sendall(text.encode() + b"\n")

@@ -1,4 +1,4 @@
-"""Adapts a worker to Amazon SQS: its direct queue, and its stop.
+"""Adapts a worker to Amazon SQS: its direct queue, its stop, and failed requests.
 
 * The application may have ``predefined_queues``, or a user who may not create queues. The worker
   then lists its direct queue, and does not ask SQS for it.
@@ -7,12 +7,15 @@
   tasks from the other queues.
 * With an event loop, a stopping worker abandons its open requests. SQS may still answer them, and
   then hides those tasks for the whole visibility timeout (celery#8875).
+* There, Kombu never treats a failed request as a lost connection. In version 5.7, one timeout or
+  server error ends the worker.
 """
 
 from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable
 from queue import Empty
 from typing import Any
 
@@ -33,12 +36,18 @@ READ_S = 1
 #: SQS may answer this many seconds after the wait of a request has ended.
 ANSWER_S = 3.0
 
+#: A worker counts as disconnected after this many failed requests in a row, until one succeeds or
+#: it has made none for this many seconds. Kombu gives up a request after 30 seconds.
+FAILURES_MAX = 3
+FAILURE_KEPT_S = 60.0
+
 
 def blocks_event_loop() -> bool:
     return bool(kombu.VERSION[:2] == (5, 5))
 
 
-def install(hooks: Hooks) -> None:
+def install(hooks: Hooks) -> Callable[[], bool]:
+    """Return a function that shows whether the worker reaches SQS."""
     channel = get_transport_cls("sqs").Channel
     direct = _DirectQueue(f"dq.{hooks.worker.hostname.partition('@')[0]}")
     hooks.wrap(channel, "queue_declare", direct.declare)
@@ -50,6 +59,9 @@ def install(hooks: Hooks) -> None:
     hooks.wrap(channel, "_get_async", polls.begin)
     hooks.wrap(channel, "_loop1", polls.end)
     hooks.wrap(state, "maybe_shutdown", polls.maybe_shutdown)
+    failures = _FailedPolls()
+    hooks.wrap(channel, "_on_messages_ready", failures.on_answer)
+    return failures.is_connected
 
 
 class _DirectQueue:
@@ -128,3 +140,22 @@ class _OpenPolls:
             self._is_stopping = True
             if time.monotonic() >= max(self._until.values(), default=0.0):
                 raise
+
+
+class _FailedPolls:
+    """Polls again after a failure. A reconnect would deliver the running tasks a second time."""
+
+    def __init__(self) -> None:
+        self._in_a_row = 0
+        self._last_at = 0.0
+
+    def on_answer(self, original: Any, channel: Any, url: str, queue: str, answer: Any) -> Any:
+        has_failed = isinstance(answer, list)  # Kombu passes an empty one
+        self._in_a_row = self._in_a_row + 1 if has_failed else 0
+        self._last_at = time.monotonic()
+        if self._in_a_row == FAILURES_MAX:
+            logger.warning("SQS fails or does not answer. This worker keeps asking for tasks.")
+        return original(channel, url, queue, {} if has_failed else answer)
+
+    def is_connected(self) -> bool:
+        return self._in_a_row < FAILURES_MAX or time.monotonic() - self._last_at > FAILURE_KEPT_S

@@ -188,7 +188,8 @@ def _silent(case: Situation, memory: Memory, asked_at: float) -> Decision:
     """It was asked on a working broker and did not answer."""
     status, policy = case.observed.process_status, case.policy
     assert status is not None
-    if asked_at < case.observed.broker_since + policy.wait_after_broker_revived_s:
+    is_early = asked_at < case.observed.broker_since + policy.wait_after_broker_revived_s
+    if is_early and not case.observed.is_paused:  # it may be reconnecting
         is_unknown = memory.state is InstanceState.UNKNOWN
         return Decision(replace(memory, reason=COMES_BACK) if is_unknown else memory)
     silent_since = memory.silent_since

@@ -258,3 +258,9 @@ def test_a_worker_keeps_its_queues_while_those_of_its_application_are_not_known(
     unknown = replace(DESIRED, digest="", source="shop")
     walk = Walk(unknown, decide.adopted(PROCESS, DESIRED, 0.0, {"dq.w", "orders"}))
     assert walk.hear(consumes("dq.w", "orders")) == ()
+
+
+def test_a_paused_worker_gets_no_time_to_reconnect():
+    walk = running()
+    walk.see(sees(PAUSED, asked_at=801.0, broker_since=800.0), at=801.0)
+    assert walk.memory.silent_since == 801.0

@@ -102,6 +102,20 @@ def test_a_slow_start_and_a_distant_broker_are_no_outage():
         eventually(lambda: shop.depth("d") == 0, 60)
 
 
+@pytest.mark.rare
+def test_a_worker_outlives_server_errors_and_is_silent_while_they_last():
+    with on_sqs(timer_factor=1) as shop:
+        shop.start("w1")
+        pid = shop.branch.main_pid("shop", "w1")
+        shop.front.faults = {"ReceiveMessage": (503, {})}
+        eventually(lambda: shop.branch.instance("shop", "w1")["state"] == "unresponsive", 120)
+        shop.front.faults = {}
+        shop.python("mail.delay('after')")
+        shop.ran("after")
+        shop.branch.running("shop", "w1")
+        assert shop.branch.main_pid("shop", "w1") == pid
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
 @pytest.mark.parametrize("fault", [None, (503, {})], ids=["silence", "error"])
@@ -169,7 +183,6 @@ def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
         pid = shop.branch.main_pid("shop", "w1")
-        time.sleep(35)  # workers have 30 s to answer after a branch's first contact with a broker
         os.kill(pid, signal.SIGSTOP)
 
         def replace():
