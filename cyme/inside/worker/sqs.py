@@ -7,8 +7,10 @@
   tasks from the other queues.
 * With an event loop, a stopping worker abandons its open requests. SQS may still answer them, and
   then hides those tasks for the whole visibility timeout (celery#8875).
-* There, Kombu never treats a failed request as a lost connection. In version 5.7, one timeout or
-  server error ends the worker.
+* A request also stays open when its consumer is cancelled. Before version 5.7, its answer ends the
+  worker. If the consumer is added again in time, Kombu polls that queue twice as often.
+* Kombu never treats a failed request of the event loop as a lost connection. In version 5.7, one
+  timeout or server error ends the worker.
 """
 
 from __future__ import annotations
@@ -53,12 +55,14 @@ def install(hooks: Hooks) -> Callable[[], bool]:
     hooks.wrap(channel, "queue_declare", direct.declare)
     hooks.wrap(channel, "basic_consume", direct.consume)
     hooks.wrap(channel, "_get_bulk", direct.read)
-    if blocks_event_loop():
-        hooks.wrap(channel, "_get_async", direct.read_in_loop)
+    if not hasattr(channel, "_release_messages"):
+        hooks.wrap(channel, "_on_messages_ready", _deliver_or_release)
     polls = _OpenPolls()
     hooks.wrap(channel, "_get_async", polls.begin)
-    hooks.wrap(channel, "_loop1", polls.end)
+    hooks.wrap(channel, "_on_messages_ready", polls.end)
     hooks.wrap(state, "maybe_shutdown", polls.maybe_shutdown)
+    if blocks_event_loop():  # around ``polls.begin``, because it may make no request
+        hooks.wrap(channel, "_get_async", direct.read_in_loop)
     failures = _FailedPolls()
     hooks.wrap(channel, "_on_messages_ready", failures.on_answer)
     return failures.is_connected
@@ -116,22 +120,40 @@ class _DirectQueue:
                 self._due_at = time.monotonic() + READ_PERIOD_S
 
 
+def _deliver_or_release(original: Any, channel: Any, url: str, queue: str, answer: Any) -> Any:
+    if queue in channel._active_queues:  # noqa: SLF001 - nothing else shows it
+        return original(channel, url, queue, answer)
+    try:
+        for message in answer.get("Messages") or ():
+            channel.sqs(queue=channel.canonical_queue_name(queue)).change_message_visibility(
+                QueueUrl=url, ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=0
+            )
+    except Exception as exc:  # noqa: BLE001 - they return after the visibility timeout
+        logger.warning("Messages of the queue %s could not be returned: %s", queue, exc)
+    return None
+
+
 class _OpenPolls:
-    """Delays a warm stop until SQS has answered. The worker then returns those tasks at once."""
+    """Allows one open request for each queue, and delays a warm stop until SQS has answered it.
+
+    The worker then returns those tasks at once.
+    """
 
     def __init__(self) -> None:
-        self._until: dict[str, float] = {}  # by queue
+        self._until: dict[tuple[object, str], float] = {}  # by channel and queue
         self._is_stopping = False
 
     def begin(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
-        if self._is_stopping:
+        now = time.monotonic()
+        self._until = {key: until for key, until in self._until.items() if until > now}
+        if self._is_stopping or (channel, queue) in self._until:
             return None
-        self._until[queue] = time.monotonic() + channel.wait_time_seconds + ANSWER_S
+        self._until[channel, queue] = now + channel.wait_time_seconds + ANSWER_S
         return original(channel, queue, *args, **kwargs)
 
-    def end(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
-        self._until.pop(queue, None)
-        return original(channel, queue, *args, **kwargs)
+    def end(self, original: Any, channel: Any, url: str, queue: str, answer: Any) -> Any:
+        self._until.pop((channel, queue), None)
+        return original(channel, url, queue, answer)
 
     def maybe_shutdown(self, original: Any) -> None:
         try:

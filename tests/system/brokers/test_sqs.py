@@ -4,6 +4,7 @@ import json
 import os
 import shlex
 import signal
+import sys
 import time
 from contextlib import contextmanager
 from urllib.request import Request, urlopen
@@ -15,6 +16,7 @@ from tests.system.branches import lives
 from tests.system.brokers.shop import Shop, shop_with
 from tests.system.brokers.sqs_front import DENIED, front_of
 from tests.system.clusters import know_each_other, seconds_of, show
+from tests.system.environments import environment
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -41,6 +43,25 @@ def on_sqs(more="", transport=lambda _: {}, **options):
             shop.server, shop.port, shop.front = server, port, front
             shop.create()
             yield shop
+
+
+def python_with(kombu):
+    boto = "boto3<1.28" if kombu < "5.3" else "boto3"  # later ones speak JSON to SQS
+    packages = (f"celery=={kombu[:3]}.*", f"kombu=={kombu}", boto, "pycurl", "setuptools<80")
+    return str(environment("sqs", sys.executable, packages))
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("kombu", ["5.2.4", "5.3.7", "5.4.2", "5.5.4", "5.6.2"])
+def test_an_earlier_kombu_takes_tasks_from_both_queues_through_a_restart(kombu):
+    with on_sqs() as shop:
+        shop.start("w1", python=python_with(kombu))
+        for step in ("first", "second"):
+            shop.cyme(f"send shop mail {step}")
+            shop.cyme(f"send shop mail {step}-direct --queue dq.w1")
+            shop.ran(step)
+            shop.ran(f"{step}-direct")
+            shop.cyme("restart w1 --wait")
 
 
 @pytest.mark.rare
@@ -154,6 +175,40 @@ def test_a_stopped_worker_leaves_no_open_request_that_hides_a_task():
         shop.python("mail.delay('after')")
         shop.start("w1", is_enabled=True)
         shop.ran("after")
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("kombu", [None, "5.6.2"])
+def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(kombu):
+    own = {"python": python_with(kombu)} if kombu else {}
+    with on_sqs(transport=lambda _: {"wait_time_seconds": 6, "polling_interval": 0.1}) as shop:
+        shop.start("w1", **own)
+        pid = shop.branch.main_pid("shop", "w1")
+
+        def polls():
+            return sum(a == "ReceiveMessage" and "/celery" in body for a, body in shop.front.seen)
+
+        def next_poll():
+            before = polls()
+            eventually(lambda: polls() > before, 60)
+
+        def toggle(verb, kind):
+            before = shop.cyme("events").count(kind)
+            shop.cyme(f"{verb} celery -a shop")
+            eventually(lambda: shop.cyme("events").count(kind) > before, 30)
+
+        next_poll()
+        toggle("pause", "instance.cancel")
+        shop.python("mail.delay('paused')")
+        eventually(lambda: shop.front.count("ChangeMessageVisibility"), 30)
+        toggle("resume", "instance.consume")
+        shop.ran("paused")
+        for _ in range(2):
+            toggle("pause", "instance.cancel")
+            toggle("resume", "instance.consume")
+        next_poll()
+        assert seconds_of(lambda: [next_poll() for _ in range(2)]) > 11
+        assert shop.branch.main_pid("shop", "w1") == pid
 
 
 @pytest.mark.rare
