@@ -19,6 +19,7 @@ class FreezingProxy:
         self._flows.set()
         self._greenlets = Group()
         self._sockets = []
+        self._forgotten = set()
         login, at, _ = parts.netloc.rpartition("@")
         port = self._listener.getsockname()[1]
         self.url = urlunsplit(parts._replace(netloc=f"{login}{at}127.0.0.1:{port}"))
@@ -42,6 +43,10 @@ class FreezingProxy:
     def thaw(self):
         self._flows.set()
 
+    def forget(self):
+        """Drop what the present connections send, as a firewall that has lost their state."""
+        self._forgotten.update(self._sockets)
+
     def cut(self):
         """End all connections; new ones are accepted."""
         for end in self._sockets:
@@ -64,7 +69,8 @@ class FreezingProxy:
         try:
             while data := source.recv(65536):
                 self._flows.wait()
-                target.sendall(data)
+                if source not in self._forgotten:
+                    target.sendall(data)
         except OSError:
             pass
         finally:

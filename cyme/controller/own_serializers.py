@@ -8,11 +8,8 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from functools import partial
 from typing import Final
-
-import gevent
-from gevent.pool import Pool
-from gevent.util import wrap_errors
 
 from cyme.application.launch import broker_of, source_of
 from cyme.brokers.connection.serializers import Serialized, by_stock_serializer
@@ -21,6 +18,7 @@ from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import OWN_PYTHON, Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, NotFound, NotSupported
+from cyme.greenlets.detached import DetachedCalls
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import App, Broker, Instance
 from cyme.peers.remote import remote
@@ -29,9 +27,6 @@ from cyme.peers.remote import remote
 LOAD_S: Final = 60.0
 WAIT_S: Final = 15.0
 
-#: Maximum number of messages that are serialized concurrently.
-AT_ONCE_MAX: Final = 256
-
 
 class OwnSerializers(UseCases):
     _applications: Applications
@@ -39,10 +34,10 @@ class OwnSerializers(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._pool = Pool(AT_ONCE_MAX)
+        self._calls = DetachedCalls()  # a caller's timeout must not end the interpreter
 
     def stop(self, timeout_s: float) -> None:
-        self._pool.kill(timeout=timeout_s)
+        self._calls.stop(timeout_s)
 
     def serialize(self, body: object, broker: Broker) -> Serialized:
         """Serialize a body for the workers of a broker. Implements ``Serialize``."""
@@ -53,22 +48,22 @@ class OwnSerializers(UseCases):
             if found is None:
                 raise
         app, instance = found
-        done: object = None
-        with gevent.Timeout(WAIT_S, False):
-            # A separate greenlet, so that a caller's timeout does not end the interpreter.
-            done = self._pool.spawn(
-                wrap_errors(CymeError, self._applications.at),
-                app,
-                self.serialize_here,
-                instance=None if instance is None else instance.name,
-                body=json.dumps(body),
-                timeout_s=LOAD_S,
-            ).get()
-        if isinstance(done, Serialized):
-            return done
-        if isinstance(done, NotSupported):
-            raise done
-        why = done.detail if isinstance(done, CymeError) else "The application is still loading."
+        call = partial(
+            self._applications.at,
+            app,
+            self.serialize_here,
+            instance=None if instance is None else instance.name,
+            body=json.dumps(body),
+            timeout_s=LOAD_S,
+        )
+        try:
+            if (done := self._calls.make(call, WAIT_S)) is not None:
+                return done
+            why = "The application is still loading."
+        except NotSupported:
+            raise
+        except CymeError as exc:
+            why = exc.detail
         raise BrokerUnavailable(f"The app {app.name!r} accepts only its own serializer. {why}")
 
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:

@@ -12,9 +12,7 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Any, Final
 
-import gevent
 from gevent.pool import Pool
-from gevent.util import wrap_errors
 
 from cyme.application.launch import OWN_APP, source_of
 from cyme.brokers.connection.calls import unavailable
@@ -24,6 +22,7 @@ from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import OWN_PYTHON, Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded, NotFound
+from cyme.greenlets.detached import DetachedCalls
 from cyme.greenlets.gather import for_all
 from cyme.latest import Latest
 from cyme.models.prepared_tasks import AppCode
@@ -49,7 +48,6 @@ BROKER_S: Final = 30.0
 BEGIN_PART: Final = 0.7
 WAIT_PART: Final = 0.9
 
-REQUESTS_MAX: Final = 256
 BROKERS_MAX: Final = 256
 
 
@@ -69,13 +67,15 @@ class BrokerRelay(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._pool = Pool(REQUESTS_MAX)
+        self._calls = DetachedCalls()  # a caller's timeout must not end the interpreter
+        self._checks = Pool(BROKERS_MAX)
         self._health: Latest[Broker, _Health] = Latest(BROKERS_MAX)
         #: Why the last request of this branch's interpreter failed; None if it succeeded.
         self._failures: Latest[Broker, object] = Latest(BROKERS_MAX)
 
     def stop(self, timeout_s: float) -> None:
-        self._pool.kill(timeout=timeout_s)
+        self._checks.kill(timeout=timeout_s)
+        self._calls.stop(timeout_s)
 
     def branches(self, broker: Broker) -> Mapping[BranchId, bool]:
         owners = {each.owner for each in self._records.instances_of(broker.options.app)}
@@ -125,9 +125,9 @@ class BrokerRelay(UseCases):
         if has_answers or broker not in self._health:
             self._health[broker] = _Health(now + CHECK_PERIOD_S)
         health = self._health[broker]
-        if now >= health.due_at and not self._pool.full():
+        if now >= health.due_at and not self._checks.full():
             health.due_at = inf
-            self._pool.spawn(self._run_check, broker, health)
+            self._checks.spawn(self._run_check, broker, health)
         if health.failure is not None:
             raise BrokerUnavailable(health.failure.detail, reason=health.failure.reason)
 
@@ -219,12 +219,7 @@ class BrokerRelay(UseCases):
     def at_broker_here(self, broker: Broker, action: str, of: str, *, timeout_s: float) -> str:
         code, until = self._code_for(broker), self._clock.monotonic() + BEGIN_PART * timeout_s
         request = {"action": action, "of": json.loads(of), "until": until}
-        done: object = {}
-        with gevent.Timeout(WAIT_PART * timeout_s, False):
-            # A separate greenlet, so that a caller's timeout does not end the interpreter.
-            done = self._pool.spawn(wrap_errors(CymeError, self._ask), broker, code, request).get()
-        if isinstance(done, CymeError):
-            raise done
+        done = self._calls.make(lambda: self._ask(broker, code, request), WAIT_PART * timeout_s)
         failure = self._failures.get(broker)
         return json.dumps(done or ({"unavailable": failure} if failure else {}))
 

@@ -21,6 +21,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -55,6 +56,9 @@ EVENT_BYTES_MAX = 128 * 1024 * 1024
 BRANCH_S = 1.0
 REQUEST_BYTES_MAX = 4 * 1024 * 1024
 
+#: A worker counts as disconnected when one read from its broker takes longer, in seconds.
+READ_S_MAX = 30.0
+
 
 def install(hooks: Hooks) -> None:
     if VARIABLE not in os.environ:
@@ -62,13 +66,33 @@ def install(hooks: Hooks) -> None:
     directory = Path(os.environ[VARIABLE])
     for path in (directory.parent, directory, *(directory / each for each in FOLDERS)):
         path.mkdir(mode=0o700, exist_ok=True)
-    driver = hooks.app.connection_for_read().transport.driver_type
+    transport = hooks.app.connection_for_read().transport
+    driver = transport.driver_type
     # On Redis, other monitors may listen, so Celery sends the events there too.
     hooks.wrap(EventDispatcher, "_publish", _Events(is_broadcast=driver == "redis").publish)
     hooks.after(partial(setattr, EventDispatcher, "DISABLED_TRANSPORTS", frozenset()))
-    is_connected = sqs.install(hooks) if driver == "sqs" else lambda: True
+    is_connected = sqs.install(hooks) if driver == "sqs" else _Reads(hooks, transport).are_prompt
     hooks.add_step("consumer", LocalControl, is_connected=staticmethod(is_connected))
     hooks.add_command(RUN_COMMAND, _run)
+
+
+class _Reads:
+    """Notices a read from the broker that hangs. Most of these drivers would wait for ever."""
+
+    def __init__(self, hooks: Hooks, transport: Any) -> None:
+        self._due_at = inf
+        if hasattr(getattr(transport, "Channel", None), "_get"):
+            hooks.wrap(transport.Channel, "_get", self._get)
+
+    def are_prompt(self) -> bool:
+        return time.monotonic() < self._due_at
+
+    def _get(self, original: Any, *args: Any, **kwargs: Any) -> Any:
+        self._due_at = time.monotonic() + READ_S_MAX
+        try:
+            return original(*args, **kwargs)
+        finally:
+            self._due_at = inf
 
 
 class _Events:
