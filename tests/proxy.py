@@ -19,6 +19,8 @@ class FreezingProxy:
         self._flows.set()
         self._greenlets = Group()
         self._sockets = []
+        self._last_word = None
+        self.has_polled = False  # whether a worker on Redis has asked for a task
         login, at, _ = parts.netloc.rpartition("@")
         port = self._listener.getsockname()[1]
         self.url = urlunsplit(parts._replace(netloc=f"{login}{at}127.0.0.1:{port}"))
@@ -47,6 +49,10 @@ class FreezingProxy:
         for end in self._sockets:
             end.close()
 
+    def cut_at(self, word):
+        """End the next connection that carries these bytes, without passing them on."""
+        self._last_word = word
+
     def stop(self):
         self._greenlets.kill()
         self._listener.close()
@@ -64,7 +70,12 @@ class FreezingProxy:
         try:
             while data := source.recv(65536):
                 self._flows.wait()
+                if self._last_word and self._last_word in data:
+                    self._last_word = None
+                    source.shutdown(socket.SHUT_RDWR)
+                    break
                 target.sendall(data)
+                self.has_polled |= b"BRPOP" in data
         except OSError:
             pass
         finally:

@@ -138,7 +138,10 @@ ALL = (
     Addition(
         "connections",
         connections.install,
-        ({"kombu.connection": "_default_channel", _REDIS: "async_pool conn_or_acquire"},),
+        (
+            {_REDIS: "_create_client _pool async_pool conn_or_acquire"},
+            {"celery.worker.pidbox": "_node_shutdown"},
+        ),
     ),
     Addition("release", release.install),
     Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),

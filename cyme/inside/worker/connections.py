@@ -1,36 +1,53 @@
 """Lets a worker use three connections to Redis, because small hosted plans allow only twenty.
 
 Kombu opens two for each channel, and a worker has four channels: for tasks, commands, replies and
-events. Only two connections ever block: one waits for tasks, and one for commands.
+events. Only two connections ever block: one waits for tasks, and one for commands. All other
+commands of the worker are short, so they take turns on the third.
 
 Laws:
 
-* only the thread of the event loop shares a connection, so no command waits for another one;
-* the shared connection is the consumer's, so a reconnect replaces it;
+* the shared connection is in a pool of redis-py, which never gives it to two callers at once;
+* a reconnect of the consumer replaces the shared connection;
+* tasks send over their own connections, as many as the application's settings allow;
 * channels with another URL or other options, and the processes of the pool, share nothing.
 """
 
 from __future__ import annotations
 
 import os
+import threading
+from contextlib import suppress
 from functools import partial
-from threading import get_ident
 from typing import Any
 
+from celery import current_task
+
+from cyme.inside.worker import green_control, taken_messages
 from cyme.inside.worker.hooks import Hooks
+
+#: Callers open other connections while one command keeps the shared one for this many seconds.
+TURN_S = 2.0
 
 
 def install(hooks: Hooks) -> None:
     with hooks.app.connection_for_read() as connection:  # it is not opened
         transport = connection.get_transport_cls()
     if transport.driver_type == "redis":
-        hooks.wrap(transport.Channel, "__init__", _Sharing(hooks.worker).open_channel)
+        sharing = _Sharing(hooks.worker)
+        hooks.wrap(transport.Channel, "__init__", sharing.open_channel)
+        hooks.extend_consumer(_Connecting, sharing=sharing)
+        green_control.install(hooks)
+        taken_messages.install(hooks, transport.Channel)
 
 
 class _Sharing:
+    """Has the shared client, which also serves tasks that end while the consumer reconnects."""
+
     def __init__(self, worker: Any) -> None:
         self._worker = worker
-        self._thread = get_ident()
+        self._client: Any = None
+        self._target: object = None
+        self._pid = 0
 
     def open_channel(self, original: Any, channel: Any, *args: Any, **kwargs: Any) -> None:
         original(channel, *args, **kwargs)
@@ -43,17 +60,84 @@ class _Sharing:
         if connection is not consumer.connection:
             channel.async_pool.disconnect()
         channel.cyme_target = connection.as_uri(include_password=True), connection.transport_options
-        if consumer.hub:
-            channel.conn_or_acquire = partial(self._client, consumer, channel)
+        channel.conn_or_acquire = partial(self._conn_or_acquire, channel)
 
-    def _client(self, consumer: Any, channel: Any, client: Any = None) -> Any:
-        """Do as ``conn_or_acquire``, with the consumer's channel where that is possible."""
-        shared = getattr(consumer.connection, "_default_channel", None)
-        if (
-            shared is not None
-            and not shared.closed
-            and shared.cyme_target == channel.cyme_target
-            and (get_ident(), os.getpid()) == (self._thread, consumer.pid)
-        ):
-            channel = shared
+    def follow(self, channel: Any) -> None:
+        """Share the pool of the consumer's channel, unless one for its server is shared already."""
+        if channel.cyme_target != self._target:
+            client = channel._create_client()  # noqa: SLF001 - it knows the application's options
+            client.connection_pool = TakingTurns(client.connection_pool)
+            channel._pool = None  # noqa: SLF001 - or its end would cut the commands of others
+            self._client, self._target, self._pid = client, channel.cyme_target, os.getpid()
+
+    def disconnect(self) -> None:
+        if self._client is not None:
+            self._client.connection_pool.disconnect()
+
+    def _conn_or_acquire(self, channel: Any, client: Any = None) -> Any:
+        if channel.cyme_target == self._target and self._pid == os.getpid() and not current_task:
+            client = client or self._client
         return type(channel).conn_or_acquire(channel, client)
+
+
+class _Connecting:
+    """A mixin for Celery's ``Consumer``."""
+
+    sharing: _Sharing
+
+    def connect(self) -> Any:
+        self.sharing.disconnect()  # it may be dead without having been closed
+        connection = super().connect()  # type: ignore[misc]
+        self.sharing.follow(connection.default_channel)
+        return connection
+
+
+class TakingTurns:
+    """Wraps a pool of redis-py, so that a caller waits for a busy connection and opens no other.
+
+    redis-py's ``BlockingConnectionPool`` with one connection would block for ever, because Kombu
+    sends a command within a transaction when it returns a message. Here that gets a second one.
+    """
+
+    def __init__(self, pool: Any) -> None:
+        self._pool = pool
+        self._turn = threading.RLock()  # gevent and eventlet make it a lock for greenlets
+        self._turns_taken = 0
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._pool, name)
+
+    def get_connection(self, *args: Any, **kwargs: Any) -> Any:
+        self._await_turn()
+        try:
+            return self._pool.get_connection(*args, **kwargs)
+        except BaseException:
+            self._end_turn()
+            raise
+
+    def release(self, connection: Any) -> None:
+        try:
+            self._pool.release(connection)
+        finally:
+            self._end_turn()
+
+    def disconnect(self) -> None:
+        """Close the connections, after the command that is under way."""
+        self._await_turn()
+        try:
+            self._pool.disconnect()
+        finally:
+            self._end_turn()
+
+    def _await_turn(self) -> None:
+        """Wait for the turn for as long as the line moves."""
+        taken_before = None
+        while taken_before != self._turns_taken:
+            taken_before = self._turns_taken
+            if self._turn.acquire(timeout=TURN_S):
+                self._turns_taken += 1
+                return
+
+    def _end_turn(self) -> None:
+        with suppress(RuntimeError):  # the caller has waited in vain
+            self._turn.release()

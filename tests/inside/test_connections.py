@@ -1,0 +1,88 @@
+"""A worker uses three connections to Redis with each pool, and survives the loss of each."""
+
+import gevent
+import pytest
+import redis
+
+from cyme.inside.worker import connections
+from cyme.inside.worker.connections import TakingTurns
+from tests.inside.test_slots import WAIT_S, started
+from tests.system.marks import rare
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.redis]
+
+
+def answers(worker):
+    return worker.celery.control.ping([worker.node], timeout=1.0)
+
+
+@pytest.mark.parametrize("pool", ["gevent", *map(rare, ("eventlet", "prefork", "threads", "solo"))])
+def test_a_worker_uses_three_connections(redis_url, tmp_path, pool):
+    def most_while_it_runs(batch):
+        counts = []
+
+        def has_run():
+            counts.append(worker.proxy.open_connections)
+            return worker.log.read_text().count(" succeeded in ") >= before + 100
+
+        before = worker.log.read_text().count(" succeeded in ")
+        eventually(lambda: answers(worker), WAIT_S)
+        worker.send(batch, 100)
+        eventually(lambda: worker.running(batch), WAIT_S)
+        worker.release(batch)  # all running tasks are acknowledged at once
+        eventually(has_run, WAIT_S)
+        assert answers(worker)
+        return max(*counts, worker.proxy.open_connections)
+
+    slots = "30" if pool in ("gevent", "eventlet") else "2"
+    with started(redis_url, tmp_path, "-P", pool, "-c", slots, "-E") as worker:
+        assert most_while_it_runs("a") == 3
+        worker.reconnect()
+        assert most_while_it_runs("b") == 3
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("pool", ["gevent", "eventlet"])
+def test_a_pool_of_greenlets_answers_after_its_subscription_was_closed(redis_url, tmp_path, pool):
+    with started(redis_url, tmp_path, "-P", pool) as worker, redis.from_url(redis_url) as client:
+        eventually(lambda: answers(worker), WAIT_S)
+        assert client.client_kill_filter(_type="pubsub") == 1
+        eventually(lambda: answers(worker), WAIT_S)
+        eventually(lambda: worker.proxy.open_connections == 3)
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+def test_a_message_that_was_taken_and_not_recorded_runs_once(redis_url, tmp_path, pool):
+    options = ("-P", pool, "-c", "2", "--without-heartbeat")
+    with started(redis_url, tmp_path, *options) as worker, redis.from_url(redis_url) as client:
+        worker.release("a")
+        eventually(lambda: answers(worker), WAIT_S)
+        worker.proxy.cut_at(b"ZADD")
+        worker.send("a", 1)
+        eventually(lambda: " succeeded in " in worker.log.read_text(), WAIT_S)
+        eventually(lambda: not client.exists("unacked", worker.queue.name))
+        log = worker.log.read_text()
+        assert (log.count("broker lost"), log.count("] received")) == (1, 1)
+
+
+def test_callers_take_turns_however_long_the_line_is(redis_url, monkeypatch):
+    monkeypatch.setattr(connections, "TURN_S", 0.5)
+    pool = redis.ConnectionPool.from_url(redis_url, max_connections=1)
+    client = redis.Redis(connection_pool=TakingTurns(pool))
+    callers = [gevent.spawn(client.blpop, "empty", 0.01) for _ in range(12)]
+    gevent.joinall(callers, raise_error=True)
+    pool.disconnect()
+
+
+def test_a_hanging_command_and_a_transaction_block_no_other_command(redis_url, monkeypatch):
+    monkeypatch.setattr(connections, "TURN_S", 0.1)
+    pool = redis.ConnectionPool.from_url(redis_url)
+    client = redis.Redis(connection_pool=TakingTurns(pool))
+    assert client.transaction(lambda _: client.ping(), "key", value_from_callable=True)
+    hanging = gevent.spawn(client.blpop, "list")
+    gevent.sleep(0)
+    client.lpush("list", "item")
+    assert hanging.get(timeout=WAIT_S) == (b"list", b"item")
+    pool.disconnect()
