@@ -52,6 +52,7 @@ def test_so_does_one_whose_connection_broke(shop, redis_url):
     proxy = FreezingProxy(redis_url)
     proxy.start()
     with shop.worker(proxy.url) as worker:
+        eventually(lambda: proxy.has_polled)  # an idle connection is replaced without a reconnect
         shop.cancel("meanwhile")
         proxy.cut()
         eventually(lambda: worker.log.read_text().count("Connected to") > 1)

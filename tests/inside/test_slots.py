@@ -73,9 +73,14 @@ class Worker:
         (self.place / f"open-{batch}").touch()
 
     def reconnect(self):
-        before = self.log.read_text().count("Connected to")
+        def connects():
+            return self.log.read_text().count("] Connected to")  # and not "pidbox: Connected to"
+
+        # On Redis, a ready worker replaces its connections without a reconnect until it polls.
+        eventually(lambda: self.proxy.has_polled or self.proxy.url.startswith("amqp"), WAIT_S)
+        before = connects()
         self.proxy.cut()
-        eventually(lambda: self.log.read_text().count("Connected to") > before, 60)
+        eventually(lambda: connects() > before, 60)
 
     def set_limit(self, most):
         # Redis drops a command that comes before the worker has subscribed again.
