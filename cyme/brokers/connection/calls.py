@@ -205,7 +205,7 @@ def reason_of(failure: object, url: str) -> str:
     return text
 
 
-def is_login_refused(failure: Exception) -> bool:
+def is_login_refused(failure: Exception | str) -> bool:
     """Return whether a broker has refused the user or the password."""
     return _LOGIN_REFUSED.search(str(failure)) is not None
 

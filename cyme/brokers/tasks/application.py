@@ -23,6 +23,7 @@ from gevent import socket
 from gevent.lock import BoundedSemaphore
 from gevent.select import select
 
+from cyme.brokers.connection.calls import is_login_refused
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.tasks.polling import PolledResults
 from cyme.errors import (
@@ -144,7 +145,7 @@ class ApplicationTasks:
 
     def send(self, request: TaskRequest, *, timeout_s: float) -> Sending:
         for loaded_s_max in (LOADED_S_MAX, NEW_S):
-            sending = self._sent({"send": asdict(request)}, timeout_s, loaded_s_max)
+            sending = self._sent(request.name, {"send": asdict(request)}, timeout_s, loaded_s_max)
             if sending.parameter != "name":  # else the task may be new
                 break
         if sending.parameter:
@@ -152,14 +153,14 @@ class ApplicationTasks:
         return sending
 
     def send_run(self, run: RunRequest, *, timeout_s: float) -> Sending:
-        return self._sent({"run": asdict(run)}, timeout_s, inf)
+        return self._sent(run.task.name, {"run": asdict(run)}, timeout_s, inf)
 
     def _sent(
-        self, request: Mapping[str, object], timeout_s: float, loaded_s_max: float
+        self, task: str, request: Mapping[str, object], timeout_s: float, loaded_s_max: float
     ) -> Sending:
         # Loading can be repeated, and has sent nothing if it fails. Neither is true of sending.
         deadline = time.monotonic() + timeout_s
-        self._request("send the task", {"ready": None}, timeout_s, loaded_s_max=loaded_s_max)
+        self._log_in(task, timeout_s, loaded_s_max)
         left_s = max(deadline - time.monotonic(), SEND_S_MIN)
         answer = self._request("confirm that it sent the task", request, left_s, may_repeat=False)
         why = answer.get("why") or answer.get("declined") or answer.get("failed") or ""
@@ -169,6 +170,16 @@ class ApplicationTasks:
             is_declined="declined" in answer,
             parameter=answer.get("refused", ""),
         )
+
+    def _log_in(self, task: str, timeout_s: float, loaded_s_max: float) -> None:
+        """Load the application, and load it again if a server refuses the password that it has."""
+        what, began = "send the task", time.monotonic()
+        tried = self._request(what, {"logins": task}, timeout_s, loaded_s_max=loaded_s_max)
+        if is_login_refused(tried.get("failed", "")):
+            # A program that was loaded since this call began has the newest password already.
+            spent_s = time.monotonic() - began
+            left_s = max(timeout_s - spent_s, SEND_S_MIN)
+            self._request(what, {"ready": None}, left_s, loaded_s_max=spent_s)
 
     def serialize(self, body: str, *, timeout_s: float) -> Serialized:
         answer = self._request("serialize a message", {"serialize": body}, timeout_s)
@@ -271,7 +282,8 @@ class ApplicationTasks:
 
         Args:
             loaded_s_max: Reload the application if it was loaded more than this many seconds ago.
-            may_repeat: Whether to repeat the request if the program exits before it answers.
+            may_repeat: Whether to repeat the request if the program exits before it answers, or if
+                a server refuses the password that the program has read earlier.
 
         Raises:
             RuntimeError: The application cannot be loaded, or the request fails.
@@ -283,8 +295,12 @@ class ApplicationTasks:
             if not self._is_loading and time.monotonic() - self._started_at > loaded_s_max:
                 self.close()
             line = json.dumps(question).encode() + b"\n"
+            was_loaded = self.is_loaded
             output = self._answer(line, timeout_s) or (may_repeat and self._answer(line, timeout_s))
             answer: Mapping[str, Any] = json.loads(output or _NOTHING)
+            if may_repeat and was_loaded and is_login_refused(answer.get("error", "")):
+                self.close()
+                answer = json.loads(self._answer(line, timeout_s) or _NOTHING)
             if "error" in answer:
                 self.close()
                 raise RuntimeError(self._masked(answer["error"]))

@@ -1,14 +1,10 @@
 """A hosted broker allows few connections, and its password changes."""
 
-from contextlib import contextmanager
-from urllib.parse import urlsplit
-from uuid import uuid4
-
 import pytest
 import redis
 from celery import Celery
 
-from tests import servers
+from tests.logins import user_of
 from tests.system.clusters import together
 from tests.system.marks import RABBITMQ, REDIS
 from tests.waiting import eventually
@@ -37,13 +33,14 @@ def send(url, *arguments, **options):
 
 
 @pytest.mark.redis
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_a_worker_and_its_branch_need_few_connections_and_little_traffic(
-    start_branch, redis_url, tmp_path
+    start_branch, redis_url, tmp_path, pool
 ):
     write_shop(tmp_path, redis_url)
     branch = start_branch("--broker", redis_url)
     branch.put("/shop/", celery_app="shop", workdir=str(tmp_path))
-    branch.put("/shop/instances/w1/")
+    branch.put("/shop/instances/w1/", pool=pool)
     branch.running("shop", "w1")
     with redis.Redis.from_url(redis_url) as client:
         send(redis_url, "later", "x" * 2_000_000, countdown=600)
@@ -55,59 +52,23 @@ def test_a_worker_and_its_branch_need_few_connections_and_little_traffic(
         eventually(lambda: len(client.client_list()) - 1 <= 6)
 
 
-@contextmanager
-def redis_user(url, name):
-    with redis.Redis.from_url(url) as client:
-
-        def set_password(password):
-            rules = ("on", "resetpass", f">{password}", "~*", "&*", "+@all")
-            client.execute_command("ACL", "SETUSER", name, *rules)
-            client.client_kill_filter(user=name)
-
-        try:
-            yield set_password
-        finally:
-            client.acl_deluser(name)
-
-
-@contextmanager
-def rabbitmq_user(url, name):
-    """RabbitMQ keeps the connections that were opened with an earlier password."""
-    if not servers.rabbitmqctl("add_user", name, uuid4().hex):
-        servers.unavailable("rabbitmq", "rabbitmqctl cannot add a user")
-    try:
-        servers.rabbitmqctl("set_permissions", "-p", urlsplit(url).path[1:], name, ".*", ".*", ".*")
-        yield lambda password: servers.rabbitmqctl("change_password", name, password)
-    finally:
-        servers.rabbitmqctl("delete_user", name)
-
-
 @pytest.mark.parametrize("kind", [REDIS, RABBITMQ])
 def test_all_branches_follow_a_rotated_password(request, kind, tmp_path, target):
-    url, name = request.getfixturevalue(f"{kind}_url"), f"cyme-test-{uuid4().hex[:8]}"
-    parts, user = urlsplit(url), redis_user if kind == "redis" else rabbitmq_user
-
-    def rotate(password):
-        address = parts.netloc.rpartition("@")[2]
-        (tmp_path / "vault").write_text(
-            parts._replace(netloc=f"{name}:{password}@{address}").geturl()
-        )
-        set_password(password)
-
     def queues_a_url(branch):
         """The asked branch sends the task over a connection of its own."""
         return branch.post(f"/shop/queue/celery/{target.url}/").status == 202
 
-    with user(url, name) as set_password, together(branch1=(), branch2=()) as (one, two):
-        write_shop(tmp_path, "")
-        rotate("first-secret")
+    url = request.getfixturevalue(f"{kind}_url")
+    write_shop(tmp_path, "")
+    with user_of(url, tmp_path / "vault") as user, together(branch1=(), branch2=()) as (one, two):
         one.put("/shop/", celery_app="shop", workdir=str(tmp_path), preload=True)
         one.put("/shop/instances/w1/")
         owner, other = (one, two) if one.owner("shop", "w1") == one.name else (two, one)
         pid = owner.running("shop", "w1")["pids"][0]
         eventually(lambda: queues_a_url(other), 30)
 
-        rotate("second-secret")
+        # RabbitMQ keeps the connections that were opened with an earlier password.
+        user.rotate("second-secret", disconnects=kind == "redis")
         eventually(lambda: owner.running("shop", "w1")["pids"][0] != pid, 90)
         send(url, "after")
         eventually((tmp_path / "after").exists, 30)

@@ -11,6 +11,8 @@ These requests change nothing:
 
 ``{"ready": null}``
     ``{}``, once the application is loaded.
+``{"logins": name}``
+    ``{}``, or ``{"failed": why}`` if a server that sending this task needs cannot be used.
 ``{"ids": [id]}``
     ``{"found": {id: its state in the result backend}}``, with a ``note`` where none are kept.
 ``{"names": [name]}``
@@ -57,6 +59,7 @@ from cyme.inside.programs.sender.beat_schedulers import beat_schedule
 from cyme.inside.programs.sender.broker import at_broker
 from cyme.inside.programs.sender.chords import reopen
 from cyme.inside.programs.sender.django_beat import note_runs
+from cyme.inside.programs.sender.logins import tried_logins
 from cyme.inside.programs.sender.results import plain, results
 from cyme.inside.programs.sender.sending import (
     last_line,
@@ -86,6 +89,7 @@ def late(app: Any, names: list[str]) -> dict[str, Any]:
 #: The function that answers each kind of request.
 ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
     "ready": lambda *_: {},
+    "logins": tried_logins,
     "ids": results,
     "names": late,
     "serialize": serialized,

@@ -1,0 +1,100 @@
+"""A loaded application sends each task once, also after its password was rotated."""
+
+import kombu
+import pytest
+import redis
+
+from cyme.errors import BrokerUnavailable
+from cyme.models.prepared_tasks import RunRequest
+from cyme.models.tasks import TaskRequest
+from tests.brokers.tasks.ground import unique
+from tests.logins import user_of
+from tests.system.marks import BROKERS
+
+pytestmark = pytest.mark.slow
+
+#: It notes each load, and each call of ``apply_async``.
+SHOP = """
+import os, pathlib
+from celery import Celery, Task
+
+def act(what):
+    with open("acts", "a") as file: print(what, file=file)
+
+class Noting(Task):
+    def apply_async(self, *args, **options):
+        act(options["task_id"])
+        return super().apply_async(*args, **options)
+
+url = pathlib.Path("vault").read_text()
+app = Celery("shop", broker=os.getenv("BROKER", url), backend=os.getenv("BROKER") and url)
+app.conf.task_default_queue = os.environ["QUEUE"]
+
+@app.task(name="note", base=Noting)
+def note(): pass
+
+act("load")
+"""
+
+
+def send(shop, uuid):
+    assert shop.send(TaskRequest(id=uuid, name="note"), timeout_s=60).id == uuid
+
+
+def run(shop, uuid):
+    request = RunRequest(task=TaskRequest(id=uuid, name="note"), headers="{}", entry="", options="")
+    assert shop.send_run(request, timeout_s=60).id == uuid
+
+
+def acts(directory):
+    return (directory / "acts").read_text().split()
+
+
+def waiting(url, queue):
+    with kombu.Connection(url) as connection:
+        messages = iter(lambda: connection.default_channel.basic_get(queue, no_ack=True), None)
+        return [message.headers["id"] for message in messages]
+
+
+@pytest.mark.parametrize("kind", BROKERS)
+def test_a_task_and_a_run_are_sent_with_the_new_password(request, load, tmp_path, kind):
+    url, queue = request.getfixturevalue(f"{kind}_url"), unique("q")
+    with user_of(url, tmp_path / "vault") as user:
+        shop = load(SHOP, QUEUE=queue)
+        send(shop, "a")
+        user.rotate("second-secret")
+        send(shop, "b")
+        user.rotate("third-secret")
+        run(shop, "c")
+        user.set_password("unknown", disconnects=False)
+        run(shop, "d")  # over the open connection
+        assert acts(tmp_path) == ["load", "a", "load", "b", "load", "c", "d"]
+        assert waiting(url, queue) == ["a", "b", "c", "d"]
+
+
+@pytest.mark.rare
+@pytest.mark.redis
+def test_a_password_that_stays_wrong_is_reported(load, tmp_path, redis_url):
+    with user_of(redis_url, tmp_path / "vault") as user:
+        shop = load(SHOP, QUEUE=unique("q"))
+        send(shop, "a")
+        user.set_password("unknown")
+        with pytest.raises(BrokerUnavailable, match="invalid username-password"):
+            send(shop, "b")
+        assert acts(tmp_path).count("load") == 2
+
+
+@pytest.mark.rare
+@pytest.mark.redis
+def test_the_result_backend_gets_the_new_password_too(load, tmp_path, redis_url):
+    queue = unique("q")
+    with user_of(redis_url, tmp_path / "vault") as user, redis.Redis.from_url(redis_url) as client:
+        shop = load(SHOP, QUEUE=queue, BROKER=redis_url)
+        send(shop, "a")
+        user.rotate("second-secret")
+        send(shop, "b")
+        user.rotate("third-secret")
+        client.set("celery-task-meta-b", '{"status": "SUCCESS", "result": 1}')
+        assert shop.poll(["b"]).keys() == {"b"}
+        assert acts(tmp_path) == ["load", "a", "load", "b", "load"]
+        assert waiting(redis_url, queue) == ["a", "b"]
