@@ -50,7 +50,12 @@ class _Sharing:
         self._pid = 0
 
     def open_channel(self, original: Any, channel: Any, *args: Any, **kwargs: Any) -> None:
-        original(channel, *args, **kwargs)
+        try:
+            original(channel, *args, **kwargs)
+        except Exception:
+            # Before Kombu 5.4, collecting such a channel as garbage stops the consumer's polling.
+            channel.connection = None
+            raise
         consumer = getattr(self._worker, "consumer", None)
         if consumer is None or consumer.pid != os.getpid():
             return
