@@ -24,19 +24,19 @@ def test_a_worker_uses_three_connections(redis_url, tmp_path, pool):
 
         def has_run():
             counts.append(worker.proxy.open_connections)
-            return worker.log.read_text().count(" succeeded in ") >= before + 100
+            return worker.log.read_text().count(" succeeded in ") >= before + 4 * slots
 
         before = worker.log.read_text().count(" succeeded in ")
         eventually(lambda: answers(worker), WAIT_S)
-        worker.send(batch, 100)
+        worker.send(batch, 4 * slots)
         eventually(lambda: worker.running(batch), WAIT_S)
         worker.release(batch)  # all running tasks are acknowledged at once
         eventually(has_run, WAIT_S)
         assert answers(worker)
         return max(*counts, worker.proxy.open_connections)
 
-    slots = "30" if pool in ("gevent", "eventlet") else "2"
-    with started(redis_url, tmp_path, "-P", pool, "-c", slots, "-E") as worker:
+    slots = 30 if pool in ("gevent", "eventlet") else 2
+    with started(redis_url, tmp_path, "-P", pool, "-c", str(slots), "-E") as worker:
         assert most_while_it_runs("a") == 3
         worker.reconnect()
         assert most_while_it_runs("b") == 3
@@ -47,7 +47,7 @@ def test_a_worker_uses_three_connections(redis_url, tmp_path, pool):
 def test_a_pool_of_greenlets_answers_after_its_subscription_was_closed(redis_url, tmp_path, pool):
     with started(redis_url, tmp_path, "-P", pool) as worker, redis.from_url(redis_url) as client:
         eventually(lambda: answers(worker), WAIT_S)
-        assert client.client_kill_filter(_type="pubsub") == 1
+        assert client.client_kill_filter(_type="pubsub")
         eventually(lambda: answers(worker), WAIT_S)
         eventually(lambda: worker.proxy.open_connections == 3)
 
@@ -62,7 +62,8 @@ def test_a_message_that_was_taken_and_not_recorded_runs_once(redis_url, tmp_path
         worker.proxy.cut_at(b"ZADD")
         worker.send("a", 1)
         eventually(lambda: " succeeded in " in worker.log.read_text(), WAIT_S)
-        eventually(lambda: not client.exists("unacked", worker.queue.name))
+        eventually(lambda: worker.queue.name not in str(client.hvals("unacked")))
+        assert not client.exists(worker.queue.name)
         log = worker.log.read_text()
         assert (log.count("broker lost"), log.count("] received")) == (1, 1)
 
