@@ -7,12 +7,15 @@ through the application's interpreter. ``cyme.controller.relay`` finds the right
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from cyme.models.records import BranchId, Broker
 
 #: A remote control command of Celery, and its arguments.
 Command = tuple[str, Mapping[str, object]]
+
+#: The event leader reads the event files of each branch at least this often, in seconds.
+EVENTS_PERIOD_S: Final = 10.0
 
 
 class LocalChannels(Protocol):

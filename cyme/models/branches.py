@@ -58,6 +58,11 @@ class BranchInfo:
     def is_alive(self) -> bool:
         return self.state is BranchState.ALIVE
 
+    @property
+    def relays(self) -> bool:
+        """Whether its version can run and watch the workers of a relayed broker."""
+        return not self.version.startswith(("0.1.", "0.2."))
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchVitals:

@@ -174,6 +174,7 @@ class Collecting(PeriodicTask):
         self._seen_collecting: dict[BranchId, float] = {}
         self._brokers: Mapping[Access, Broker] = {}
         self._owners: Mapping[str, frozenset[BranchId]] = {}
+        self._relayed: Collection[str] = ()  # the keys of the relayed brokers
         self._is_outdated = True
         self._applications: list[Application | None] = []
         self._changed_at = self.clock.monotonic()
@@ -221,7 +222,8 @@ class Collecting(PeriodicTask):
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
         key = self.records.namespace_of(key)
-        return leader_of(key, self.peers.infos(), self._owners.get(key, frozenset()))
+        able = [each for each in self.peers.infos() if each.relays or key not in self._relayed]
+        return leader_of(key, able, self._owners.get(key, frozenset()))
 
     def _refresh(self) -> None:
         if self._is_outdated:
@@ -232,6 +234,7 @@ class Collecting(PeriodicTask):
                 self.default_broker,
                 self.records.application,
             )
+            self._relayed = {key for (key, _), it in self._brokers.items() if it.kind.is_relayed}
 
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
@@ -330,6 +333,10 @@ class Collecting(PeriodicTask):
     def listening(self) -> frozenset[str]:
         """Return the keys of the brokers that this branch listens to now."""
         return frozenset(key for key, _ in self._listeners)
+
+    def is_relayed(self, key: str) -> bool:
+        """Return whether the events of a ledger come from the files of workers."""
+        return key in self._collected and self._collected[key].broker.kind.is_relayed
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cyme.brokers.relay import EVENTS_PERIOD_S
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.branches import BranchState
@@ -33,6 +34,9 @@ PERIOD_S: Final = timer_s(5.0)
 
 #: A task's worker is not checked if the task had an event within this many seconds.
 QUIET_S: Final = 3.0
+
+#: On a relayed broker, the last events of an ended worker may wait in files for this many seconds.
+UNREAD_S: Final = EVENTS_PERIOD_S + 3.0
 
 CALL_TIMEOUT_S: Final = 2.0
 
@@ -57,9 +61,13 @@ class LostTasks(PeriodicTask):
     def __post_init__(self) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for lost tasks")
         self.peers.serve(self.workers)
+        #: When each task of a relayed broker was first found without its worker, by ledger and id.
+        self._left_at: dict[str, dict[str, float]] = {}
 
     def poll(self) -> None:
         """Check once, and record the outcome of the tasks whose worker has ended."""
+        listening = self.collecting.listening()
+        self._left_at = {key: each for key, each in self._left_at.items() if key in listening}
         for key, ledger in self.collecting.ledgers().items():
             if key in self.collecting.listening():
                 self._poll(key, ledger)
@@ -83,6 +91,8 @@ class LostTasks(PeriodicTask):
                 else ledger.has_left(task, now)
             )
         ]
+        if self.collecting.is_relayed(key):
+            left = self._without_unread_events(key, left)
         late = self._late(left)
         for task in left:
             if now - task.heard_at <= QUIET_S:
@@ -91,6 +101,12 @@ class LostTasks(PeriodicTask):
                 ledger.recents.forget(task.uuid)
             else:
                 self.collecting.enter(key, end_of(task, now, acks_late=task.uuid in late))
+
+    def _without_unread_events(self, key: str, left: Sequence[SeenTask]) -> list[SeenTask]:
+        """Return the tasks whose worker ended so long ago that its last events have been read."""
+        now, before = self.clock.monotonic(), self._left_at.get(key, {})
+        left_at = self._left_at[key] = {task.uuid: before.get(task.uuid, now) for task in left}
+        return [task for task in left if now - left_at[task.uuid] >= UNREAD_S]
 
     def _late(self, tasks: Sequence[SeenTask]) -> Collection[str]:
         """Return the ids of the tasks that are acknowledged only when they are done."""

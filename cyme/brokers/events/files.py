@@ -11,7 +11,7 @@ import gevent
 
 from cyme.brokers.events.decoding import Intake
 from cyme.brokers.events.time_slices import TimeSlices
-from cyme.brokers.relay import Relay
+from cyme.brokers.relay import EVENTS_PERIOD_S, Relay
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId, Broker
 from cyme.worker_protocol.local_channel import DROPPED, EVENTS
@@ -20,7 +20,7 @@ from cyme.worker_protocol.local_channel import DROPPED, EVENTS
 #: and otherwise. A worker that has moved may still finish tasks on its earlier branch.
 BUSY_S: Final = 0.2
 OWNER_S: Final = 0.5
-OTHER_S: Final = 10.0
+OTHER_S: Final = EVENTS_PERIOD_S
 
 #: After a round with this many files, the next one begins at once.
 BACKLOG_FILES: Final = 8
