@@ -95,11 +95,18 @@ class Branches(UseCases):
     # --- placement -------------------------------------------------------------------------------
 
     def place(
-        self, name: str, spec: WorkerSpec, *, wanted: str | None, without: Iterable[str] = ()
+        self,
+        name: str,
+        spec: WorkerSpec,
+        *,
+        wanted: str | None,
+        without: Iterable[str] = (),
+        app: App | None = None,
     ) -> BranchId:
         """Choose the branch for an instance.
 
         ``wanted`` is the branch that the caller named. None allows any branch not in ``without``.
+        ``app`` provides the broker if the spec names none.
         """
         if wanted is not None and not self._takes(info := self.get(wanted)):
             raise Conflict(
@@ -114,10 +121,24 @@ class Branches(UseCases):
         ]
         if not candidates:
             raise Conflict("No other branch is alive that could run the instance. Start one.")
+        if spec.broker is None and app is not None:
+            spec = replace(spec, broker=self._find.broker_of(app))
         labels, needs = spec.labels or (), needs_of(spec)
+        too_old = {each.branch: self._too_old_for(each.branch, needs) for each in candidates}
+        candidates = [each for each in candidates if not too_old[each.branch]]
+        if not candidates:
+            branch, why = min(too_old.items())
+            raise Conflict(f"Branch {branch!r} cannot run the instance: {why}. Upgrade it first.")
         if sum(each.free > 0 and each.suits(labels) for each in candidates) > 1:
             candidates = self._with_resources(candidates, {needs})
         return place(candidates, wanted=wanted, labels=labels, needs=needs, seed=name)
+
+    def _too_old_for(self, branch: BranchId, needs: Needs) -> str:
+        """Return why the version of a branch does not meet the needs; empty if it does."""
+        info = self._members.info(branch)
+        if info is None or info.relays or not needs.is_relayed:
+            return ""
+        return f"it has Cyme {info.version}, which cannot use this kind of broker"
 
     def _candidates(self) -> list[Candidate]:
         """Return the live branches, described only by the records and their profiles."""
@@ -156,7 +177,19 @@ class Branches(UseCases):
         assumed = replace(worst, instances=0, slots=0, missing=())
         for branch in set(branches) - found.failed_with(NotSupported):
             found.setdefault(branch, Resources(missing=(SILENT,) * len(wanted)))
-        return [_equipped(each, found.get(each.branch, assumed), wanted) for each in candidates]
+        return [
+            self._equipped(each, found.get(each.branch, assumed), wanted) for each in candidates
+        ]
+
+    def _equipped(self, each: Candidate, resources: Resources, needs: Sequence[Needs]) -> Candidate:
+        """Return a candidate with its resources, and with what it lacks for each need."""
+        reported = dict(zip(needs, resources.missing, strict=False))
+        missing = {
+            need: lacks
+            for need in needs
+            if (lacks := self._too_old_for(each.branch, need) or reported.get(need))
+        }
+        return replace(each, resources=resources, missing=missing)
 
     @remote(writes=False)
     def resources_here(self, needs: tuple[Needs, ...]) -> Resources:
@@ -207,10 +240,3 @@ class Branches(UseCases):
                 f"The instances of this branch use {BROKERS_MAX} brokers already. Use one of "
                 "them, or another branch."
             )
-
-
-def _equipped(candidate: Candidate, resources: Resources, needs: Sequence[Needs]) -> Candidate:
-    """Return the candidate with its resources, and with what it lacks for each need."""
-    lacking = zip(needs, resources.missing, strict=False)
-    missing = {need: lacks for need, lacks in lacking if lacks}
-    return replace(candidate, resources=resources, missing=missing)

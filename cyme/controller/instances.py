@@ -95,7 +95,7 @@ class Instances(UseCases):
         home = known if known is not None else self._apps.implied(app, changes)
         if existing is None:
             spec = spec_with(WorkerSpec(), changes).over(home.spec)
-            target: Instance | BranchId = self._branches.place(name, spec, wanted=branch)
+            target: Instance | BranchId = self._branches.place(name, spec, wanted=branch, app=home)
         elif branch in (None, existing.owner):
             target = existing
         else:

@@ -32,10 +32,11 @@ class Needs:
     python: str | None = None  # absolute path of its interpreter, None for the branch's own
     #: Absolute path of its working directory, or None for a directory of its own.
     workdir: str | None = None
+    is_relayed: bool = False  # its broker
 
 
 def needs_of(spec: WorkerSpec) -> Needs:
-    return Needs(spec.python, spec.workdir)
+    return Needs(spec.python, spec.workdir, spec.broker is not None and spec.broker.kind.is_relayed)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,7 @@ from cyme.errors import NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.alerts import NEWER_KINDS, Alert, gravest_first
 from cyme.models.names import node_name
-from cyme.models.records import Broker
+from cyme.models.records import BranchId, Broker
 from cyme.models.status import InstanceState
 from cyme.models.tasks import WaitingTask
 from cyme.monitoring.queues import QueueMonitor
@@ -80,7 +80,7 @@ class Vitals(UseCases):
     def _gather(self) -> ClusterVitals:
         asked = [each.id for each in self._members.view().branches if not each.is_absent]
         found = self._peers.ask_all(asked, self.vitals_share_here, timeout_s=GATHER_S)
-        shares = {branch: found[branch] for branch in asked if branch in found}
+        shares = {each: self._credible(each, found[each]) for each in asked if each in found}
         answers = shares.values()
         busy = {node: count for share in answers for node, count in share.busy.items()}
         queues = {(row.app, row.name, row.broker): row for share in answers for row in share.queues}
@@ -101,6 +101,27 @@ class Vitals(UseCases):
                 alert for share in answers for alert in share.alerts + share.newer_alerts
             ),
             missing=tuple(branch for branch in asked if branch not in shares),
+        )
+
+    def _credible(self, branch: BranchId, share: BranchShare) -> BranchShare:
+        """Leave out what a branch reports about brokers that its version cannot use."""
+        info = self._members.info(branch)
+        if info is None or info.relays:
+            return share
+        brokers = {app.name: self._find.broker_of(app) for app in self._records.apps()}
+        urls = {app: each.masked_url for app, each in brokers.items() if each.kind.is_relayed}
+        # The branch is right to report that it cannot run its own instances.
+        apps = urls.keys() - {each.app for each in self._records.instances_owned(branch)}
+        subjects = {urls[app] for app in apps}
+
+        def credible(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
+            return tuple(it for it in alerts if it.app not in apps and it.subject not in subjects)
+
+        return replace(
+            share,
+            queues=tuple(row for row in share.queues if row.app not in urls),
+            alerts=credible(share.alerts),
+            newer_alerts=credible(share.newer_alerts),
         )
 
     @remote(writes=False)

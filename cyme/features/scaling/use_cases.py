@@ -120,6 +120,8 @@ class Scalings(UseCases):
             record, known = self._find.app(app), self._records.policy(app, SCALING)
             known = known if self.find(app) else None
             check_match("scaling policy", known, if_match)
+            if known is None:
+                self._check_versions(record)
             before = scaling_of(self._records, app) or Scaling()
             after = changed(before, changes, until, self._clock.wall())
             if known is not None and after == before:
@@ -152,6 +154,8 @@ class Scalings(UseCases):
             groups = {each.queues: (policy, each) for policy, each in self.groups(app)}
             known, before = groups.pop(queues, (None, GroupScaling(queues=queues)))
             check_match("scaling policy", known, if_match)
+            if known is None:
+                self._check_versions(record)
             if len(groups) >= GROUP_POLICIES_PER_APP_MAX:
                 raise TooLarge(f"{len(groups)} groups of {app!r} have a policy. Delete one first.")
             of_app = self.of_app(app)
@@ -166,6 +170,16 @@ class Scalings(UseCases):
             action = f"{', '.join(queues)}: {_described(bounds, after.until)}, set"
             self._writes.record("scaling.changed", caller, action, app=app, queues=list(queues))
         return Written(policy, created=known is None, changed=True)
+
+    def _check_versions(self, app: App) -> None:
+        """Raise ``Conflict`` if a branch might scale the app although it cannot run its workers."""
+        kind = self._find.broker_of(app).kind
+        for info in self._peers.infos() if kind.is_relayed else ():
+            if not (info.relays or info.is_absent):
+                raise Conflict(
+                    f"Branch {info.id!r} has Cyme {info.version}, which cannot scale an app on "
+                    f"{kind.name}. Upgrade it first."
+                )
 
     def _check_queues(self, app: str, queues: Queues) -> None:
         """Raise ``NotFound`` for a queue that no worker of the app could consume from."""
@@ -414,7 +428,9 @@ class Scalings(UseCases):
         spec = replace(spec, arguments=own_without_beat(spec.arguments, app.spec.arguments))
         older: list[str] = []
         while True:  # placing raises when no branch is left
-            branch = self._branches.place(name, spec.over(app.spec), wanted=None, without=older)
+            branch = self._branches.place(
+                name, spec.over(app.spec), wanted=None, without=older, app=app
+            )
             try:
                 records = self._peers.ask(
                     branch,
