@@ -36,7 +36,8 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
     """The waiting tasks of a queue, and its rates of incoming and outgoing tasks per second.
 
     ``waiting`` is the sum of ``depth``, the messages in the queue, and ``reserved``, the tasks that
-    workers have taken but not started. ``age_s`` is the age of these figures.
+    workers have taken but not started. ``age_s`` is the age of these figures. If the broker
+    ``is_relayed``, the figures are those of one app, and ``consumers`` counts only its instances.
     """
 
     app: str
@@ -51,6 +52,7 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
     out_rate: float | None
     age_s: float | None
     error: str
+    is_relayed: bool
 
 
 class TaskTotalsReply(Figures, frozen=True, kw_only=True):

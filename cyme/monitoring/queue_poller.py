@@ -125,7 +125,8 @@ class BrokerQueuePoller(PeriodicTask):
                 yield replace(row, app=app, age_s=age_s)
 
     def _unseen(self, name: str, why: str) -> QueueVitals:
-        return QueueVitals(app="", name=name, broker=self.broker.masked_url, error=why)
+        url, is_relayed = self.broker.masked_url, self.broker.kind.is_relayed
+        return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_relayed)
 
     def ask(
         self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float

@@ -81,6 +81,8 @@ class QueueVitals:
         oldest_s: The age of the oldest message, in seconds.
         in_rate: Recent incoming messages per second; ``out_rate`` has the outgoing ones.
         error: Why the figures are not known; empty if they are.
+        is_relayed: Whether its broker is relayed. The figures are then those of its app alone, and
+            ``consumers`` lacks the workers that Cyme did not start.
     """
 
     app: str
@@ -95,6 +97,11 @@ class QueueVitals:
     reserved: int | None = None
     age_s: float | None = None
     is_growing: bool = False
+    is_relayed: bool = False
+
+    def place(self, broker: str) -> str:
+        """Return a name of its broker. If that is relayed, each app has its own queues and name."""
+        return f"{broker}?app={self.app}" if self.is_relayed else broker
 
     @property
     def waiting(self) -> int | None:

@@ -108,3 +108,20 @@ def test_the_page_warns_before_an_instance_loses_its_last_queue(workshop, open_p
     page = open_page(workshop, "/admin/queues/lone/only")
     press(page, "Delete")
     expect(dialog(page, "Delete the queue only")).to_contain_text(warning)
+
+
+@pytest.mark.rare
+def test_a_queue_on_a_relayed_broker_has_only_the_consumers_of_its_app(
+    workshop, open_page, tmp_path
+):
+    for app in ("north", "south"):
+        workshop.put(f"/{app}/", broker=f"sqla+sqlite:///{tmp_path}/broker.db")
+        workshop.put(f"/{app}/queues/parcels/")
+    workshop.put("/south/instances/porter/", queues=["parcels"], is_enabled=False)
+    queue_urls(workshop, "north", "parcels", 1)
+    page = open_page(workshop, "/admin/queues/north/parcels")
+    expect(page.locator("main")).to_contain_text("no instance of the app consumes from the queue")
+    page.wait_for_timeout(1_500)  # the consumers of other apps come with a later request
+    expect(page.locator("main")).not_to_contain_text("porter")
+    for app in ("north", "south"):
+        workshop.ask("DELETE", f"/{app}/?force=1")

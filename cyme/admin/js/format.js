@@ -105,6 +105,11 @@ export function waitingText(usage) {
   return count(usage?.waiting) + age + (usage?.limited ? ` + ${count(usage.limited)} for a limit` : "");
 }
 
+/** Returns a clause about a queue without known consumers. A relayed broker hides workers that Cyme did not start. */
+export function noConsumer(usage) {
+  return usage.is_relayed ? "no instance of the app consumes from the queue" : "the queue has no consumer";
+}
+
 /** Returns the number of waiting tasks of a queue with those that wait for a limit; null if it is unknown. */
 export function allWaiting(usage) {
   return usage?.limited ? usage.waiting + usage.limited : (usage?.waiting ?? null);

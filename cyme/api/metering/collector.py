@@ -172,7 +172,7 @@ def _of_queues(
     known = [row for row in queues if row.depth is not None]
     keys = {url: namespace_of(broker_key(Broker(url))) for url in {row.broker for row in known}}
     # A queue that several apps declare is one queue, even if they log in differently.
-    by_labels = {(row.name, keys[row.broker]): row for row in known}
+    by_labels = {(row.name, row.place(keys[row.broker])): row for row in known}
     lengths: Counter[tuple[object, ...]] = Counter()
     consumers: Counter[tuple[object, ...]] = Counter()
     reserved: Counter[tuple[object, ...]] = Counter()

@@ -161,16 +161,17 @@ class Diagnoses(UseCases):
         tasks = self._tasks(subject)
         is_one = bool(_TASK_ID.fullmatch(subject)) or any(each.uuid == subject for each in tasks)
         queues = self._queues_of(subject, tasks)
+        app = tasks[0].app if is_one and tasks else None
         left_s = self._deadlines.left_s(deadline)
         if is_one and tasks and (state := over(tasks[0], self._clock.wall())):
-            found = self._ask(self._wherever(queues), left_s)
+            found = self._ask(self._wherever(queues, app), left_s)
             about = tuple(each for each in found.findings if subject in each.tasks)
             return replace(found, findings=about, state=state)
         if is_one and tasks and (state := self._on_earlier_worker(tasks[0])):
             return Diagnosis(state=state)
         left_s = self._deadlines.left_s(deadline)
         if queues or is_one or self._is_task_name(subject):
-            return self._ask(self._wherever(queues), left_s, task=subject if is_one else "")
+            return self._ask(self._wherever(queues, app), left_s, task=subject if is_one else "")
         found = self._ask(self._wherever(frozenset({subject})), left_s)
         about = tuple(each for each in found.findings if each.queue == subject)
         if not about:
@@ -196,7 +197,7 @@ class Diagnoses(UseCases):
             return Diagnosis(state=f"{name} is paused.")
         queues = frozenset({queue_of(schedule)} - {""})
         runs = self._schedule_runs.last([schedule], 1)[schedule.app, schedule.name]
-        found = self._ask(self._wherever(queues), self._deadlines.left_s(deadline))
+        found = self._ask(self._wherever(queues, schedule.app), self._deadlines.left_s(deadline))
         if not runs:
             return replace(found, state=f"{name} has not run yet. {found.state}".strip())
         [run], now = runs, self._clock.wall()
@@ -222,12 +223,12 @@ class Diagnoses(UseCases):
         """
         wanted = None if queues is None else frozenset(queues)
         key = self._records.namespace_of(key)
-        known = [each for each in self._asked(wanted, instances) if each.key == key]
+        known = [each for each in self._asked(wanted, instances) if each.scope == key]
         # Other apps on the broker may take tasks from these queues, or have similar queues.
         others = [
             replace(each, queues=frozenset() if known and wanted is not None else wanted)
             for each in self._asked(None)
-            if each.key == key and not any(each.broker == other.broker for other in known)
+            if each.scope == key and not any(each.broker == other.broker for other in known)
         ]
         found = self._diagnose([*known, *others], task, timeout_s)
         if queues is None:
@@ -263,7 +264,7 @@ class Diagnoses(UseCases):
     def _ask(self, asked: Iterable[Asked], timeout_s: float, *, task: str = "") -> Diagnosis:
         by_key: dict[str, list[Asked]] = {}
         for each in asked:
-            by_key.setdefault(each.key, []).append(each)
+            by_key.setdefault(each.scope, []).append(each)
 
         def ask(key: str) -> Diagnosis:
             alike = by_key[key]
@@ -294,13 +295,14 @@ class Diagnoses(UseCases):
         if found := self._asked(frozenset({subject}), (subject,)):
             return found
         if (instance := self._records.instance(subject)) is not None:
-            return self._asked(frozenset(self._queues_with(instance)), (subject,))
+            found = self._asked(frozenset(self._queues_with(instance)), (subject,))
+            return [each for each in found if each.may_concern(instance.app)]
         if self._records.app(subject) is None:
             return []
         names: set[str] = {queue.name for queue in self._records.queues_of(subject)}
         for each in self._records.instances_of(subject):
             names |= self._queues_with(each)
-        return self._asked(frozenset(names))
+        return [each for each in self._asked(frozenset(names)) if each.may_concern(subject)]
 
     def _queues_with(self, instance: Instance) -> set[str]:
         return {*self._find.queues_consumed(instance), direct_queue(instance.name)}
@@ -335,11 +337,12 @@ class Diagnoses(UseCases):
         found = (self._records.schedule(each, name) for each in apps)
         return next((each for each in found if each is not None), None)
 
-    def _wherever(self, queues: frozenset[str] | None) -> list[Asked]:
+    def _wherever(self, queues: frozenset[str] | None, app: str | None = None) -> list[Asked]:
         """Return the brokers that know some of the queues, and all brokers for unknown queues."""
-        found = self._asked(queues)
+        found = [each for each in self._asked(queues) if each.may_concern(app)]
         unknown = (queues or frozenset()).difference(*(each.queues or () for each in found))
-        return [*found, *(replace(each, queues=unknown) for each in self._asked(None) if unknown)]
+        others = (each for each in self._asked(None) if unknown and each.may_concern(app))
+        return [*found, *(replace(each, queues=unknown) for each in others)]
 
     def _asked(self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()) -> list[Asked]:
         """Return the brokers that know some of the queues; all for None."""

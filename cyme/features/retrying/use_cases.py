@@ -167,9 +167,10 @@ class TaskRetries(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Sequence[TaskRetry]:
-        found: dict[str, TaskRetry] = {}
+        found: dict[tuple[str, str], TaskRetry] = {}
         for broker in self._brokers_of(wanted):
-            if broker.masked_url not in found:  # an older leader answers for all its brokers
+            app = broker.options.app  # on a relayed broker, each app keeps its own failed tasks
+            if (broker.masked_url, app) not in found:  # an older leader answers for all its brokers
                 retries = self._leaders.ask(
                     broker,
                     self.retry_on_broker_here,
@@ -181,7 +182,7 @@ class TaskRetries(UseCases):
                     caller=caller,
                     timeout_s=timeout_s,
                 )
-                found |= {each.broker: each for each in retries}
+                found |= {(each.broker, app): each for each in retries}
         return list(found.values())
 
     def _retry_at_old_branch(

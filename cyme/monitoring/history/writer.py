@@ -183,7 +183,7 @@ class HistoryWriter:
         # An empty queue needs no row. One row with empty names records that all were sampled.
         rows: list[tuple[object, ...]] = [(minute, "", "", "", 0, 0)]
         rows += [
-            (minute, each.broker, each.name, each.app, each.depth, each.oldest_s)
+            (minute, each.place(each.broker), each.name, each.app, each.depth, each.oldest_s)
             for each in queues
             if each.depth
         ]

@@ -50,6 +50,7 @@ from cyme.models.stacks import Thread
 from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.collector import LISTENERS_MAX
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
@@ -201,7 +202,7 @@ class BrokerFactFinder(UseCases):
     ) -> Facts:
         """Return the facts that follow from the workers' answers and events, without any call."""
         now = self._clock.wall()
-        tasks = ledger.recents.newest(lambda _: True, TASKS_MAX)
+        tasks = ledger.recents.newest(lambda each: asked.may_concern(self._app_of(each)), TASKS_MAX)
         by_node = workers_seen(tasks, now)
         heard = {each.node for each in ledger.workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
@@ -251,6 +252,10 @@ class BrokerFactFinder(UseCases):
             has_schedules=any(map(self._records.has_schedules, apps)),
             doubled=tuple(self._outcome_facts.doubled(asked, apps, tasks)),
         )
+
+    def _app_of(self, task: SeenTask) -> str:
+        record = self._records.instance_or_tombstone(task.worker.partition("@")[0])
+        return task.app if record is None else record.app
 
     def _runs_beat(self, worker: UnmanagedWorker) -> bool:
         if worker.pid is None or worker.uptime_s is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from cyme.brokers.keys import channel_name
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker
 from cyme.monitoring.queue_plan import BrokerQueues
@@ -30,6 +31,15 @@ class Asked:
     instances: tuple[str, ...] = ()
     consumed_at: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     is_thorough: bool = True
+
+    @property
+    def scope(self) -> str:
+        """The key of the queues that are diagnosed together. A relayed app has its own."""
+        return channel_name(self.broker) if self.broker.kind.is_relayed else self.key
+
+    def may_concern(self, app: str | None) -> bool:
+        """Return whether an app may use these queues; true if the app is not known."""
+        return not app or self.broker.options.app in {"", app}
 
     @property
     def is_about_all(self) -> bool:

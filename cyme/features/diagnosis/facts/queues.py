@@ -73,7 +73,7 @@ class QueueFactFinder(UseCases):
         known = {
             row.name: row
             for row in rows
-            if row.name in asked.there.queues and key_of(row.broker) == asked.key
+            if row.app in asked.there.queues.get(row.name, ()) and key_of(row.broker) == asked.key
         }
         if known:
             filled = sorted(known.values(), key=lambda row: -(row.depth or 0))

@@ -2,7 +2,7 @@
 
 import { diagnosisView } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
-import { count, oldestWait, plural, rate, waitingText } from "../../format.js";
+import { count, noConsumer, oldestWait, plural, rate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
 import {
@@ -262,7 +262,7 @@ class QueueScreen {
         isStuck &&
         notice({
           kind: "warn",
-          title: "Tasks are waiting, and the queue has no consumer",
+          title: `Tasks are waiting, and ${noConsumer(usage)}`,
           body: this.isWatched ? "Start a worker for it." : "Add a consumer below, or start one that is stopped.",
           actions: [button("Why?", { small: true, run: () => this.#diagnose() })],
         })

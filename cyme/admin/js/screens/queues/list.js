@@ -4,7 +4,7 @@ import { anApp } from "../../apps/app-names.js";
 import { openDiagnosis } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
 import { appOptions, wordTest } from "../../widgets/filters.js";
-import { allWaiting, count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
+import { allWaiting, count, noConsumer, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
 import { badge, button, empty, failed, screenHead, searchBox, select } from "../../parts.js";
@@ -204,6 +204,6 @@ function toneOfQueue(usage) {
 
 function renderConsumers(usage) {
   if (usage?.consumers === 0 && usage.depth > 0)
-    return badge("none", "bad", "Messages are waiting, and the queue has no consumer");
+    return badge("none", "bad", `Messages are waiting, and ${noConsumer(usage)}`);
   return count(usage?.consumers ?? null);
 }

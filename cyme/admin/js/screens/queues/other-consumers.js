@@ -6,8 +6,9 @@ import { consumersOf } from "../../instances/scaling.js";
 
 export async function otherConsumers(context, app, name, usage) {
   const { api, live, signal } = context;
-  // Apps on one broker share the queues that have the same name.
-  const sharing = (live.vitals.get()?.queues ?? []).filter((row) => row.name === name && row.broker === usage?.broker);
+  // Apps on one broker share the queues that have the same name, unless the broker is relayed.
+  const rows = usage?.is_relayed ? [] : (live.vitals.get()?.queues ?? []);
+  const sharing = rows.filter((row) => row.name === name && row.broker === usage?.broker);
   const apps = [...new Set([app, ...sharing.map((row) => row.app)])];
   const found = await Promise.all(apps.map((each) => consumersOf(context, { app: each, name }).catch(() => [])));
   const own = live.instances.ofApp(app).filter((row) => row.queues.includes(name));
