@@ -1,6 +1,8 @@
 """The screens of queues: what waits, who consumes, and how a queue is emptied."""
 
+import json
 import re
+import shlex
 
 import pytest
 from playwright.sync_api import expect
@@ -115,11 +117,16 @@ def test_a_queue_on_a_relayed_broker_has_only_the_consumers_of_its_app(
     workshop, open_page, tmp_path
 ):
     for app in ("north", "south"):
-        workshop.put(f"/{app}/", broker=f"sqla+sqlite:///{tmp_path}/broker.db")
+        tables = {"queue_tablename": f"{app}_queues", "message_tablename": f"{app}_messages"}
+        options = shlex.quote(f"broker_transport_options={json.dumps(tables)}")
+        workshop.put(f"/{app}/", broker=f"sqla+sqlite:///{tmp_path}/db", extra_config=options)
         workshop.put(f"/{app}/queues/parcels/")
-    workshop.put("/south/instances/porter/", queues=["parcels"], is_enabled=False)
+    workshop.put("/south/instances/porter/", queues=["parcels"])
+    workshop.running("south", "porter")
     queue_urls(workshop, "north", "parcels", 1)
-    page = open_page(workshop, "/admin/queues/north/parcels")
+    page = open_page(workshop, "/admin/queues?app=north")
+    expect(page.get_by_role("row").filter(has_text="parcels")).to_contain_text("none")
+    page.get_by_role("link", name="parcels").click()
     expect(page.locator("main")).to_contain_text("no instance of the app consumes from the queue")
     page.wait_for_timeout(1_500)  # the consumers of other apps come with a later request
     expect(page.locator("main")).not_to_contain_text("porter")
