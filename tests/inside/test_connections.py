@@ -1,4 +1,6 @@
-"""A worker uses three connections to Redis with each pool, and survives the loss of each."""
+"""A worker uses few connections to Redis with each pool, and survives the loss of each."""
+
+import threading
 
 import gevent
 import pytest
@@ -18,12 +20,12 @@ def answers(worker):
 
 
 @pytest.mark.parametrize("pool", ["gevent", *map(rare, ("eventlet", "prefork", "threads", "solo"))])
-def test_a_worker_uses_three_connections(redis_url, tmp_path, pool):
+def test_a_worker_uses_three_connections_or_four_with_greenlets(redis_url, tmp_path, pool):
     def most_while_it_runs(batch):
-        counts = []
+        seen = []
 
         def has_run():
-            counts.append(worker.proxy.open_connections)
+            seen.append(worker.proxy.open_connections)
             return worker.log.read_text().count(" succeeded in ") >= before + 4 * slots
 
         before = worker.log.read_text().count(" succeeded in ")
@@ -33,13 +35,13 @@ def test_a_worker_uses_three_connections(redis_url, tmp_path, pool):
         worker.release(batch)  # all running tasks are acknowledged at once
         eventually(has_run, WAIT_S)
         assert answers(worker)
-        return max(*counts, worker.proxy.open_connections)
+        return max(*seen, worker.proxy.open_connections)
 
-    slots = 30 if pool in ("gevent", "eventlet") else 2
+    slots, counts = (30, {3, 4}) if pool in ("gevent", "eventlet") else (2, {3})
     with started(redis_url, tmp_path, "-P", pool, "-c", str(slots), "-E") as worker:
-        assert most_while_it_runs("a") == 3
+        assert most_while_it_runs("a") in counts
         worker.reconnect()
-        assert most_while_it_runs("b") == 3
+        assert most_while_it_runs("b") in counts
 
 
 @pytest.mark.rare
@@ -49,7 +51,7 @@ def test_a_pool_of_greenlets_answers_after_its_subscription_was_closed(redis_url
         eventually(lambda: answers(worker), WAIT_S)
         assert client.client_kill_filter(_type="pubsub")
         eventually(lambda: answers(worker), WAIT_S)
-        eventually(lambda: worker.proxy.open_connections == 3)
+        eventually(lambda: worker.proxy.open_connections in {3, 4})
 
 
 @pytest.mark.rare
@@ -86,4 +88,15 @@ def test_a_hanging_command_and_a_transaction_block_no_other_command(redis_url, m
     gevent.sleep(0)
     client.lpush("list", "item")
     assert hanging.get(timeout=WAIT_S) == (b"list", b"item")
+    pool.disconnect()
+
+
+def test_the_consumer_waits_for_no_turn(redis_url, monkeypatch):
+    monkeypatch.setattr(connections, "TURN_S", 10 * WAIT_S)
+    pool = redis.ConnectionPool.from_url(redis_url)
+    client = redis.Redis(connection_pool=TakingTurns(pool, threading.get_ident()))
+    waiting = gevent.spawn(client.blpop, "list", 5)
+    gevent.sleep(0)
+    client.lpush("list", "item")
+    assert waiting.get() == (b"list", b"item")
     pool.disconnect()

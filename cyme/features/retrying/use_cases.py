@@ -18,7 +18,7 @@ import gevent
 from gevent.event import AsyncResult
 from gevent.pool import Group
 
-from cyme.brokers.keys import shares_queues
+from cyme.brokers.keys import broker_key, queues_at, shares_queues
 from cyme.brokers.task_interfaces import FailedTask, TaskGateway
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, DeadlineExceeded, NotFound
@@ -169,8 +169,8 @@ class TaskRetries(UseCases):
     ) -> Sequence[TaskRetry]:
         found: dict[tuple[str, str], TaskRetry] = {}
         for broker in self._brokers_of(wanted):
-            app = broker.options.app  # on a relayed broker, each app keeps its own failed tasks
-            if (broker.masked_url, app) not in found:  # an older leader answers for all its brokers
+            _, scope = queues_at((broker_key(broker), broker.options))  # a key prefix, or an app
+            if (broker.masked_url, scope) not in found:  # an older leader answers for several
                 retries = self._leaders.ask(
                     broker,
                     self.retry_on_broker_here,
@@ -182,7 +182,7 @@ class TaskRetries(UseCases):
                     caller=caller,
                     timeout_s=timeout_s,
                 )
-                found |= {(each.broker, app): each for each in retries}
+                found |= {(each.broker, scope): each for each in retries}
         return list(found.values())
 
     def _retry_at_old_branch(

@@ -7,6 +7,8 @@ commands of the worker are short, so they take turns on the third.
 Laws:
 
 * the shared connection is in a pool of redis-py, which never gives it to two callers at once;
+* the consumer never waits for a turn, because that would slow a pool of greenlets by a quarter. So
+  such a pool opens a fourth connection when it is busy;
 * a reconnect of the consumer replaces the shared connection;
 * tasks send over their own connections, as many as the application's settings allow;
 * channels with another URL or other options, and the processes of the pool, share nothing.
@@ -71,7 +73,7 @@ class _Sharing:
         """Share the pool of the consumer's channel, unless one for its server is shared already."""
         if channel.cyme_target != self._target:
             client = channel._create_client()  # noqa: SLF001 - it knows the application's options
-            client.connection_pool = TakingTurns(client.connection_pool)
+            client.connection_pool = TakingTurns(client.connection_pool, threading.get_ident())
             channel._pool = None  # noqa: SLF001 - or its end would cut the commands of others
             self._client, self._target, self._pid = client, channel.cyme_target, os.getpid()
 
@@ -102,10 +104,13 @@ class TakingTurns:
 
     redis-py's ``BlockingConnectionPool`` with one connection would block for ever, because Kombu
     sends a command within a transaction when it returns a message. Here that gets a second one.
+
+    Args:
+        exempt: The thread or greenlet that never waits.
     """
 
-    def __init__(self, pool: Any) -> None:
-        self._pool = pool
+    def __init__(self, pool: Any, exempt: int | None = None) -> None:
+        self._pool, self._exempt = pool, exempt
         self._turn = threading.RLock()  # gevent and eventlet make it a lock for greenlets
         self._turns_taken = 0
 
@@ -113,7 +118,8 @@ class TakingTurns:
         return getattr(self._pool, name)
 
     def get_connection(self, *args: Any, **kwargs: Any) -> Any:
-        self._await_turn()
+        if threading.get_ident() != self._exempt:
+            self._await_turn()
         try:
             return self._pool.get_connection(*args, **kwargs)
         except BaseException:
@@ -144,5 +150,5 @@ class TakingTurns:
                 return
 
     def _end_turn(self) -> None:
-        with suppress(RuntimeError):  # the caller has waited in vain
+        with suppress(RuntimeError):  # the caller is exempt, or has waited in vain
             self._turn.release()

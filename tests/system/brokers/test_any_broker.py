@@ -126,3 +126,23 @@ def test_a_limit_is_refused_only_where_it_cannot_work(shop):
         eventually(lambda: shop.branch.get("/shop/limits/mail/")["in_use"] == 1, 60)
         eventually(lambda: shop.runs()["limited"] == 4, 90)
         shop.cyme("delete limit mail -a shop")
+
+
+@pytest.mark.rare
+@pytest.mark.redis
+def test_a_retry_reaches_two_apps_that_differ_only_in_their_key_prefix(redis_url):
+    options = "dict(global_keyprefix=os.environ['PREFIX'])"
+    settings = f"broker_url={redis_url!r}, broker_transport_options={options}"
+    with shop_with(settings, {"PREFIX": "shop:"}) as shop:
+        shop.create()
+        env = {**shop.env, "PREFIX": "bar:"}
+        shop.branch.put("/bar/", celery_app="shop", workdir=str(shop.code), env=env)
+        shop.branch.put("/bar/instances/x1/")
+        shop.start("w1")
+        shop.branch.running("bar", "x1", 120)
+        for app in ("shop", "bar"):
+            shop.reaches(shop.cyme(f"send {app} weigh {app}"), "FAILURE")
+        shop.ledger.with_suffix(".mended").touch()
+        shop.cyme("retry --since 1h --yes")
+        shop.ran("shop", 30)
+        shop.ran("bar", 30)

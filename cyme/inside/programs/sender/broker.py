@@ -8,7 +8,7 @@ import time
 import traceback
 from base64 import b64decode
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from cyme.inside import sqs_errors
 from cyme.inside.programs.sender.sending import last_line
@@ -16,13 +16,28 @@ from cyme.inside.programs.sender.sending import last_line
 #: Each request to SQS costs money, so the depth of a queue is kept for this many seconds. That
 #: makes fewer than ten requests a minute.
 DEPTH_KEPT_S = 7.0
+#: A queue is busy while it has messages and its depth has changed within ``BUSY_S``. Its depth is
+#: kept more briefly, or tasks that workers have taken since would count twice. Both in seconds.
+BUSY_S = 30.0
+BUSY_DEPTH_KEPT_S = 1.0
+
+
+class _Reading(NamedTuple):
+    """What is known of a queue. Times are monotonic seconds."""
+
+    depth: int | str | None = None  # None if the queue is missing, or why it cannot be read
+    visibility_timeout_s: int | None = None
+    read_at: float = 0.0
+    changed_at: float = 0.0
+
+    def is_fresh(self, now: float) -> bool:
+        is_busy = isinstance(self.depth, int) and self.depth and now - self.changed_at < BUSY_S
+        return now - self.read_at < (BUSY_DEPTH_KEPT_S if is_busy else DEPTH_KEPT_S)
+
 
 #: The connections for reading and for writing, which may lead to different servers.
 _connections: dict[str, Any] = {}
-#: The depth of a queue, and until when it is kept.
-_depths: dict[str, tuple[int | str | None, float]] = {}
-#: The visibility timeout of a queue, which is kept with its depth.
-_timeouts: dict[str, int] = {}
+_readings: dict[str, _Reading] = {}  # by queue, on SQS
 
 
 def at_broker(app: Any, request: dict[str, Any]) -> dict[str, Any]:
@@ -59,33 +74,44 @@ def _disconnect() -> None:
 
 
 def _depths_of(app: Any, queues: list[str], until: float) -> dict[str, int | str | None]:
-    """Return the depth of each queue, None if it is missing, or why it cannot be read.
+    """Return the depth of each queue. Without queues, check the broker by the default queue."""
+    found = _readings_of(app, queues or [app.conf.task_default_queue], until)
+    return {queue: each.depth for queue, each in found.items()}
 
-    Without queues, this checks the broker by the application's default queue.
-    """
+
+def _visibility_timeouts(app: Any, queues: list[str], until: float) -> dict[str, int | None]:
+    found = _readings_of(app, queues, until)
+    return {queue: each.visibility_timeout_s for queue, each in found.items()}
+
+
+def _readings_of(app: Any, queues: list[str], until: float) -> dict[str, _Reading]:
     now, found = time.monotonic(), {}
-    for queue in [each for each, (_, kept_until) in _depths.items() if now >= kept_until]:
-        del _depths[queue]
-        _timeouts.pop(queue, None)
-    for queue in queues or [app.conf.task_default_queue]:
-        if queue in _depths:
-            found[queue] = _depths[queue][0]
+    for queue in [name for name, each in _readings.items() if now - each.read_at > BUSY_S]:
+        del _readings[queue]
+    for queue in queues:
+        before = _readings.get(queue)
+        if before is not None and before.is_fresh(now):
+            found[queue] = before
         elif time.monotonic() < until:
             channel = _channel(app, "read")
-            found[queue] = _depth(channel, queue)
+            found[queue] = new = _read(channel, queue)
             if _is_sqs(channel):
-                _depths[queue] = found[queue], time.monotonic() + DEPTH_KEPT_S
+                at = time.monotonic()
+                changed_at = before.changed_at if before and before.depth == new.depth else at
+                _readings[queue] = new._replace(read_at=at, changed_at=changed_at)
     return found
 
 
-def _depth(channel: Any, queue: str) -> int | str | None:
+def _read(channel: Any, queue: str) -> _Reading:
     try:
-        return _depth_at_sqs(channel, queue) if _is_sqs(channel) else int(channel._size(queue))
+        if _is_sqs(channel):
+            return _read_at_sqs(channel, queue)
+        return _Reading(int(channel._size(queue)))
     except Exception as exc:
         if sqs_errors.is_missing(exc):
-            return None
+            return _Reading()
         if sqs_errors.is_refused(exc):
-            return last_line(exc)
+            return _Reading(last_line(exc))
         raise
 
 
@@ -93,32 +119,26 @@ def _is_sqs(channel: Any) -> bool:
     return hasattr(channel, "canonical_queue_name")
 
 
-def _depth_at_sqs(channel: Any, queue: str) -> int | None:
+def _read_at_sqs(channel: Any, queue: str) -> _Reading:
     """Read a depth and a visibility timeout in one request. Kombu would create a missing queue."""
     name = channel.canonical_queue_name(queue)
     if name not in channel._queue_cache:
         channel._update_queue_cache(name)
     if name not in channel._queue_cache:
-        return None
+        return _Reading()
     attributes = channel.sqs(queue=name).get_queue_attributes(
         QueueUrl=channel._queue_cache[name],
         AttributeNames=["ApproximateNumberOfMessages", "VisibilityTimeout"],
     )["Attributes"]
-    if "VisibilityTimeout" in attributes:  # imitations of SQS may lack it
-        _timeouts[queue] = int(attributes["VisibilityTimeout"])
-    return int(attributes["ApproximateNumberOfMessages"])
-
-
-def _visibility_timeouts(app: Any, queues: list[str], until: float) -> dict[str, int]:
-    """Return the visibility timeouts of queues at SQS, in seconds."""
-    return {each: _timeouts[each] for each in _depths_of(app, queues, until) if each in _timeouts}
+    timeout = attributes.get("VisibilityTimeout")  # imitations of SQS may lack it
+    return _Reading(int(attributes["ApproximateNumberOfMessages"]), timeout and int(timeout))
 
 
 def _purge(app: Any, queue: str, _until: float) -> int | str:
     """Return how many messages were removed, or why the broker refuses."""
     channel = _channel(app, "read")
-    _depths.pop(queue, None)
-    depth = _depth(channel, queue)
+    _readings.pop(queue, None)
+    depth = _read(channel, queue).depth
     if not isinstance(depth, int):
         return depth or 0
     try:
