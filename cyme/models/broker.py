@@ -5,6 +5,7 @@ from __future__ import annotations
 from ast import literal_eval
 from dataclasses import dataclass, field
 from functools import lru_cache
+from importlib.util import find_spec
 from urllib.parse import parse_qsl, quote, unquote
 
 from cyme.errors import NotSupported
@@ -94,8 +95,14 @@ SQS = BrokerKind(
     name="Amazon SQS", is_relayed=True, visibility_timeout_s=1800.0, has_queue_timeouts=True
 )
 
-#: The branch opens these itself, if it has their drivers, because their remote control works.
-_CONTROLLED = frozenset({"gcpubsub", "librabbitmq", "pgmq", "qpid"})
+#: Schemes whose remote control works, with their drivers. A branch that has the driver opens such a
+#: broker itself, so that it also sees unmanaged workers.
+_DRIVERS = {
+    "gcpubsub": "google.cloud.pubsub_v1",
+    "librabbitmq": "librabbitmq",
+    "pgmq": "pgmq",
+    "qpid": "qpid",
+}
 
 #: The URL schemes of each kind, with their default ports.
 _DEFAULT_PORTS = {
@@ -112,7 +119,7 @@ def _kind_of(scheme: str, *, has_provider: bool = False) -> BrokerKind:
         return SQS
     kind = _KINDS.get(scheme)
     if kind is None:
-        return BrokerKind(name=f"{scheme}://", is_relayed=scheme not in _CONTROLLED)
+        return BrokerKind(name=f"{scheme}://", is_relayed=not _has_driver(scheme))
     if has_provider and kind is REDIS:  # only the application has the code that logs in
         return BrokerKind(
             name="Redis with a credential provider",
@@ -122,6 +129,13 @@ def _kind_of(scheme: str, *, has_provider: bool = False) -> BrokerKind:
             has_limits=True,
         )
     return kind
+
+
+def _has_driver(scheme: str) -> bool:
+    try:
+        return scheme in _DRIVERS and find_spec(_DRIVERS[scheme]) is not None
+    except ImportError:  # of a package that contains it
+        return False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,6 +5,7 @@ import pytest
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.errors import NotSupported
 from cyme.features.diagnosis.rules.findings import Cause
+from cyme.models import broker as brokers
 from cyme.models.branches import BranchInfo
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import BranchId, Broker
@@ -56,12 +57,14 @@ def test_a_limit_is_refused_because_no_worker_would_apply_it(house):
     assert house.service.limits.all("shop") == []
 
 
-def test_a_new_schedule_is_refused_and_an_earlier_one_can_be_paused(house):
+def test_a_new_schedule_is_refused_and_an_earlier_one_can_be_paused(house, monkeypatch):
     schedules = house.operator.schedules
     schedules.put("shop", "earlier", EACH_MINUTE)
     use(house, MONGODB)
     assert schedules.put("shop", "relayed", EACH_MINUTE).created
-    use(house, Broker("gcpubsub://projects/shop"))
-    with pytest.raises(NotSupported, match=r"Schedules need .* gcpubsub://"):
+    monkeypatch.setitem(brokers._DRIVERS, "qpid", "json")  # as if the branch had its driver
+    monkeypatch.setattr(brokers, "_kind_of", brokers._kind_of.__wrapped__)
+    use(house, Broker("qpid://127.0.0.1:1"))
+    with pytest.raises(NotSupported, match=r"Schedules need .* qpid://"):
         schedules.put("shop", "new", EACH_MINUTE)
     assert schedules.put("shop", "earlier", {"is_enabled": False}).changed

@@ -20,6 +20,7 @@ def test_requests_in_the_second_minute(monkeypatch, depth_at, requests):
         return {"Attributes": {"ApproximateNumberOfMessages": str(depth_at(now))}}
 
     channel = Mock(canonical_queue_name=str, _queue_cache={"q": "url"})
+    channel.connection.driver_type = "sqs"
     channel.sqs().get_queue_attributes = attributes
     monkeypatch.setattr(broker, "_channel", lambda *_: channel)
     monkeypatch.setattr(broker, "_readings", {})

@@ -84,7 +84,7 @@ def test_a_result_backend_is_given_whether_to_verify(url, result):
         ("sentinel://a;sentinel://b", REDIS),
         ("redis+socket:///run/redis.sock", REDIS),
         ("sqs://", SQS),
-        ("gcpubsub://projects/shop", BrokerKind(name="gcpubsub://")),
+        ("gcpubsub://projects/shop", BrokerKind(name="gcpubsub://", is_relayed=True)),
         ("sqla+sqlite:///broker.db", BrokerKind(name="sqla://", is_relayed=True)),
     ],
 )

@@ -46,6 +46,7 @@ class Shop:
         self.branches, self.branch = branches, branches[0]
         self.room = self.branch.directory.parent
         self.settings, self.env = settings, {"C_FORCE_ROOT": "1", **env}
+        self.interpreter = None  # the branch's own
         self.ledger = self.room / "ledger"
         self.ledger.touch()
         self.code = self.release("v1")
@@ -58,7 +59,9 @@ class Shop:
 
     def create(self, code=0):
         env = " ".join(f"env.{name}={value}" for name, value in self.env.items())
-        return self.cyme(f"create app shop celery_app=shop workdir={self.code} {env}", code)
+        python = f"python={self.interpreter}" if self.interpreter else ""
+        line = f"create app shop celery_app=shop workdir={self.code} {env} {python}"
+        return self.cyme(line, code)
 
     def start(self, name, branch=0, **parameters):
         self.branch.put(f"/shop/instances/{name}/", branch=self.branches[branch].name, **parameters)
@@ -74,7 +77,7 @@ class Shop:
 
     def python(self, code):
         """Run code beside the application, as its web server would, and return what it prints."""
-        command = [sys.executable, "-c", f"from shop import *\n{code}"]
+        command = [self.interpreter or sys.executable, "-c", f"from shop import *\n{code}"]
         env = {**os.environ, **self.env}
         return subprocess.check_output(command, cwd=self.code, env=env, text=True).strip()
 

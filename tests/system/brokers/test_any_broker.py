@@ -1,12 +1,15 @@
 """The same stories on every kind of broker, with a worker on each of two branches."""
 
 import json
+import sys
 from contextlib import ExitStack
 
+import psycopg
 import pytest
 
 from tests import own_servers, servers
 from tests.system.brokers.shop import shop_with
+from tests.system.environments import environment
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -18,7 +21,13 @@ KINDS = (
     pytest.param("redis", marks=(pytest.mark.rare, pytest.mark.redis)),
     pytest.param("redis-with-provider", marks=(pytest.mark.soak, pytest.mark.redis)),
     pytest.param("mongodb", marks=pytest.mark.soak),
+    pytest.param("pgmq", marks=(pytest.mark.soak, pytest.mark.postgres)),
 )
+
+
+def python_with_pgmq():
+    """Return an interpreter with a driver that the branch lacks."""
+    return environment("pgmq", sys.executable, ("celery", "kombu[pgmq]", "psycopg[binary]"))
 
 
 def broker_of(kind, stack, directory):
@@ -33,6 +42,14 @@ def broker_of(kind, stack, directory):
         return f"broker_url='sqla+sqlite:///{directory}/broker.db'", {}
     if kind == "mongodb":
         return f"broker_url={stack.enter_context(own_servers.mongodb_server(directory))!r}", {}
+    if kind == "pgmq":
+        url = stack.enter_context(servers.postgres_database())
+        (script,) = python_with_pgmq().parents[1].glob("lib/*/site-packages/pgmq/sql/pgmq.sql")
+        with psycopg.connect(url, autocommit=True) as database:
+            database.execute(script.read_text())
+        options = {"init_extension": False, "wait_time_seconds": 1}
+        url = url.replace("postgresql:", "pgmq:")
+        return f"broker_url={url!r}, broker_transport_options={options}", {}
     url = stack.enter_context(
         servers.rabbitmq() if kind == "rabbitmq" else servers.redis_database()
     )
@@ -47,6 +64,7 @@ def shop(request, tmp_path_factory):
         broker = broker_of(request.param, stack, tmp_path_factory.mktemp("broker"))
         made = stack.enter_context(shop_with(*broker))
         made.kind = request.param
+        made.interpreter = python_with_pgmq() if made.kind == "pgmq" else None
         is_relayed = "through the application" in made.create()
         assert is_relayed is (made.kind not in {"rabbitmq", "redis"})
         made.start("w1", 0)

@@ -112,11 +112,13 @@ def _read(channel: Any, queue: str) -> _Reading:
             return _Reading()
         if sqs_errors.is_refused(exc):
             return _Reading(last_line(exc))
+        if not channel._has_queue(queue):  # pgmq cannot measure a missing queue
+            return _Reading()
         raise
 
 
 def _is_sqs(channel: Any) -> bool:
-    return hasattr(channel, "canonical_queue_name")
+    return bool(channel.connection.driver_type == "sqs")
 
 
 def _read_at_sqs(channel: Any, queue: str) -> _Reading:
