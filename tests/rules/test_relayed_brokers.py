@@ -9,8 +9,10 @@ from cyme.application.settings import doubts
 from cyme.brokers.keys import channel_name, shares_queues
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application
+from cyme.models.branches import BranchInfo
 from cyme.models.parameters import check_spec
 from cyme.models.records import Broker
+from cyme.monitoring.vitals import QueueVitals
 from tests.rules import records
 
 SQS = Broker("sqs://key:hush@")
@@ -59,3 +61,15 @@ def test_the_user_learns_what_the_broker_does_not_allow():
     (doubt,) = doubts(app, Application(broker_url="sqs://"), Broker("redis://h"))
     assert "Amazon SQS" in doubt
     assert "limits are refused" in doubt
+
+
+@pytest.mark.parametrize(
+    ("version", "relays"), [("0.1.0", False), ("0.2.1", False), ("0.10.0", True)]
+)
+def test_only_a_later_branch_relays(version, relays):
+    assert BranchInfo(id="b1", version=version).relays is relays
+
+
+@pytest.mark.parametrize(("is_relayed", "place"), [(True, "url?app=shop"), (False, "url")])
+def test_each_app_has_its_own_queues_on_a_relayed_broker(is_relayed, place):
+    assert QueueVitals(app="shop", name="q", broker="", is_relayed=is_relayed).place("url") == place

@@ -72,7 +72,11 @@ _JOBS = {_REQUEST: "_apply_result", "celery.concurrency.base": "_pool", "billiar
 #: In the order in which they see a message, and in which a task passes their gates.
 ALL = (
     Addition("control", control.install, ({"kombu.pidbox": "_publish_reply"},)),
-    Addition("local-channel", local_channel.install, ({"celery.events.dispatcher": "_publish"},)),
+    Addition(
+        "local-channel",
+        local_channel.install,
+        ({"celery.events.dispatcher": "_publish", "kombu.transport.virtual.base": "_get"},),
+    ),
     Addition("revokes", revokes.install, ({"celery.worker.consumer.mingle": "send_hello"},)),
     Addition(
         "refused-messages",

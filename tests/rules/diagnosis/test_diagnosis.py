@@ -15,7 +15,7 @@ from cyme.features.diagnosis.rules.inputs import (
     WorkerFacts,
 )
 from cyme.features.diagnosis.rules.limits import LimitFacts, Rise
-from cyme.models.broker import RABBITMQ, REDIS
+from cyme.models.broker import RABBITMQ, REDIS, SQS
 from cyme.models.inspection import HeldTask, Holding, RedisInfo, StrayQueue, WorkerAnswer
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.status import InstanceState
@@ -595,3 +595,18 @@ def test_a_worker_that_hangs_is_reported_once_for_all_its_queues():
 def test_promises_no_takeover_of_a_pinned_instance():
     (finding,) = diagnose(facts(down(InstanceState.UNKNOWN, lost_branch="b1"))).findings
     assert "unless they are pinned" in finding.advice
+
+
+def test_sqs_applies_the_visibility_timeout_of_a_queue_also_to_a_task_that_waits():
+    task = reserved(uuid="t1", queue="orders", visibility_timeout_s=30.0)
+    workers = worker("w1", task), worker("w2", task)
+    known = facts(*workers, depth=0, kind=SQS, tasks=(troubled(uuid="t1", deliveries=2),))
+    (found,) = (e for e in diagnose(known).findings if e.cause is Cause.VISIBILITY_TIMEOUT)
+    assert found.reason.endswith("its visibility_timeout is 30 s.")
+    assert "waits for a free slot" in str(found.evidence)
+    assert "VisibilityTimeout of the queue orders" in found.advice
+
+
+def test_a_broker_that_refuses_the_user_of_an_application_need_not_be_started():
+    known = facts(kind=SQS, failure="it refuses the application's user; allow sqs:ListQueues")
+    assert diagnose(known).findings[0].advice.startswith("Correct the credentials")
