@@ -1,9 +1,10 @@
 """Users of a broker whose password a test changes."""
 
-from contextlib import contextmanager
-from urllib.parse import urlsplit
+from contextlib import contextmanager, suppress
+from urllib.parse import unquote, urlsplit
 from uuid import uuid4
 
+import pymysql
 import redis
 
 from tests import servers
@@ -61,10 +62,46 @@ class RabbitMQUser(User):
         servers.rabbitmqctl("delete_user", self.name)
 
 
+class MySQLUser(User):
+    """The database is a broker through SQLAlchemy."""
+
+    def __init__(self, url, vault):
+        super().__init__(url.replace("mysql:", "sqla+mysql+pymysql:", 1), vault)
+        # An anonymous account of localhost would take precedence over one for any host.
+        self._accounts = [f"'{self.name}'@'{host}'" for host in ("%", "localhost")]
+
+    def _execute(self, statement):
+        parts = self._parts
+        login = {"user": unquote(parts.username), "password": unquote(parts.password or "")}
+        connection = pymysql.connect(host=parts.hostname, port=parts.port or 3306, **login)
+        with connection, connection.cursor() as cursor:
+            cursor.execute(statement)
+            return cursor.fetchall()
+
+    def create(self):
+        for account in self._accounts:
+            self._execute(f"CREATE USER {account} IDENTIFIED BY '{uuid4().hex}'")
+            self._execute(f"GRANT ALL ON `{self._parts.path[1:]}`.* TO {account}")
+
+    def set_password(self, password, *, disconnects=True):
+        for account in self._accounts:
+            self._execute(f"ALTER USER {account} IDENTIFIED BY '{password}'")
+        own = f"SELECT id FROM information_schema.processlist WHERE user = '{self.name}'"
+        for (connection,) in self._execute(own) if disconnects else ():
+            with suppress(pymysql.OperationalError):  # it has ended meanwhile
+                self._execute(f"KILL {connection}")
+
+    def delete(self):
+        self.set_password(uuid4().hex)
+        self._execute(f"DROP USER {', '.join(self._accounts)}")
+
+
 @contextmanager
 def user_of(url, vault):
     """Yield a new user with the password ``first-secret``."""
-    user = (RedisUser if url.startswith("redis") else RabbitMQUser)(url, vault)
+    user = {"redis": RedisUser, "mysql": MySQLUser}.get(urlsplit(url).scheme, RabbitMQUser)(
+        url, vault
+    )
     try:
         user.create()
         user.rotate("first-secret", disconnects=False)

@@ -30,6 +30,7 @@ from cyme.models.clock import Clock
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.store.records import RecordStore
+from cyme.text.urls import password_in
 
 _SOURCES_MAX = 4096
 
@@ -67,7 +68,7 @@ class LoadedApplications(Protocol):
     def break_off(self, source: ApplicationSource) -> None:
         """Give up a load that is under way; it fails for all callers that wait for it."""
 
-    def doubt_login(self, url: str) -> object:
+    def doubt_login(self, url: str | None) -> object:
         """Make the applications that have named a broker's URL load again at their next use."""
 
 
@@ -300,9 +301,12 @@ class KnownApplications:
         """
         source = self._source(spec)
         known = None if source is None else self.known(source)
-        broker = None if known is None or known.is_broker_overridden else known.broker
-        if broker is not None and broker.password and not broker.has_default_login:
-            self._applications.doubt_login(broker.url)
+        if known is None:
+            return
+        broker = None if known.is_broker_overridden else known.broker
+        has_own = broker is not None and broker.password and not broker.has_default_login
+        if has_own or (spec.result_backend is None and password_in(known.result_backend or "")):
+            self._applications.doubt_login(known.broker_url)
 
     def load_for(self, spec: WorkerSpec) -> None:
         """Load the application of a spec on this machine; raises as ``load``."""

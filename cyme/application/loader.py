@@ -102,7 +102,7 @@ class ApplicationLoader:
         if (loading := self._loading.pop(source, None)) is not None:
             loading.kill(block=False)
 
-    def doubt_login(self, url: str) -> None:
+    def doubt_login(self, url: str | None) -> None:
         self._doubted[url] = set()
 
     def stop(self, timeout_s: float) -> None:

@@ -75,7 +75,7 @@ class LivenessCheck:
         self._polls: dict[Broker, _Polls] = {}
 
     def examine(self, instance: Instance) -> tuple[Verdict, str]:
-        """Return whether this branch may run an instance, and if not, the reason.
+        """Return whether this branch may run an instance, and why not, or what remains in doubt.
 
         This takes about ``POLLS * POLL_TIMEOUT_S`` if the worker is silent, and longer if the
         broker is busy.
@@ -124,7 +124,7 @@ class LivenessCheck:
                     f"have {self._wait_after_revived_s:.0f} s to reconnect"
                 ),
             )
-        return Verdict.FREE, ""
+        return Verdict.FREE, "its worker cannot be asked" if broker.kind.is_relayed else ""
 
     def _answers(self, broker: Broker, control: Control, node: str) -> bool:
         """Return whether a worker answers. The holder of the lock polls for all waiting checks."""

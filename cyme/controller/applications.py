@@ -202,7 +202,7 @@ class Applications(UseCases):
             self.load_here(spec, timeout_s)
 
     def doubt_password(self, spec: WorkerSpec) -> None:
-        """Make the next load read the broker's password again."""
+        """Make the next load read the application's passwords again."""
         self._known.doubt_password_of(spec)
 
     def break_off(self, spec: WorkerSpec) -> None:

@@ -16,6 +16,7 @@ from gevent.pool import Pool
 
 from cyme.application.launch import OWN_APP, source_of
 from cyme.brokers.connection.calls import unavailable
+from cyme.brokers.connection.connections import note_if_refused
 from cyme.brokers.keys import channel_name
 from cyme.brokers.relay import BrokerLate, Command, LocalChannels
 from cyme.brokers.task_interfaces import TaskGateway
@@ -189,13 +190,15 @@ class BrokerRelay(UseCases):
         request = {"broker": broker, "action": action, "of": json.dumps(of)}
         try:
             branch = self._with_code(broker)
-            return json.loads(
+            reply = json.loads(
                 self._peers.ask(branch, self.at_broker_here, timeout_s=timeout_s, **request)
             )
         except DeadlineExceeded:
             return {}
         except CymeError as exc:
             return {"unasked": exc.detail}
+        note_if_refused(broker.url, reply.get("unavailable", ""))  # for this branch's own workers
+        return reply
 
     def _with_code(self, broker: Broker) -> BranchId:
         """Return the first branch that has the application. Those that run it come first."""
@@ -225,7 +228,8 @@ class BrokerRelay(UseCases):
 
     def _ask(self, broker: Broker, code: AppCode, request: Mapping[str, object]) -> object:
         reply = self._gateway.at_broker(code, request, timeout_s=BROKER_S)
-        if reply:
+        note_if_refused(broker.url, str(reply.get("refused", "")))
+        if reply.keys() - {"refused"}:
             self._failures[broker] = reply.get("unavailable")
         return reply
 

@@ -258,6 +258,14 @@ def test_a_restart_reads_only_a_password_of_the_application_again(branch, url, i
     assert branch.disk.doubted == [url] * is_doubted
 
 
+@pytest.mark.parametrize(("url", "is_doubted"), [("redis://:secret@r", True), ("django-db", False)])
+def test_a_restart_reads_the_password_of_the_result_backend_again(branch, url, is_doubted):
+    branch.disk.releases["/old"] = Application(result_backend=url)
+    branch.load("w1")
+    branch.known.doubt_password_of(branch.app.spec)
+    assert branch.disk.doubted == [None] * is_doubted
+
+
 def test_a_branch_without_the_code_asks_again_after_a_refused_login(branch):
     branch.set_instance("w1", deleted=True)
     branch.set_app(workdir="/far")

@@ -88,8 +88,10 @@ def test_the_location_of_a_worker_is_read_from_its_process(srv):
         (launch.env, CodeLocation(environment=f"{srv}/43/venv")),
         ({}, CodeLocation(workdir=f"{srv}/43")),  # as an earlier Cyme started it
     ):
-        with subprocess.Popen(
-            ["/bin/cat"], stdin=subprocess.PIPE, env=env, cwd=srv / "current"
-        ) as cat:
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+        with subprocess.Popen(["/bin/cat"], env=env, cwd=srv / "current", **pipes) as cat:
+            # Linux shows the variables of a process only once its exec has finished.
+            cat.stdin.write(b".")
+            cat.stdout.read(1)
             assert location_of_worker(cat.pid) == location
     assert location_of_worker(cat.pid) is None

@@ -91,6 +91,11 @@ def test_an_instance_whose_worker_is_silent_on_its_broker_is_free(scene):
     assert scene.questions() == [("w1@b2",)] * POLLS
 
 
+def test_on_a_relayed_broker_silence_proves_nothing(scene):
+    verdict = scene.examiner.examine(instance(broker=Broker("sqs://")))
+    assert verdict == (Verdict.FREE, "its worker cannot be asked")
+
+
 def test_a_worker_that_answers_is_alive(scene):
     scene.runs("w1")
     verdict, why = scene.examiner.examine(instance())

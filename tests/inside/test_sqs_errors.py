@@ -4,6 +4,7 @@ import pytest
 from botocore.exceptions import ClientError, NoCredentialsError
 from kombu.exceptions import OperationalError
 
+from cyme.brokers.connection.calls import is_login_refused
 from cyme.inside import sqs_errors
 
 
@@ -33,3 +34,4 @@ def test_bad_credentials_are_explained_behind_the_error_of_kombu(cause):
     assert sqs_errors.explained(wrapped) == ""
     wrapped.__cause__ = cause
     assert "correct the AWS credentials" in sqs_errors.explained(wrapped)
+    assert is_login_refused(sqs_errors.explained(wrapped))

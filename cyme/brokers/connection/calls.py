@@ -34,10 +34,16 @@ _ENDED = frozenset({errno.ECONNRESET, errno.EPIPE, errno.EINVAL, errno.ENOTCONN}
 #: Connecting takes several round trips, so its timeout is longer by this factor.
 CONNECT_FACTOR = 2.0
 
-#: The messages of RabbitMQ and Redis for a wrong or missing user or password.
+#: The messages for a wrong or missing user or password.
 _LOGIN_REFUSED = re.compile(
-    "Login was refused|WRONGPASS|NOAUTH|Authentication required|invalid username|invalid password"
+    "Login was refused"  # RabbitMQ
+    "|WRONGPASS|NOAUTH|Authentication required|invalid username|invalid password"  # Redis
+    "|(password|PAM|SASL) authentication failed|no password supplied"  # PostgreSQL, PgBouncer
+    "|(1045|1698).{,12}Access denied"  # MySQL
+    "|AuthenticationFailed|bad auth|requires authentication"  # MongoDB
 )
+#: The same for SQS, in the words of ``inside.sqs_errors``, which already name the remedy.
+_KEYS_REFUSED = "correct the AWS credentials"
 _REFUSES_LOGIN = "it refuses the login"
 
 #: RabbitMQ's message when a virtual host is missing or the user has no permissions in it.
@@ -207,7 +213,7 @@ def reason_of(failure: object, url: str) -> str:
 
 def is_login_refused(failure: Exception | str) -> bool:
     """Return whether a broker has refused the user or the password."""
-    return _LOGIN_REFUSED.search(str(failure)) is not None
+    return _LOGIN_REFUSED.search(str(failure)) is not None or _KEYS_REFUSED in str(failure)
 
 
 def missing_permission(failure: object) -> str:

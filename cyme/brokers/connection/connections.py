@@ -43,6 +43,11 @@ REFUSED_MAX = 256
 _refused: Latest[str, None] = Latest(REFUSED_MAX)
 
 
+def note_if_refused(url: str, failure: Exception | str) -> None:
+    if is_login_refused(failure):
+        _refused[url] = None
+
+
 def take_refused_logins() -> list[str]:
     """Return the URLs whose login a broker has refused to this process since the last call."""
     urls = list(_refused)
@@ -65,8 +70,7 @@ class _Connection(Connection):  # type: ignore[misc] # kombu has no types
         try:
             return super()._establish_connection()
         except Exception as exc:
-            if is_login_refused(exc):
-                _refused[self.given_url] = None
+            note_if_refused(self.given_url, exc)
             raise
 
 

@@ -189,8 +189,21 @@ class ApplicationTasks:
         return Serialized(b64decode(answer["body"]), answer["type"], answer["encoding"])
 
     def at_broker(self, request: Mapping[str, object], *, timeout_s: float) -> Mapping[str, Any]:
-        """Have the application use its broker. After a failure it may find new credentials."""
-        loaded_s_max = FAILING_S_MAX if self._has_failed else inf
+        """Have the application use its broker. After a failure it may find new credentials.
+
+        A request whose login is refused has no effect, so a new interpreter repeats it. The answer
+        then has the first failure as ``refused``, because workers still use the old password.
+        """
+        was_working = self.is_loaded and not self._has_failed
+        answer = self._at_broker(request, timeout_s, FAILING_S_MAX if self._has_failed else inf)
+        if was_working and is_login_refused(answer.get("unavailable", "")):
+            again = self._at_broker(request, timeout_s, 0.0)
+            return {**again, "refused": answer["unavailable"]}
+        return answer
+
+    def _at_broker(
+        self, request: Mapping[str, object], timeout_s: float, loaded_s_max: float
+    ) -> Mapping[str, Any]:
         try:
             answer = self._ask(
                 {"broker": request}, timeout_s, loaded_s_max=loaded_s_max, may_repeat=False

@@ -46,6 +46,7 @@ class _Takeover:
         configuration: The configuration that is examined.
         rank: How many candidates came before this branch.
         deadline: When the wait for the result ends (monotonic seconds).
+        doubt: Why the examination could not show that no worker answers.
     """
 
     record: Instance
@@ -53,6 +54,7 @@ class _Takeover:
     rank: int
     deadline: float
     writing: bool = False
+    doubt: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +141,7 @@ class Takeovers:
                 pause_s = self._policy.unfit_s
                 reason = "this machine cannot run it"
             case _:
+                takeover.doubt = why
                 return self._take_over(now, takeover)
         detail = f"{self._fate(owner)}, but {reason}: {why}"
         return self._put_off(now, takeover, pause_s, verdict, detail)
@@ -155,7 +158,8 @@ class Takeovers:
         if not same or after.owner != self._view.me:
             return []
         owner = takeover.record.owner
-        nobody = "" if owner in self._view.deleted() else " and no worker answers"
+        seen = takeover.doubt or "no worker answers"
+        nobody = "" if owner in self._view.deleted() else f" and {seen}"
         return [
             ReportEvent(
                 "instance.claimed",

@@ -152,6 +152,10 @@ def test_a_redis_that_refuses_writes_is_not_called_unreachable(refusal):
     ("refusal", "named"),
     [
         ("(403) ACCESS_REFUSED - Login was refused using PLAIN", "check the password"),
+        ('FATAL:  password authentication failed for user "app"', "check the password"),
+        ("(1045, \"Access denied for user 'app'@'localhost'", "check the password"),
+        ("Authentication failed., full error: {'codeName': 'AuthenticationFailed'}", "password"),
+        ("Command buildInfo requires authentication", "check the password"),
         ("Connection.open: (530) NOT_ALLOWED - vhost shop not found", "Check the virtual host"),
         ("(530) NOT_ALLOWED - access to vhost 'shop' refused for user 'u'", "permissions"),
         (BLOCKED, "short of memory or disk"),

@@ -1,9 +1,13 @@
 """A loaded application sends each task once, also after its password was rotated."""
 
+import time
+from math import inf
+
 import kombu
 import pytest
 import redis
 
+from cyme.brokers.connection.calls import is_login_refused
 from cyme.errors import BrokerUnavailable
 from cyme.models.prepared_tasks import RunRequest
 from cyme.models.tasks import TaskRequest
@@ -98,3 +102,26 @@ def test_the_result_backend_gets_the_new_password_too(load, tmp_path, redis_url)
         assert shop.poll(["b"]).keys() == {"b"}
         assert acts(tmp_path) == ["load", "a", "load", "b", "load"]
         assert waiting(redis_url, queue) == ["a", "b"]
+
+
+@pytest.mark.rare
+@pytest.mark.mysql
+def test_a_database_as_the_broker_gets_the_new_password(load, tmp_path, mysql_url):
+    def depth():
+        request = {"action": "depths", "of": ["q"], "until": inf}
+        return shop.at_broker(request, timeout_s=60)
+
+    with user_of(mysql_url, tmp_path / "vault") as user:
+        shop = load(SHOP, QUEUE="q")
+        send(shop, "a")
+        user.rotate("second-secret")
+        time.sleep(1)  # the login is tried once a second
+        send(shop, "b")
+        assert depth() == {"answer": {"q": 2}}
+        user.rotate("third-secret")
+        reply = depth()
+        assert (reply["answer"], is_login_refused(reply["refused"])) == ({"q": 2}, True)
+        user.set_password("unknown")
+        failures = [depth()["unavailable"] for _ in range(3)]
+        assert all(is_login_refused(each) and "\n" not in each for each in failures), failures
+        assert acts(tmp_path) == ["load", "a", "load", "b", "load", "load"]

@@ -108,8 +108,8 @@ def test_few_messages_wait_the_youngest_of_them(count, size, branches):
     kept = min(dealers.WAITING_MAX, dealers.WAITING_BYTES_MAX // size)
     assert count - kept <= caller.links.traffic.dropped <= count - kept + 1
     called = branches(port=port)
-    eventually(lambda: len(called.inlet.messages) >= kept - 1)
-    assert called.inlet.messages[-1][0] == b"%d" % (count - 1)
+    eventually(lambda: [each[0] for each in called.inlet.messages[-1:]] == [b"%d" % (count - 1)])
+    assert len(called.inlet.messages) >= kept - 1
 
 
 def test_an_answer_finds_its_way_after_a_break_of_the_connection(branches):

@@ -5,7 +5,7 @@ from dataclasses import replace
 from cyme.cluster.protocol.actions import ReportEvent
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.ownership import Ownership
-from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
+from cyme.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
 from cyme.models.records import Stamp, merged
 from tests.rules import records
 from tests.rules.cluster import nodes
@@ -107,7 +107,8 @@ class Seat:
         self.view.put(self.now, after)
         return self._keep(self.ownership.on_applied(self.now, before, after))
 
-    def examined(self, record, verdict, why="so it is"):
+    def examined(self, record, verdict, why=None):
+        why = ("" if verdict is Verdict.FREE else "so it is") if why is None else why
         return self._keep(self.ownership.on_examined(self.now, record, verdict, why))
 
     def prepared(self, record, *, running=True):

@@ -48,6 +48,13 @@ def test_takes_over_what_nobody_runs_when_the_grace_is_over():
     assert seat.wait(300) == []
 
 
+def test_a_takeover_reports_that_the_worker_could_not_be_asked():
+    seat, record = examining()
+    actions = seat.examined(record, Verdict.FREE, "its worker cannot be asked")
+    reason = only(ReportEvent, seat.learn(only(Write, actions).instance)).reason
+    assert reason == "its branch 'b1' failed and its worker cannot be asked: it runs here now"
+
+
 @pytest.mark.parametrize("state", [ALIVE, SUSPECT, LEAVING])
 def test_takes_over_nothing_of_a_branch_that_is_there(state):
     seat = orphaned()

@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import TroubledTask
+from cyme.features.diagnosis.rules.inputs import BackendFault, TroubledTask
 from cyme.features.diagnosis.rules.seen import late_starts_in, lost, refused_in, unreceived
 from cyme.models.broker import REDIS
 from cyme.models.inspection import StrayQueue
@@ -79,6 +79,12 @@ STUCK = {
     ),
     "the broker refuses the login": (
         facts(failure="it refuses the login"), Cause.BROKER_AWAY, "Correct the password",
+    ),
+    "the result backend refuses the login": (
+        idle(backends=(BackendFault(
+            url="redis://r/1", fault="it refuses the login", app="shop", instances=("w1",)
+        ),)),
+        Cause.RESULT_BACKEND_DOWN, "Correct its password, and restart the workers",
     ),
     "the key of the queue is no list": (
         facts(down(InstanceState.BACKOFF), depth=None, queue={"error": "WRONGTYPE Operation"}),

@@ -172,6 +172,9 @@ def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
 
 
 def backend_down(backend: BackendFault) -> Finding:
+    mend = "Start it, or correct result_backend"
+    if "refuses the login" in backend.fault:
+        mend = "Correct its password, and restart the workers"
     return Finding(
         cause=Cause.RESULT_BACKEND_DOWN,
         app=backend.app,
@@ -180,8 +183,8 @@ def backend_down(backend: BackendFault) -> Finding:
         evidence=(Evidence(f"it is the result backend of {listed(backend.instances)}"),),
         remedy=Remedy(RemedyAction.DESCRIBE_APP, app=backend.app),
         advice=(
-            "Start it, or correct result_backend. Until then, tasks are slow or fail when they "
-            "store their results, and chords do not finish."
+            f"{mend}. Until then, tasks are slow or fail when they store their results, and chords "
+            "do not finish."
         ),
         instances=backend.instances,
     )

@@ -9,9 +9,13 @@ the message. So the branch asks before it sends.
 from __future__ import annotations
 
 import socket
+import time
 from contextlib import suppress
+from functools import lru_cache
+from math import inf
 from typing import Any
 
+from cyme.inside.programs.sender.broker import at_broker
 from cyme.inside.programs.sender.hooks import backend_class
 from cyme.inside.programs.sender.sending import last_line
 
@@ -19,18 +23,29 @@ from cyme.inside.programs.sender.sending import last_line
 def tried_logins(app: Any, task: str) -> dict[str, str]:
     """Return why the broker or the result backend ``failed``; nothing if both work."""
     try:
-        _try_broker(app)
+        if app.pool.connection.transport.driver_type in ("amqp", "redis"):
+            _try_broker(app)
+        elif failure := _failure_of_reading(app, int(time.monotonic())):
+            return {"failed": failure}
         _try_backend(app, task)
     except Exception as exc:  # noqa: BLE001 - drivers share no exception class
         return {"failed": last_line(exc)}
     return {}
 
 
+@lru_cache(maxsize=1)
+def _failure_of_reading(app: Any, _second: int) -> str:
+    """Read a depth, because other transports log in only at their first request.
+
+    A long queue takes time to count, so this happens at most once a second.
+    """
+    return str(at_broker(app, {"action": "depths", "of": [], "until": inf}).get("unavailable", ""))
+
+
 def _try_broker(app: Any) -> None:
     with app.producer_or_acquire() as producer:
-        connection = producer.connection
         # An open connection outlives its password, and then the task is sent over it.
-        if connection.transport.driver_type not in ("amqp", "redis") or _is_open(connection):
+        if _is_open(producer.connection):
             return
     with app.connection_for_write() as connection:
         others = max(len(connection.alt) - 1, 0)

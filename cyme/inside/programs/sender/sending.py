@@ -17,6 +17,7 @@ Each request calls ``apply_async`` once. The answer is one of:
 from __future__ import annotations
 
 import json
+import re
 import sys
 import traceback
 from datetime import datetime, timezone
@@ -175,4 +176,6 @@ def _close_databases() -> None:
 
 
 def last_line(error: BaseException) -> str:
-    return traceback.format_exception_only(type(error), error)[-1].strip()
+    text = traceback.format_exception_only(type(error), error)[-1]
+    # SQLAlchemy appends a link, and the statement with its parameters, such as a task's arguments.
+    return re.split(r"\n\[SQL: |\n\(Background on this error", text)[0].strip()
