@@ -338,6 +338,10 @@ class Collecting(PeriodicTask):
         """Return whether the events of a ledger come from the files of workers."""
         return key in self._collected and self._collected[key].broker.kind.is_relayed
 
+    def has_relayed_brokers(self) -> bool:
+        self._refresh()
+        return bool(self._relayed)
+
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
         if collected := self._collected.get(self.records.namespace_of(key)):

@@ -20,13 +20,16 @@ from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId, Instance
 from cyme.models.task_events import TaskEventKind
+from cyme.models.tasks import TaskState
 from cyme.models.workers import TaskHolders
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_tasks import end_of, is_left
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
 from cyme.timers import timer_s
 
@@ -57,10 +60,12 @@ class LostTasks(PeriodicTask):
     clock: Clock
     workers: LocalWorkers
     late_tasks: LateTasks
+    find: Callable[..., Sequence[TaskSighting]]  # as ``TaskMonitor.find``
 
     def __post_init__(self) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for lost tasks")
         self.peers.serve(self.workers)
+        self.peers.serve(self)
         #: When each task of a relayed broker was first found without its worker, by ledger and id.
         self._left_at: dict[str, dict[str, float]] = {}
 
@@ -91,13 +96,15 @@ class LostTasks(PeriodicTask):
                 else ledger.has_left(task, now)
             )
         ]
+        elsewhere: Collection[str] = ()
         if self.collecting.is_relayed(key):
             left = self._without_unread_events(key, left)
+            elsewhere = self._followed_elsewhere(left)
         late = self._late(left)
         for task in left:
             if now - task.heard_at <= QUIET_S:
                 continue  # it had an event during the calls; the next round checks it
-            if task.heard_at < ledger.missed_at:
+            if task.heard_at < ledger.missed_at or task.uuid in elsewhere:
                 ledger.recents.forget(task.uuid)
             else:
                 self.collecting.enter(key, end_of(task, now, acks_late=task.uuid in late))
@@ -107,6 +114,27 @@ class LostTasks(PeriodicTask):
         now, before = self.clock.monotonic(), self._left_at.get(key, {})
         left_at = self._left_at[key] = {task.uuid: before.get(task.uuid, now) for task in left}
         return [task for task in left if now - left_at[task.uuid] >= UNREAD_S]
+
+    def _followed_elsewhere(self, tasks: Sequence[SeenTask]) -> Collection[str]:
+        """Return the tasks whose later events another branch took, while it was cut off."""
+        since = {task.uuid: task.at for task in tasks}
+        branches = self.peers.others() if since else ()
+        found = self.peers.ask_all(
+            branches, self.tasks_with_news_here, timeout_s=CALL_TIMEOUT_S, since=since
+        )
+        return {uuid for each in found.values() for uuid in each}
+
+    @remote(writes=False)
+    def tasks_with_news_here(
+        self, since: Mapping[str, float], *, timeout_s: float
+    ) -> tuple[str, ...]:
+        """Return the tasks of which this branch has an event after given times."""
+        seen = self.find(tuple(since), timeout_s=timeout_s)
+        return tuple(
+            each.uuid
+            for each in seen
+            if each.state == TaskState.SUCCESS or each.at > since[each.uuid]
+        )
 
     def _late(self, tasks: Sequence[SeenTask]) -> Collection[str]:
         """Return the ids of the tasks that are acknowledged only when they are done."""

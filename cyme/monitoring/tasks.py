@@ -140,6 +140,7 @@ class TaskMonitor:
             clock=clock,
             workers=workers,
             late_tasks=late_tasks,
+            find=self.find,
         )
         self._pulling = TaskPulling(self.collecting, self.task_feed, peers, feed)
         self._parts: Sequence[Part] = (

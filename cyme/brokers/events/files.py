@@ -14,6 +14,7 @@ from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.relay import EVENTS_PERIOD_S, Relay
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId, Broker
+from cyme.timers import timer_s
 from cyme.worker_protocol.local_channel import DROPPED, EVENTS
 
 #: Seconds between two reads of a branch: after it had events, while it has instances of the app,
@@ -27,6 +28,10 @@ BACKLOG_FILES: Final = 8
 
 ASK_S: Final = 3.0
 
+#: A new leader waits this many seconds, because only one branch gets each file. The earlier leader
+#: may still be reading, and a branch that has just started leads until it finds the others.
+HANDOVER_S: Final = timer_s(4.0)
+
 
 class EventFiles:
     """The event source of a relayed broker. It removes a file after it has processed it."""
@@ -38,7 +43,7 @@ class EventFiles:
         self._read: dict[BranchId, tuple[float, Mapping[str, bytes]]] = {}
 
     def open(self) -> None:
-        """Do nothing: the files wait."""
+        gevent.sleep(HANDOVER_S)
 
     def close(self) -> None:
         self._read.clear()

@@ -87,9 +87,10 @@ class Shop:
     def ran(self, word, timeout_s=60):
         eventually(lambda: self.runs()[word], timeout_s)
 
-    def reaches(self, uuid, state):
+    def reaches(self, uuid, state, *, is_everywhere=False):
         path = f"/cluster/tasks/{uuid}/"
-        eventually(lambda: self.branch.ask("GET", path).json.get("state") == state, 60)
+        for branch in self.branches if is_everywhere else [self.branch]:
+            eventually(lambda b=branch: b.ask("GET", path).json.get("state") == state, 60)
 
     def depth(self, queue):
         return self.branch.ask("GET", f"/shop/queues/{queue}/stats/").json.get("depth")

@@ -13,6 +13,7 @@ from cyme.models.records import Broker
 from cyme.monitoring.history.charts import chart
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.lost_task_finder import UNREAD_S
+from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.vitals import QueueVitals
 from cyme.testing import WALL_S
@@ -248,6 +249,30 @@ def test_a_task_is_lost_only_after_the_last_events_of_its_worker_were_read(town)
         leader.clock.advance(after_s)
         leader.service.telemetry.lost_tasks.poll()
         assert leader.service.task_reports.find("u1").state == state
+
+
+@pytest.mark.rare
+def test_a_task_whose_end_another_branch_took_is_neither_running_nor_lost(tmp_path):
+    town = Town(2, lambda it: HistoryWriter(tmp_path / it, kept_s=3600, bytes_max=2**30))
+    town["b1"].admin.apps.put("shop", {"broker": SQS})
+    with judged(town):
+        leader, other = collector(town, SQS)
+        town["b1"].declare("q")
+        put(town, "w1", branch=leader.records.branch_id)
+        town.gossip()
+        node = f"w1@{leader.records.branch_id}"
+        leader.listeners.deliver(SQS, task_event("started", node=node))
+        ended = task_event("succeeded", after_s=1, node=node)
+        history = other.service.telemetry.history
+        history.start()
+        history.note(RecentTasks().take(ended), ended)
+        history.write()
+        for after_s in (10.0, UNREAD_S):
+            leader.clock.advance(after_s)
+            leader.service.telemetry.lost_tasks.poll()
+            assert [each.service.task_reports.find("u1").state for each in town] == ["SUCCESS"] * 2
+        assert leader.service.telemetry.seen("u1") is None
+        history.stop(5)
 
 
 @pytest.mark.rare
