@@ -177,8 +177,7 @@ class Collecting(PeriodicTask):
         self._relayed: Collection[str] = ()  # the keys of the relayed brokers
         self._is_outdated = True
         self._applications: list[Application | None] = []
-        self._changed_at = self.clock.monotonic()
-        self._forgot_at = self.clock.monotonic()
+        self._began_at = self._changed_at = self._forgot_at = self.clock.monotonic()
         self.records.listen(self._on_records)  # callers ask for the leader even before the start
 
     # --- lifecycle ------------------------------------------------------------------------------
@@ -218,6 +217,15 @@ class Collecting(PeriodicTask):
     def sources(self) -> set[BranchId]:
         """Return the branches that may have a ledger: current and recent event leaders."""
         return self.leaders() | self._seen_collecting.keys()
+
+    def knows_sources_since(self, moment: float) -> bool:
+        """Return whether ``sources`` has every branch that took events after a Unix time.
+
+        On a relayed broker, a branch that is cut off takes the events of its own workers.
+        """
+        self._refresh()
+        known_s = min(self.clock.monotonic() - self._began_at, KEPT_S)
+        return not self._relayed and moment >= self.clock.wall() - known_s
 
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
@@ -337,10 +345,6 @@ class Collecting(PeriodicTask):
     def is_relayed(self, key: str) -> bool:
         """Return whether the events of a ledger come from the files of workers."""
         return key in self._collected and self._collected[key].broker.kind.is_relayed
-
-    def has_relayed_brokers(self) -> bool:
-        self._refresh()
-        return bool(self._relayed)
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""

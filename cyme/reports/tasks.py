@@ -190,17 +190,18 @@ class TaskReports(UseCases):
         )
 
     def find(self, uuid: str, *, timeout_s: float = ASK_S) -> TaskSighting:
-        sources = self._telemetry.collecting.sources()
+        collecting = self._telemetry.collecting
+        sources = collecting.sources()
         others = [branch for branch in self._members.ids() if branch not in sources]
-        # On a relayed broker, a branch that was cut off has the events of its own workers.
-        may_be_split = self._telemetry.collecting.has_relayed_brokers()
         seen: list[TaskSighting] = []
         for branches in (sorted(sources), others):  # most requests are for a task of the last hour
             answers = self._peers.ask_all(
                 branches, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
             )
             seen = sorted([*seen, *filter(None, answers.values())], key=_age)
-            if seen and (not may_be_split or seen[-1].state == TaskState.SUCCESS):
+            if seen and (
+                seen[-1].state == TaskState.SUCCESS or collecting.knows_sources_since(seen[-1].at)
+            ):
                 break
         if seen:
             return reduce(lambda known, each: completed(each, known), seen)

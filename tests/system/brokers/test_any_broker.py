@@ -9,6 +9,7 @@ import pytest
 
 from tests import own_servers, servers
 from tests.system.brokers.shop import shop_with
+from tests.system.clusters import know_each_other
 from tests.system.environments import environment
 from tests.waiting import eventually
 
@@ -164,3 +165,21 @@ def test_a_retry_reaches_two_apps_that_differ_only_in_their_key_prefix(redis_url
         shop.cyme("retry --since 1h --yes")
         shop.ran("shop", 30)
         shop.ran("bar", 30)
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("kind", ["sqlalchemy", pytest.param("redis", marks=pytest.mark.redis)])
+def test_the_end_of_a_task_is_known_everywhere_after_a_restart_of_its_branch(kind, tmp_path):
+    with ExitStack() as stack:
+        shop = stack.enter_context(shop_with(*broker_of(kind, stack, tmp_path)))
+        shop.create()
+        shop.start("w0", 0)
+        shop.start("w1", 1)
+        for number, branch in enumerate(shop.branches):  # the event leader, and the other one
+            uuid = shop.python(f"print(mail.apply_async(({number}, 8), queue='dq.w{number}').id)")
+            shop.reaches(uuid, "STARTED")
+            branch.stop()
+            shop.ran(str(number))
+            branch.start()
+            know_each_other(shop.branches)
+            shop.reaches(uuid, "SUCCESS", is_everywhere=True)

@@ -6,7 +6,6 @@ from tests import servers
 from tests.logins import user_of
 from tests.proxy import FreezingProxy
 from tests.system.brokers.shop import shop_with
-from tests.system.clusters import know_each_other
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(700)]
@@ -59,21 +58,3 @@ def test_the_workers_of_all_branches_get_a_rotated_password(mysql_url, tmp_path)
         assert "has not answered for" not in events
         assert shop.runs() == {"before": 1, "after": 1}
         assert not any("-secret" in each.log.read_text() for each in shop.branches)
-
-
-@pytest.mark.rare
-def test_the_end_of_a_task_is_known_everywhere_after_a_restart_of_its_branch(tmp_path):
-    with shop_with(f"broker_url='sqla+sqlite:///{tmp_path}/broker.db'") as shop:
-        shop.create()
-        shop.start("w0", 0)
-        shop.start("w1", 1)
-        for number, branch in enumerate(shop.branches):  # one of them is not the event leader
-            uuid = shop.python(f"print(mail.apply_async(({number}, 4), queue='dq.w{number}').id)")
-            shop.reaches(uuid, "STARTED")
-            branch.stop()
-            shop.ran(str(number))
-            branch.start()
-            know_each_other(shop.branches)
-            for each in shop.branches:
-                path = f"/cluster/tasks/{uuid}/"
-                eventually(lambda b=each, p=path: b.ask("GET", p).json["state"] == "SUCCESS")

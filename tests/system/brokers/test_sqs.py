@@ -288,4 +288,4 @@ def test_no_task_is_lost_through_restarts_moves_and_a_restart_of_the_branch():
         eventually(lambda: len(shop.runs()) == 2_000, 400)
         show("tasks that ran twice", shop.runs().total() - 2_000, "")
         for uuid in uuids:
-            shop.reaches(uuid, "SUCCESS")
+            shop.reaches(uuid, "SUCCESS", is_everywhere=True)
