@@ -202,7 +202,10 @@ def tls_before(port, directory):
 def moto_server():
     """Run a stand-in for Amazon's services. Yield its process and its port."""
     port = free_port()
-    with process(sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)) as server:
+    # The threads of moto share its queues without a lock, so a busy one would lose and repeat
+    # messages. With this interval, a thread runs until it waits.
+    code = "import sys, moto.server; sys.setswitchinterval(60); moto.server.main()"
+    with process(sys.executable, "-c", code, "-H", "127.0.0.1", "-p", str(port)) as server:
         eventually(lambda: _listens(port), 90)
         yield server, port
 
