@@ -272,7 +272,7 @@ class KnownApplications:
         self._breaks += 1
         self._applications.break_off(source)
 
-    def doubt_login(self, url: str) -> Sequence[ApplicationSource]:
+    def doubt_login(self, url: str | None) -> Sequence[ApplicationSource]:
         """Doubt the answers that name a broker's URL; return the code in use that loads here.
 
         For code on other machines, their branches are asked again soon.
