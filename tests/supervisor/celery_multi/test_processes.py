@@ -46,6 +46,11 @@ class Children:
             [sys.executable, "-c", code], env={**os.environ, "CYME_TEST_MARK": self.marker}
         )
         self._children.append(child)
+        # Linux shows the variables of a process only once its exec has finished.
+        variables = Path(f"/proc/{child.pid}/environ")
+        eventually(
+            lambda: child.poll() is not None or self.marker.encode() in variables.read_bytes()
+        )
         return child
 
     def end(self):
