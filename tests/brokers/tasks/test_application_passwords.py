@@ -6,14 +6,17 @@ from math import inf
 import kombu
 import pytest
 import redis
+from sqlalchemy.exc import OperationalError
 
 from cyme.brokers.connection.calls import is_login_refused
 from cyme.errors import BrokerUnavailable
+from cyme.inside.programs.sender.sending import last_line
 from cyme.models.prepared_tasks import RunRequest
 from cyme.models.tasks import TaskRequest
 from tests.brokers.tasks.ground import unique
 from tests.logins import user_of
 from tests.system.marks import BROKERS
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -114,8 +117,9 @@ def test_a_database_as_the_broker_gets_the_new_password(load, tmp_path, mysql_ur
     with user_of(mysql_url, tmp_path / "vault") as user:
         shop = load(SHOP, QUEUE="q")
         send(shop, "a")
+        tried_at = int(time.monotonic())  # the login is tried once in each second of this clock
         user.rotate("second-secret")
-        time.sleep(1)  # the login is tried once a second
+        eventually(lambda: int(time.monotonic()) > tried_at)
         send(shop, "b")
         assert depth() == {"answer": {"q": 2}}
         user.rotate("third-secret")
@@ -125,3 +129,9 @@ def test_a_database_as_the_broker_gets_the_new_password(load, tmp_path, mysql_ur
         failures = [depth()["unavailable"] for _ in range(3)]
         assert all(is_login_refused(each) and "\n" not in each for each in failures), failures
         assert acts(tmp_path) == ["load", "a", "load", "b", "load", "load"]
+
+
+def test_an_error_of_a_database_is_reported_without_the_message():
+    error = OperationalError("INSERT INTO kombu_message", {"payload": "hush"}, OSError("gone"))
+    assert "hush" in str(error)
+    assert last_line(error) == "sqlalchemy.exc.OperationalError: (builtins.OSError) gone"

@@ -3,13 +3,16 @@
 import json
 import time
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import psutil
 import pytest
 
+from cyme.brokers.events import files
 from cyme.errors import Conflict
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.records import Broker
+from cyme.monitoring.collector import JUDGE_S
 from cyme.monitoring.history.charts import chart
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.lost_task_finder import UNREAD_S
@@ -319,3 +322,10 @@ def test_the_chart_adds_up_the_depths_of_two_apps_with_one_url(tmp_path):
     writer.write([], WALL_S, rows)
     writer.close()
     assert chart(writer.path, ChartFilter(), WALL_S + 60, 5.0)[-1].depth == 14
+
+
+def test_a_new_leader_reads_no_files_before_the_earlier_one_has_left(monkeypatch):
+    waits = []
+    monkeypatch.setattr(files, "gevent", SimpleNamespace(sleep=waits.append))
+    files.EventFiles(SQS, relay=None, intake=None, slices=None).open()
+    assert sum(waits) > JUDGE_S
