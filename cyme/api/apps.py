@@ -120,7 +120,11 @@ class AppsResource(Resource):
             restart_order=in_use.restarts.order,
             restart_order_reason=in_use.restarts.reason,
             deployed=code_replies(self._service.links.revision(app)),
-            doubts=[*self._service.links.doubts(app), *in_use.doubts],
+            doubts=[
+                *self._service.links.doubts(app),
+                *in_use.doubts,
+                *self._service.applications.broker_doubts(app),
+            ],
             error=in_use.error,
             load_failures=in_use.load_failures,
         )

@@ -118,6 +118,7 @@ class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
     received_at: datetime | None
     started_at: datetime | None
     ended_at: datetime | None
+    returned: str | None
 
 
 class ProgressReply(msgspec.Struct, frozen=True, kw_only=True):

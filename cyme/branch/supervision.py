@@ -34,10 +34,12 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.settings import Settings
 from cyme.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.supervisor.celery_multi.machine import LocalMachine
+from cyme.supervisor.celery_multi.own_workers import LocalOwnWorkers
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.memory_monitor import MemoryMonitor
 from cyme.supervisor.predecessors import Predecessors
+from cyme.supervisor.recovery import TaskRecovery
 from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
 from cyme.supervisor.supervisor import Supervisor
@@ -164,6 +166,8 @@ def start_supervisor(
     )
     lifetimes.run(stalls)
     lifetimes.run(MemoryMonitor(instances))
+    own = LocalOwnWorkers(base.branch_id)
+    lifetimes.run(TaskRecovery(records=records, brokers=brokers, own=own, journal=base.journal))
     if settings.autoreload:
         autoreload = Autoreload(
             records=records,

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
-from cyme.worker_protocol.additions import MISSING_KEY
+from cyme.worker_protocol.additions import KEEPS_KEY, MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
@@ -47,6 +47,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         rate_limits={name: limit for name, limit in known.items() if limit},
         visibility_timeout_s=_number(stats, "broker", "transport_options", "visibility_timeout"),
         missing_additions=missing_additions(stats),
+        keeps_messages=isinstance(stats, Mapping) and stats.get(KEEPS_KEY) is True,
     )
 
 

@@ -13,6 +13,7 @@ from cyme.models.scaling import WorkerLoad
 from cyme.models.stacks import StackFrame
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import Report, RunningTasks
+from cyme.worker_protocol.sessions.identity import Identity
 
 #: The error text for a queue that does not exist.
 MISSING = "it does not exist on the broker yet; the first worker that consumes from it creates it"
@@ -70,6 +71,29 @@ class BrokerView:
     reason: str = ""
     revived: bool = False
     fault: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ReturnedTasks:
+    """The tasks of one dead worker that went back to their queues, and the proof of its death."""
+
+    node: str
+    reason: str
+    count: int
+
+
+class OwnWorkers(Protocol):
+    """Knows the workers that this branch has started, also in its earlier runs."""
+
+    @property
+    def marker(self) -> str:
+        """A text that the marks of their sessions contain."""
+
+    def lives(self, worker: Identity) -> bool:
+        """Return whether a worker is one of them, and its process exists."""
+
+    def proof_of_death(self, worker: Identity) -> str:
+        """Return why a worker is known to be dead; empty if that is not known."""
 
 
 class Control(Protocol):
@@ -130,6 +154,9 @@ class Control(Protocol):
             BrokerRefused: The broker refuses the declaration; the message explains why.
         """
 
+    def return_tasks(self, own: OwnWorkers, *, timeout_s: float) -> Sequence[ReturnedTasks]:
+        """Return the tasks of dead workers to their queues, on a broker that has sessions."""
+
     def close(self) -> None:
         """Close the connection; a later call opens a new one."""
 
@@ -160,6 +187,9 @@ class Inspections(Protocol):
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:
         """Return why a result backend cannot be used; empty if no fault is seen."""
+
+    def fetch_refusal(self, broker: Broker, *, timeout_s: float) -> str:
+        """Return sentences on what a broker denies the reliable fetch; empty if nothing is seen."""
 
 
 class LoadProbe(Protocol):

@@ -10,7 +10,7 @@ and asks again a worker that missed a poll, at the usual interval.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
@@ -20,7 +20,7 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from gevent.pool import Group
 
-from cyme.brokers.interfaces import BrokerView, Control
+from cyme.brokers.interfaces import BrokerView, Control, OwnWorkers, ReturnedTasks
 from cyme.brokers.keys import broker_key
 from cyme.brokers.measures import BrokerMeasures
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded
@@ -154,6 +154,11 @@ class BrokerMonitor:
                 raise
             self._is_up()
             return answer
+
+    def return_tasks(self, own: OwnWorkers, *, timeout_s: float) -> Sequence[ReturnedTasks]:
+        """Return the tasks of dead workers. Unlike a ``call``, this is no use of the broker."""
+        with self._in_turn(timeout_s):
+            return self.control.return_tasks(own, timeout_s=timeout_s)
 
     @contextmanager
     def _in_turn(self, timeout_s: float | None = None) -> Iterator[None]:
@@ -344,6 +349,9 @@ class Brokers:
     def control(self, broker: Broker) -> Control:
         """Return a control whose calls wait for their turn."""
         return cast(Control, ControlInTurn(self.watch_of(broker)))
+
+    def monitors(self) -> list[BrokerMonitor]:
+        return list(self._watches.values())
 
     def views(self) -> list[tuple[Broker, BrokerView]]:
         return [(watch.broker, watch.view) for watch in self._watches.values()]

@@ -299,6 +299,7 @@ TASKS = ResourceKind("tasks", "task", ("t",), "uuid", (
     column("app", wide=True, flexible=True),
     column("release", wide=True, flexible=True),
     column("url", "URL", wide=True, flexible=True),
+    column("returned", wide=True, flexible=True),
     column("exception", flexible=True),
 ))  # fmt: skip
 #: The columns for a worker's current tasks.

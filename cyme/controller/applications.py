@@ -18,6 +18,7 @@ from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
 from cyme.application.released import as_deployed, wanted_spec
 from cyme.application.settings import SettingInUse, doubts, left_to_do, settings_in_use
+from cyme.brokers.interfaces import Inspections
 from cyme.brokers.urls import settled
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
@@ -58,6 +59,7 @@ class Applications(UseCases):
     _machine: Machine
     _known: KnownApplications
     _default_result_backend: str | None
+    _inspections: Inspections
 
     def get(self, app: str, *, timeout_s: float) -> ApplicationInUse:
         """Return the settings of an app's workers. Reloads the application if its code changed."""
@@ -82,6 +84,15 @@ class Applications(UseCases):
             error=error,
             load_failures=failures,
         )
+
+    def broker_doubts(self, app: str) -> Sequence[str]:
+        """Return what an app's broker denies its workers. Nothing, if it does not answer soon."""
+        record = self._find.app(app)
+        broker, refusal = self._find.broker_of(record), ""
+        if "reliable-fetch" not in (record.spec.disabled_additions or ()):
+            with suppress(NotSupported):  # no branch runs
+                refusal = self._inspections.fetch_refusal(broker, timeout_s=ASK_S)
+        return [refusal] if refusal else ()
 
     def _doubts(self, app: App, application: Application) -> Sequence[str]:
         return [

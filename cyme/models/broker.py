@@ -36,6 +36,8 @@ class BrokerKind:
     visibility_timeout_s: float = 0.0
     #: Each queue has its own visibility timeout. The application's applies only to new queues.
     has_queue_timeouts: bool = False
+    #: Workers list their messages in sessions, and a branch returns those of a dead worker.
+    has_sessions: bool = False
     has_identity: bool = False  # Cyme can find out whether two host names lead to it
     has_nodes: bool = False  # its other host names may work while one is down
     has_leases: bool = False  # so that only one branch sends the runs of schedules
@@ -86,6 +88,7 @@ REDIS = BrokerKind(
     shows_messages=True,
     has_queue_order=True,
     visibility_timeout_s=3600.0,
+    has_sessions=True,
     has_identity=True,
     has_leases=True,
     has_limits=True,

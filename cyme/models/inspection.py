@@ -62,6 +62,7 @@ class WorkerAnswer:
     visibility_timeout_s: float | None = None
     #: The additions of Cyme that it lacks, each with the reason.
     missing_additions: Mapping[str, str] = field(default_factory=dict)
+    keeps_messages: bool = False  # beyond the visibility timeout
 
     @property
     def active(self) -> tuple[HeldTask, ...]:
@@ -112,6 +113,8 @@ class DeliveredTask:
     name: str
     queue: str
     delivered_at: float  # seconds since 1970 UTC
+    deaths: int = 0  # of workers while they ran it
+    dead_node: str = ""  # the node name of the last worker that died with it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,6 +16,8 @@ from urllib.parse import urlsplit, urlunsplit
 
 from msgspec import Struct
 
+from cyme.worker_protocol.sessions.returns import REBOOTED, SILENT
+
 UUID_CHARS_MAX = 255
 NAME_CHARS_MAX = 256
 QUEUE_CHARS_MAX = 256
@@ -64,7 +66,8 @@ class TaskEventKind(StrEnum):
     __hash__ = str.__hash__  # the default hash of an enumeration is slow
 
 
-#: Events that no worker sends. A branch infers them when a worker ends; see ``lost_tasks``.
+#: Events that the task's worker cannot send, because it has ended. A branch infers them; see
+#: ``lost_tasks``. Another worker may report ``requeued``, with the reason of the return.
 CONCLUDED: Final = frozenset({TaskEventKind.LOST, TaskEventKind.REQUEUED})
 
 #: The state of a task after an event. The names are Celery's, except ``LOST``, which Celery lacks.
@@ -129,6 +132,8 @@ class TaskEvent(Struct, frozen=True, gc=False):
     outer_group: str = ""  # the outermost group that waits for it
     #: A hash of its arguments if it has a parent; else 0. It is valid in this process only.
     call: int = 0
+    returned: str = ""  # why it has returned from a dead worker, as ``why_returned`` gives it
+    deaths: int = 0  # how many workers had died while they ran it, by that return
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +180,15 @@ class SentTask:
 def moment_of(claimed: float, now: float) -> float:
     """Return an event's timestamp, or ``now`` if the timestamp is implausible."""
     return claimed if abs(claimed - now) <= SKEW_S_MAX else now
+
+
+def why_returned(node: str, reason: str) -> str:
+    """Return a clause with the proof of a worker's death."""
+    if reason == SILENT:
+        return f"the worker {node} was out of reach for a minute"
+    if reason == REBOOTED:
+        return f"the machine of the worker {node} restarted"
+    return f"the worker {node} ended"
 
 
 def shown_url(url: str) -> str:

@@ -7,6 +7,7 @@ Laws:
 * any event from a worker overrides a state that was inferred from the end of a worker;
 * a task's sender and its worker have separate clocks, so a ``sent`` event never overrides a
   worker's event;
+* the report of a return from a dead worker may come late, and then adds only its reason;
 * a failed task that was sent again is pending until a worker reports it;
 * finished and unfinished tasks have separate limits, so that many short tasks do not evict a long
   one. Its final event could then not be matched to a name.
@@ -72,7 +73,8 @@ class SeenTask:
         kind: The kind of its latest event.
         heard: Grows with every event of any task.
         heard_at: When its last event from a worker arrived, by this branch's clock.
-        deliveries: How often workers received it, not counting its own retries.
+        deliveries: How often workers received it, not counting its own retries, nor a worker that
+            died before it started the task.
         resent_at: When it was sent again after it had failed; None if it was not.
         waits_again: Whether no worker has reported it since.
         active_on: The worker whose count of active tasks includes it; empty for none.
@@ -118,6 +120,8 @@ class SeenTask:
     outer_group: str = ""
     call: int = 0
     tries: tuple[Try, ...] = ()
+    returned: str = ""
+    deaths: int = 0
 
     @property
     def state(self) -> str:
@@ -132,7 +136,7 @@ class SeenTask:
     def knows(self, event: TaskEvent) -> bool:
         """Return whether an event is a duplicate."""
         if event.kind is TaskEventKind.REQUEUED:
-            return self.kind is event.kind
+            return self.kind is event.kind or bool(event.returned and event.at < self.at)
         if event.kind in _OVER and event.kind is not self.kind:
             return False
         if event.kind is TaskEventKind.FAILED and self._was_timed_out_on(event.node):
@@ -179,6 +183,10 @@ class SeenTask:
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
 
+    def note_return(self, event: TaskEvent) -> None:
+        self.returned, self.deaths = event.returned, event.deaths
+        self.deliveries = min(self.deliveries, event.deaths)
+
     def _take_receipt(self, event: TaskEvent, retries: int) -> None:
         # Not ``self.retries``, which the ``sent`` event of a retry has raised already.
         self.deliveries = 1 if retries > self.received_retries else self.deliveries + 1
@@ -224,6 +232,7 @@ class SeenTask:
             resent_at=self.resent_at,
             release=self.release or None,
             place=self.place or None,
+            returned=self.returned or None,
         )
         return (
             replace(sighting, sent_at=self.resent_at, **_NO_TRY) if self.waits_again else sighting
@@ -248,6 +257,8 @@ class RecentTasks:
         is_news = known is None or not known.knows(event)
         if is_news:
             task.take(event)
+        if event.returned:
+            task.note_return(event)
         self._keep(task)
         return task if is_news else None
 

@@ -145,7 +145,8 @@ class TaskFeed:
             "retries": task.retries,
         }
         subject = task.url or task.name or "a task"
-        because = f": {event.exception}" if event.exception else ""
+        why = event.exception or event.returned
+        because = f": {why}" if why else ""
         return Event(
             seq=self._seq,
             at=event.at,

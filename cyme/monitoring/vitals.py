@@ -164,6 +164,7 @@ class TaskSighting:
         parent: The task that sent it, or that it follows in a chain.
         release: Which release of the code its worker runs, if the worker reports that.
         place: The call in the application's code in which it failed.
+        returned: Why it last returned to its queue from a dead worker.
         traceback: Where it failed. This and the arguments are set only in a lookup by id.
         args: Its positional arguments, truncated as in Celery's events. None unless its app's
             settings allow showing them.
@@ -199,6 +200,7 @@ class TaskSighting:
     plan: str | None = None
     outer_group: str | None = None
     tries: tuple[tuple[float, float, float, str], ...] = ()
+    returned: str | None = None
 
     @property
     def waited_s(self) -> float | None:

@@ -131,7 +131,11 @@ class Service:
         supervisor, background = parts.supervisor, self.background
         self._judge = judge = Judge(parts.records, parts.default_broker, changed_schedule)
         self.applications = applications = Applications(
-            context, parts.machine, parts.known_applications, parts.default_result_backend
+            context,
+            parts.machine,
+            parts.known_applications,
+            parts.default_result_backend,
+            parts.inspections,
         )
         self.statuses = InstanceStatuses(context, supervisor)
         self._release_writer = ReleaseWriter(context, self.statuses)

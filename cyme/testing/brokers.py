@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from cyme.brokers.interfaces import BrokerView
+from cyme.brokers.interfaces import BrokerView, OwnWorkers, ReturnedTasks
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import ProcessState, Report, RunningTasks
@@ -147,6 +147,9 @@ class FakeControl:
         self._reach("check_queue", queue.name)
         if queue.name in self._controls.refused:
             raise BrokerRefused(self._controls.refused[queue.name])
+
+    def return_tasks(self, own: OwnWorkers, *, timeout_s: float) -> Sequence[ReturnedTasks]:
+        return ()  # fake workers have no sessions
 
     def close(self) -> None:
         self.closed = True

@@ -20,6 +20,7 @@ class FakeInspections:
         failure: Why the broker does not answer; empty if it does.
         stray_queues: The queues with messages that no worker of the cluster consumes.
         backend_faults: Why result backends cannot be used, by URL.
+        fetch_refusals: What brokers deny the reliable fetch, by URL.
         stacks: The calls of tasks that run in greenlets, by id.
         asked: The nodes of each inspection, in order.
     """
@@ -29,6 +30,7 @@ class FakeInspections:
         self.failure = ""
         self.stray_queues: list[StrayQueue] = []
         self.backend_faults: dict[str, str] = {}
+        self.fetch_refusals: dict[str, str] = {}
         self.stacks: dict[str, Sequence[StackFrame]] = {}
         self.asked: list[tuple[str, ...]] = []
 
@@ -56,6 +58,9 @@ class FakeInspections:
         return [
             each for each in self.stray_queues if not each.location or each.name in search.queues
         ]
+
+    def fetch_refusal(self, broker: Broker, *, timeout_s: float) -> str:
+        return self.fetch_refusals.get(broker.url, "")
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:
         return self.backend_faults.get(url, "")

@@ -5,6 +5,10 @@ DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 
 #: In a worker's answer to ``stats``: the additions that it lacks, each with the reason.
 MISSING_KEY = "cyme_missing_additions"
+#: In that answer too: whether the worker keeps its messages beyond the visibility timeout.
+KEEPS_KEY = "cyme_keeps_messages"
+#: The additions that make it do so, each on its broker.
+KEEPING_ADDITIONS = frozenset({"reliable-fetch", "sqs-visibility"})
 #: The reason for an addition that the variable names.
 DISABLED = "disabled_additions names it"
 
@@ -24,6 +28,7 @@ ADDITIONS = {
     "queues": "the worker consumes only from the queues that -Q can name",
     "refused-messages": "messages that the worker refuses are not kept or reported",
     "release": "the worker does not report the commit of its code",
+    "reliable-fetch": "on Redis, the visibility timeout alone decides when a task returns",
     "revokes": "the id of an expired task stays revoked after a restart",
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "slots": "the pool may stay below max_concurrency",

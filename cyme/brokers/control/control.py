@@ -35,6 +35,8 @@ from cyme.brokers.control.mailbox import (
     complete_replies,
     questions,
 )
+from cyme.brokers.control.sessions import Sessions
+from cyme.brokers.interfaces import OwnWorkers, ReturnedTasks
 from cyme.brokers.relay import Relay
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
 from cyme.models.inspection import Holding
@@ -73,6 +75,7 @@ class CeleryControl:
         self._address = str(uuid4())
         self._line: Mailbox | None = None
         self._polls: deque[PendingCommand] = deque(maxlen=POLLS_MAX)
+        self._sessions = Sessions()
 
     def poll(
         self, nodes: Sequence[str], *, with_limits: bool, timeout_s: float
@@ -161,6 +164,15 @@ class CeleryControl:
 
         if self._relay is None:  # else only the worker can try the declaration
             self._calls.make(check, timeout_s)
+
+    def return_tasks(self, own: OwnWorkers, *, timeout_s: float) -> Sequence[ReturnedTasks]:
+        def tend(_deadline: float) -> Sequence[ReturnedTasks]:
+            if self._line is None:  # the next poll connects
+                return ()
+            self._line.catch_up()
+            return self._sessions.tend(self._line.connection, own)
+
+        return self._calls.make(tend, timeout_s)
 
     def close(self) -> None:
         self._drop(CLOSE_TIMEOUT_S)

@@ -32,6 +32,7 @@ from cyme.brokers.control.mailbox import (
     questions,
 )
 from cyme.brokers.control.result_backends import backend_fault
+from cyme.brokers.control.sessions import fetch_refusal
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import unacknowledged
 from cyme.brokers.relay import Relay
@@ -152,6 +153,16 @@ class CeleryInspections:
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:
         return backend_fault(url, timeout_s)
+
+    def fetch_refusal(self, broker: Broker, *, timeout_s: float) -> str:
+        if broker.kind.has_sessions:
+            with (
+                suppress(CymeError),
+                temporary_connection(broker, self._name) as connection,
+                answering(broker, timeout_s),
+            ):
+                return fetch_refusal(connection)
+        return ""
 
 
 def _of_broker(connection: Connection) -> Inspection:

@@ -159,6 +159,11 @@ class Mailbox:
             self._list.close()
         leave(self.connection, timeout_s, self._replies.delete if self._replies.is_bound else None)
 
+    def catch_up(self) -> None:
+        """Free the socket of an earlier wait on Redis, so that a command needs no second one."""
+        if self._list is not None:
+            self._list.catch_up()
+
     def ask(self, commands: Sequence[PendingCommand], timeout_s: float, wait_s: float) -> None:
         """Send commands, and collect replies until all have arrived or the time is up.
 
@@ -169,10 +174,8 @@ class Mailbox:
         Raises:
             TimeoutError: The broker did not return the echo.
         """
-        read = self.connection.drain_events
-        if self._list is not None:
-            read = self._list.read
-            self._list.catch_up()
+        read = self.connection.drain_events if self._list is None else self._list.read
+        self.catch_up()
         echo = PendingCommand("echo", {}, frozenset({"echo"}))
         asked = {uuid4().hex: pending for pending in (*commands, echo)}
         self._asked = dict([*self._asked.items(), *asked.items()][-ASKED_MAX:])

@@ -1,12 +1,14 @@
 """Reads the tasks that Redis has given to workers and that they have not acknowledged.
 
 Kombu writes them into a hash, and the moments of their delivery into a sorted set. The tasks of a
-killed worker stay there until ``visibility_timeout`` is over. Reading changes nothing.
+killed worker stay there until ``visibility_timeout`` is over, unless a session lists them. Their
+moments are in the future then, and this module leaves them out. Reading changes nothing.
 """
 
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -14,6 +16,7 @@ import redis
 from kombu import Connection
 
 from cyme.models.inspection import DeliveredTask
+from cyme.worker_protocol.sessions.returns import return_of
 
 #: The limits on the number of tasks that are read, oldest first, and on the size of each message.
 _TASKS_MAX: Final = 100
@@ -35,7 +38,7 @@ def _read(connection: Connection) -> tuple[DeliveredTask, ...]:
     prefix = getattr(channel, "global_keyprefix", "")
     kept, index = f"{prefix}{channel.unacked_key}", f"{prefix}{channel.unacked_index_key}"
     client: Any = redis.Redis(connection_pool=channel.pool)
-    delivered = client.zrange(index, 0, _TASKS_MAX - 1, withscores=True)
+    delivered = client.zrangebyscore(index, "-inf", time.time(), 0, _TASKS_MAX, withscores=True)
     with client.pipeline(transaction=False) as asking:
         for tag, _ in delivered:
             asking.hstrlen(kept, tag)
@@ -56,5 +59,13 @@ def _tasks(moments: Iterator[float], messages: list[object]) -> Iterator[Deliver
         except (ValueError, RecursionError):
             continue
         match entry:
-            case [{"headers": {"id": str(uuid), "task": str(name)}}, _, queue]:
-                yield DeliveredTask(uuid=uuid, name=name, queue=str(queue), delivered_at=float(at))
+            case [{"headers": {"id": str(uuid), "task": str(name)}} as raw, _, queue]:
+                last = return_of(raw.get("properties"))
+                yield DeliveredTask(
+                    uuid=uuid,
+                    name=name,
+                    queue=str(queue),
+                    delivered_at=float(at),
+                    deaths=last.deaths if last else 0,
+                    dead_node=last.node if last else "",
+                )

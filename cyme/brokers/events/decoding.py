@@ -35,7 +35,9 @@ from cyme.models.task_events import (
     frames_of,
     moment_of,
     url_in,
+    why_returned,
 )
+from cyme.worker_protocol.sessions.returns import RETURNED_EVENT
 
 T = TypeVar("T")
 
@@ -87,6 +89,9 @@ class RawEvent(msgspec.Struct, gc=False):
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
     cyme_plan: str = ""
     cyme_outer_group: str = ""
+    worker: Any = None
+    reason: Any = None
+    deaths: Any = None
 
 
 class _Properties(msgspec.Struct):
@@ -175,7 +180,7 @@ def _event(
     at = moment_of(raw.timestamp, now)
     node = raw.hostname[:NODE_CHARS_MAX]
     if kind is None:
-        return _worker_event(raw, node, at)
+        return _return(raw, at) if raw.type == RETURNED_EVENT else _worker_event(raw, node, at)
     if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
         return None
     event = TaskEvent(
@@ -193,6 +198,23 @@ def _event(
         followers=_followers(raw) if raw.cyme_followers else (),
     )
     return event if raw.name is None else _named(event, raw, text, shows_arguments)
+
+
+def _return(raw: RawEvent, at: float) -> TaskEvent | None:
+    """Return the event of a task that has returned from a dead worker, which ``worker`` names."""
+    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
+        return None
+    node = str(raw.worker or raw.hostname)[:NODE_CHARS_MAX]
+    return TaskEvent(
+        TaskEventKind.REQUEUED,
+        raw.uuid,
+        node,
+        at,
+        name=(raw.name or "")[:NAME_CHARS_MAX],
+        queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
+        returned=why_returned(node, str(raw.reason)),
+        deaths=min(max(0, raw.deaths), RETRIES_MAX) if isinstance(raw.deaths, int) else 0,
+    )
 
 
 def _followers(raw: RawEvent) -> tuple[Follower, ...]:

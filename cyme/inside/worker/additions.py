@@ -37,6 +37,7 @@ from cyme.inside.worker import (
     stacks,
     task_logs,
 )
+from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
 from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE, MISSING_KEY, described
@@ -139,14 +140,6 @@ ALL = (
         queues.install,
         ({"celery.app.amqp": "_consume_from", _REDIS: "_in_listen _subscribe"},),
     ),
-    Addition(
-        "connections",
-        connections.install,
-        (
-            {_REDIS: "_create_client _pool async_pool conn_or_acquire"},
-            {"celery.worker.pidbox": "_node_shutdown"},
-        ),
-    ),
     Addition("release", release.install),
     Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),
     Addition("stacks", stacks.install),
@@ -160,6 +153,25 @@ ALL = (
             {_REQUEST: "_on_reject", "amqp.channel": "_basic_publish"},
             {"kombu.connection": "_default_channel", _REDIS: "_pool _q_for_pri"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
+        ),
+    ),
+    Addition(
+        "reliable-fetch",
+        reliable_fetch.install,
+        (
+            *(_RAW_MESSAGE, _JOBS, _ON_MESSAGE),
+            {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _sock _active_queues"},
+            {_REDIS: "_chan_to_sock _fd_to_chan _on_connection_disconnect _delivered"},
+            {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
+        ),
+    ),
+    # It comes after the reliable fetch, to see the failure of that addition's record too.
+    Addition(
+        "connections",
+        connections.install,
+        (
+            {_REDIS: "_create_client _pool async_pool conn_or_acquire"},
+            {"celery.worker.pidbox": "_node_shutdown"},
         ),
     ),
 )

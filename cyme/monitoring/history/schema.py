@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 #: Identify a history file: "cyme" in ASCII, and the version of the tables.
 APPLICATION_ID: Final = 0x63796D65
-VERSION: Final = 3
+VERSION: Final = 4
 
 #: The page cache of each connection, in KiB.
 CACHE_KIB: Final = 512
@@ -74,6 +74,7 @@ ALTER TABLE tasks ADD COLUMN plan TEXT;
 ALTER TABLE tasks ADD COLUMN tries TEXT;
 {_OUTER_GROUPS}
 """,
+    3: "ALTER TABLE tasks ADD COLUMN returned TEXT;",
 }
 
 _TABLES: Final = f"""
@@ -90,8 +91,9 @@ CREATE TABLE tasks (
     exception INTEGER, traceback INTEGER, url INTEGER,
     root BLOB, parent BLOB,
     args TEXT, kwargs TEXT,
-    -- The outer group is null if it is the group itself. The last two are JSON.
-    in_group BLOB, outer_group BLOB, plan TEXT, tries TEXT
+    -- The outer group is null if it is the group itself. The plan and the tries are JSON.
+    in_group BLOB, outer_group BLOB, plan TEXT, tries TEXT,
+    returned TEXT
 );
 {_GROUPS}
 {_OUTER_GROUPS}
@@ -194,7 +196,7 @@ COLUMNS: Final = """
     tasks.position, tasks.uuid, labels.name, labels.queue, labels.worker, labels.instance,
     labels.app, labels.state, labels."release", sent, received, started, run_us, retries,
     (SELECT text FROM texts WHERE id = tasks.exception), (SELECT text FROM texts WHERE id = url),
-    root, parent, in_group, (SELECT text FROM texts WHERE id = traceback)
+    root, parent, in_group, (SELECT text FROM texts WHERE id = traceback), returned
 """
 DETAILS: Final = "args, kwargs, plan, outer_group, tries"
 
@@ -247,7 +249,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
     def moment(before_ms: int | None) -> float | None:
         return None if before_ms is None else at - before_ms / 1000
 
-    frames, *arguments = details
+    frames, returned, *arguments = details
     args, kwargs, plan, outer_group, tries = arguments or (None,) * 5
     return TaskSighting(
         uuid=id_text(uuid),
@@ -277,6 +279,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         plan=plan,
         outer_group=None if outer_group is None else id_text(outer_group),
         tries=_tries_in(tries),
+        returned=returned,
     )
 
 

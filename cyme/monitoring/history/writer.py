@@ -61,7 +61,7 @@ SELECT id FROM labels
 WHERE (name, queue, worker, instance, app, state, "release") = (?, ?, ?, ?, ?, ?, ?)
 """
 
-_INSERT: Final = f"INSERT OR REPLACE INTO tasks VALUES ({', '.join('?' * 19)})"
+_INSERT: Final = f"INSERT OR REPLACE INTO tasks VALUES ({', '.join('?' * 20)})"
 
 _INSERT_TEXT: Final = """
 INSERT INTO texts VALUES (?, ?, ?)
@@ -267,6 +267,7 @@ def _row(task: TaskSighting, labels: int) -> tuple[object, ...]:
         else None,
         task.plan,
         json.dumps(task.tries) if task.tries else None,
+        task.returned,
     )
 
 

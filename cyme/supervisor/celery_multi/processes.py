@@ -91,6 +91,12 @@ class Processes:
         seen = _sample(pid)
         return seen is not None and seen.session == pid
 
+    def has_session(self, leader: int) -> bool:
+        """Return whether any living process belongs to the session of a leader that may be gone."""
+        with self._scanning:
+            samples = in_thread(lambda: list(map(_sample, psutil.pids())))
+        return any(each is not None and each.session == leader for each in samples)
+
     def descendants(self, pid: int) -> list[ProcessSample]:
         """Return the living descendants of a process, parents before children."""
         found: dict[int, ProcessSample] = {}

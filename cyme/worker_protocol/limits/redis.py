@@ -23,6 +23,7 @@ from redis import Redis
 
 from cyme.worker_protocol.limits.definitions import Limit, Line
 from cyme.worker_protocol.limits.session import SILENCE_S
+from cyme.worker_protocol.sessions.identity import Identity
 
 #: A session outlasts its connection this long, so a living worker can open the next one in time.
 RECONNECT_MS = 750
@@ -162,7 +163,8 @@ class RedisSession:
         self._client: Any = Redis(connection_pool=channel.pool)
         self._scripts: dict[str, Any] = {}
         self._id, self._numbers = uuid4().hex, count()
-        self._name = f"cyme.limit.session.{self._id}"
+        # Whoever returns the tasks of a dead worker finds its session by that key, and ends it.
+        self._name = f"cyme.limit.session.{Identity.of_this_process().key}.{self._id}"
         self._subscription = self._client.pubsub()
         self._subscription.subscribe(self._prefix + self._name)
         self._subscription.parse_response()

@@ -205,7 +205,7 @@ class RedisLines(RedisSession):
 
     @staticmethod
     def restore(message: Any) -> Call | None:
-        tag = str(message.delivery_tag)
+        tag = str(message.properties.get("delivery_tag"))  # the delivery may have its own
         return Call(*tag.split(":")[1:3]) if tag.startswith(f"{_CALLED}:") else None
 
     def end_call(self, limit: Limit, call: Call) -> None:

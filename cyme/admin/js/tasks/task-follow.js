@@ -153,6 +153,7 @@ export class TaskFollow {
           ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
           : null,
         seen.retries ? ["Retries", seen.retries] : null,
+        seen.returned ? ["Returned because", seen.returned] : null,
         seen.args || seen.kwargs
           ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
           : null,

@@ -65,6 +65,7 @@ from cyme.supervisor.interfaces import Machine
 from cyme.supervisor.rules.running import HELD_UP, WORKS
 from cyme.text.urls import masked
 from cyme.text.words import listed
+from cyme.worker_protocol.additions import KEEPING_ADDITIONS
 
 #: Maximum number of workers that are inspected, and of backends that are checked concurrently.
 WORKERS_MAX: Final = 100
@@ -369,10 +370,13 @@ class BrokerFactFinder(UseCases):
         events = by_node.get(instance.node, WorkerSeen())
         now, mark = self._clock.wall(), mark_of(self._records, instance)
         queues, spec = asked.consumed_by(instance.name), self._find.effective(instance)
+        answer = inspection.workers.get(instance.node)
+        should_keep = KEEPING_ADDITIONS.isdisjoint(spec.disabled_additions or ())
         return replace(
             known,
             queues=queues & {direct_queue(instance.name)} if mark.is_retiring else queues,
-            answer=inspection.workers.get(instance.node),
+            answer=answer,
+            keeps_messages=should_keep if answer is None else answer.keeps_messages,
             is_silent=known.reason in {WORKS, HELD_UP},
             is_heard=instance.node in heard,
             seen=tuple(events.tasks) if asked.concerns(instance.name) else (),

@@ -105,6 +105,7 @@ class WorkerFacts:
     done_lately: int = 0
     slots: int | None = None
     can_terminate: bool = True  # whether its pool can end a single task
+    keeps_messages: bool = False  # beyond the visibility timeout
     is_enabled: bool = True
     failures: int = 0
     failure: str = ""
@@ -166,6 +167,7 @@ class TroubledTask:
         queue: Empty where the sender named only an exchange.
         deliveries: How often workers received it, not counting its own retries.
         at_s: The age of its latest event, in seconds.
+        deaths: How many workers have died while they ran it, as far as that is counted.
     """
 
     uuid: str
@@ -174,6 +176,7 @@ class TroubledTask:
     queue: str = ""
     deliveries: int = 1
     at_s: float = 0.0
+    deaths: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
 from cyme.text.words import counted, duration
+from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 
 #: RabbitMQ's default ``consumer_timeout``, in seconds.
 CONSUMER_TIMEOUT_S: Final = 1800.0
@@ -91,6 +92,8 @@ def visibility_timeout(case: Case) -> Verdict:
     copies = Counter(task.uuid for tasks in lists for task in tasks)
     often = {each.uuid: each.deliveries for each in case.facts.tasks}
     for worker in case.consuming:
+        if worker.keeps_messages:
+            continue
         for task in worker.tasks:
             if task.is_acknowledged or not case.came_by(task):
                 continue
@@ -153,6 +156,9 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
 
 def task_ends_workers(case: Case) -> Verdict:
     """One task crashes each worker that takes it, or is requeued each time."""
+    for task in case.facts.stranded:
+        if task.deaths >= DEATHS_MAX and case.came_by(task):
+            return _set_aside(case, task)
     workers = {each.instance: each for each in case.workers}
     for task in case.facts.tasks:
         worker = workers.get(task.instance)
@@ -163,6 +169,34 @@ def task_ends_workers(case: Case) -> Verdict:
         if task.deliveries >= LOOPS_MIN and task.at_s < MINUTE_S:
             return _loops(task, worker)
     return "no task was redelivered after it crashed its worker"
+
+
+def _set_aside(case: Case, task: TroubledTask) -> Finding:
+    left_s = max(0.0, _any_limit_s(case) - task.at_s)
+    return Finding(
+        cause=Cause.TASK_ENDS_WORKERS,
+        name=task.name,
+        reason=(
+            f"{counted(task.deaths, 'worker')} died while they ran the task {task.name}; "
+            f"{case.facts.kind.name} delivers it again in {duration(left_s)}."
+        ),
+        evidence=(Evidence(f"{task.uuid} last ran on {task.instance}", age_s=task.at_s),),
+        remedy=Remedy(
+            RemedyAction.CANCEL, app=case.queue.app, instances=(task.instance,), task=task.uuid
+        ),
+        advice=(
+            f"Then look for the cause in 'cyme logs {task.instance}'. Usually the worker ran out "
+            "of memory."
+        ),
+        instances=(task.instance,),
+        tasks=(task.uuid,),
+    )
+
+
+def _any_limit_s(case: Case) -> float:
+    """Return the visibility timeout of the first worker that has answered."""
+    limits = (_limit_s(case, each) for each in case.workers if each.answer)
+    return next(limits, case.facts.kind.visibility_timeout_s or VISIBILITY_TIMEOUT_S)
 
 
 def _loops(task: TroubledTask, worker: WorkerFacts) -> Finding:
@@ -209,14 +243,15 @@ def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:
 
 def tasks_stranded(case: Case) -> Verdict:
     """A worker was killed, and Redis gives its tasks back only after a while."""
-    tasks = [each for each in case.facts.stranded if each.queue == case.queue.name]
+    tasks = [
+        each
+        for each in case.facts.stranded
+        if each.queue == case.queue.name and each.deaths < DEATHS_MAX
+    ]
     if not tasks:
         return None
     instance = tasks[0].instance
-    limit_s = next(
-        (_limit_s(case, each) for each in case.workers if each.answer), VISIBILITY_TIMEOUT_S
-    )
-    left_s = max(0.0, limit_s - max(each.at_s for each in tasks))
+    left_s = max(0.0, _any_limit_s(case) - max(each.at_s for each in tasks))
     logs = Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,))
     is_watched = case.facts.is_watched and all(each.instance != instance for each in case.workers)
     return Finding(

@@ -14,6 +14,7 @@ from cyme.models.stacks import Thread
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
+from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 
 #: The exception of a task that its worker does not know: ``NotRegistered('shop.mail')``.
 _NOT_REGISTERED: Final = "NotRegistered("
@@ -47,6 +48,7 @@ def _in_trouble(task: SeenTask, now: float) -> TroubledTask:
         queue=task.queue,
         deliveries=task.deliveries,
         at_s=max(0.0, now - task.at),
+        deaths=task.deaths,
     )
 
 
@@ -64,17 +66,21 @@ def stranded(
 ) -> list[TroubledTask]:
     """Return the tasks that a worker had when it ended, and that no other worker can take yet."""
     left = {task.uuid: task for task in tasks if task.kind is TaskEventKind.REQUEUED}
-    return [
-        TroubledTask(
+    found = {
+        each.uuid: TroubledTask(
             uuid=each.uuid,
             name=each.name,
-            instance=left[each.uuid].worker.partition("@")[0],
+            instance=(each.dead_node or left[each.uuid].worker).partition("@")[0],
             queue=each.queue,
             at_s=max(0.0, now - each.delivered_at),
+            deaths=each.deaths,
         )
         for each in delivered
-        if each.uuid in left
-    ]
+        if each.uuid in left or each.deaths >= DEATHS_MAX
+    }
+    # On a broker that does not show its deliveries, an event reports that a task has to wait.
+    waiting = (task for task in left.values() if task.deaths >= DEATHS_MAX)
+    return list(({task.uuid: _in_trouble(task, now) for task in waiting} | found).values())
 
 
 def lost(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:

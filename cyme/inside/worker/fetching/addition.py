@@ -1,0 +1,315 @@
+"""Connects the reliable fetch to Kombu's channel and to Celery's consumer.
+
+A Redis that refuses notifications leaves the taking to Kombu's ``BRPOP``, and the worker records
+each message in a second step. One that refuses scripts leaves everything to Kombu.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+import time
+from contextlib import suppress
+from itertools import count
+from typing import Any
+from weakref import WeakSet
+
+from celery import bootsteps
+from celery.concurrency import get_implementation
+from celery.worker import state
+from kombu.transport import virtual
+from kombu.utils.eventio import READ
+from kombu.utils.json import dumps
+
+from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
+from cyme.inside.worker.fetching.fetcher import TAKE_MAX, Fetcher
+from cyme.inside.worker.fetching.keeper import Keeper
+from cyme.inside.worker.fetching.link import Refused
+from cyme.inside.worker.fetching.messages import Messages
+from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.slots import in_pool
+from cyme.worker_protocol.additions import KEEPS_KEY
+from cyme.worker_protocol.sessions.returns import RETURNED_EVENT, return_of
+from cyme.worker_protocol.sessions.store import SessionStore
+
+logger = logging.getLogger(__name__)
+
+_SOLO = "celery.concurrency.solo"
+
+
+def install(hooks: Hooks) -> None:
+    with hooks.app.connection_for_read() as connection:  # it is not opened
+        is_redis = connection.get_transport_cls().driver_type == "redis"
+        if not is_redis or not connection.transport_options.get("ack_emulation", True):
+            return
+    kombu = sys.modules["kombu.transport.redis"]
+    pool = get_implementation(hooks.worker.pool_cls)
+    is_solo = any(each.__module__ == _SOLO for each in pool.__mro__)
+    messages = Messages(hooks.worker.hostname, is_solo=is_solo)
+    fetching = Fetching(kombu, messages, can_block=is_solo or pool.is_green)
+    note_queues(hooks)
+    hooks.add_step("consumer", ReliableFetch, fetching=fetching)
+    hooks.before_start(messages)
+    hooks.on_message(_report_return)
+    hooks.wrap(kombu.QoS, "append", fetching.append)
+    hooks.wrap(kombu.QoS, "ack", fetching.acknowledge)
+    hooks.wrap(kombu.QoS, "reject", fetching.reject)
+    hooks.wrap(kombu.QoS, "restore_unacked", fetching.restore_unacked)
+    hooks.wrap(kombu.MultiChannelPoller, "_register_BRPOP", fetching.register_brpop)
+    hooks.wrap(kombu.MultiChannelPoller, "get", fetching.poll)
+    hooks.wrap(kombu.MultiChannelPoller, "handle_event", fetching.handle_event)
+
+
+def _report_return(consumer: Any, message: Any) -> bool:
+    """Send the event of a return. Whoever returned the message may have no way to send one."""
+    last = return_of(message.properties)
+    if last is not None and consumer.event_dispatcher:
+        with suppress(Exception):  # Celery meets the same error, and refuses the message
+            fields = fields_of(message)
+            consumer.event_dispatcher.send(
+                RETURNED_EVENT,
+                uuid=fields["id"],
+                name=fields["task"],
+                queue=queue_of(consumer, message),
+                worker=last.node,
+                reason=last.reason,
+                deaths=last.deaths,
+                timestamp=last.at,
+            )
+    return False
+
+
+class ReliableFetch(bootsteps.StartStopStep):  # type: ignore[misc]
+    """A step of the consumer. It starts at each connect, and stops before the connection ends."""
+
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+    fetching: Fetching
+
+    def start(self, consumer: Any) -> None:
+        self.fetching.start(consumer)
+
+    def stop(self, _consumer: Any) -> None:
+        self.fetching.stop()
+
+    shutdown = stop
+
+    def info(self, _consumer: Any) -> dict[str, bool]:
+        return {KEEPS_KEY: self.fetching.has_session}
+
+
+class Fetching:
+    """Serves the channel from which the consumer takes its tasks. Other channels stay Kombu's.
+
+    Args:
+        kombu: The module of Kombu's transport, which imports redis-py.
+        can_block: Whether a task can block the event loop. Such a worker takes one message at a
+            time, and waits for each acknowledgement.
+    """
+
+    def __init__(self, kombu: Any, messages: Messages, *, can_block: bool) -> None:
+        self._kombu, self._messages, self._can_block = kombu, messages, can_block
+        self._keeper = Keeper(messages)
+        self._consumer: Any = None
+        self._channel: Any = None  # it has the current session
+        self._channels: WeakSet[Any] = WeakSet()  # they have had a session
+        self._poller: Any = None
+        self._fetcher: Fetcher | None = None
+        self._arriving = ""  # the tag of the message that is being delivered
+        self._numbers = count()
+        self._refusal = ""
+
+    @property
+    def has_session(self) -> bool:
+        return self._channel is not None
+
+    # At each connect
+
+    def start(self, consumer: Any) -> None:
+        self._consumer, self._channel = consumer, None
+        channel = consumer.task_consumer.channel
+        with channel.conn_or_acquire() as client:
+            store = SessionStore(channel, client.connection_pool)
+        errors = (*consumer.connection_errors, channel.ResponseError)
+        try:
+            store.check()
+            self._messages.open(store, errors, self._goes_on)
+        except channel.ResponseError as exc:
+            self._warn("The tasks of a dead worker wait for the visibility timeout", exc)
+            return
+        self._channel, self._poller = channel, channel.connection.cycle
+        self._channels.add(channel)
+        self._keeper.follow(channel)
+        is_single = self._can_block or consumer.app.conf.get("worker_disable_prefetch")
+        fetcher = Fetcher(
+            channel,
+            self._messages,
+            deliver=self._deliver,
+            wake_after=self._wake_after,
+            batch=1 if is_single else TAKE_MAX,
+        )
+        try:
+            fetcher.link.open()
+        except Refused as exc:
+            fetcher.link.close()
+            self._warn("A message is lost if this worker dies while it takes that message", exc)
+            return
+        self._fetcher = fetcher
+        self._close_brpop()
+        self._listen(fetcher)
+
+    def stop(self) -> None:
+        fetcher, self._fetcher = self._fetcher, None
+        if fetcher is None:
+            return
+        self._unlisten(fetcher)
+        # After a lost connection, the next one takes care of both.
+        with suppress(*self._consumer.connection_errors, self._channel.ResponseError):
+            if _is_stopping():
+                self._messages.flush(self._messages.store)
+                fetcher.finish()
+        fetcher.link.close()
+
+    def _goes_on(self, request: Any) -> bool:
+        if request.acknowledged:  # the event loop is about to settle it
+            return True
+        pool = self._consumer.pool
+        is_cancelled = getattr(request, "_already_cancelled", False)
+        return not is_cancelled and (not pool.uses_semaphore or request in in_pool(pool))
+
+    def _warn(self, effect: str, refusal: Exception) -> None:
+        if str(refusal) != self._refusal:
+            self._refusal = str(refusal)
+            logger.warning("%s, because Redis refuses a command: %s", effect, refusal)
+
+    def _close_brpop(self) -> None:
+        """Close Kombu's connection for ``BRPOP``, which mingle may have left in the poller."""
+        poller, channel = self._poller, self._channel
+        for key in [each for each in poller._chan_to_sock if each[0] is channel]:  # noqa: SLF001
+            sock = poller._chan_to_sock.pop(key)  # noqa: SLF001 - as Kombu does since 5.7
+            poller._fd_to_chan.pop(sock.fileno(), None)  # noqa: SLF001
+            poller.poller.unregister(sock)
+        # Before Kombu 5.7, the poller would stop for good when it learns of a closed connection.
+        on_disconnect = poller._on_connection_disconnect  # noqa: SLF001
+        poller._on_connection_disconnect = lambda _connection: None  # noqa: SLF001
+        try:
+            channel.async_pool.disconnect()
+        finally:
+            poller._on_connection_disconnect = on_disconnect  # noqa: SLF001
+
+    # In the event loop
+
+    def _listen(self, fetcher: Fetcher) -> None:
+        if hub := self._consumer.hub:
+            hub.add_reader(fetcher.link.fd, fetcher.read)
+            hub.on_tick.add(self._ask)
+        else:
+            self._poller.poller.register(fetcher.link.fd, READ)
+
+    def _unlisten(self, fetcher: Fetcher) -> None:
+        if hub := self._consumer.hub:
+            hub.remove(fetcher.link.fd)
+            hub.on_tick.discard(self._ask)
+        else:
+            self._poller.poller.unregister(fetcher.link.fd)
+
+    def _ask(self) -> None:
+        fetcher = self._fetcher
+        if fetcher is None:
+            return
+        if fetcher.is_cut_off():
+            self._unlisten(fetcher)
+            fetcher.link.close()
+            fetcher.link.open()
+            self._listen(fetcher)
+        fetcher.ask()
+
+    def _wake_after(self, seconds: float) -> None:
+        if hub := self._consumer.hub:
+            hub.call_later(seconds, lambda: None)
+        else:
+            time.sleep(seconds)
+
+    def _deliver(self, text: str, queue: str, tag: str) -> None:
+        channel = self._channel
+        if self._fetcher is None or queue not in channel._active_queues:  # noqa: SLF001
+            self._messages.store.put_back(tag)  # its consumer was cancelled meanwhile
+            return
+        self._arriving = tag
+        try:
+            channel.connection._deliver(self._kombu.loads(text), queue)  # noqa: SLF001 - as after BRPOP
+        finally:
+            if self._arriving:  # its queue has ``no_ack``, or Kombu cannot read it
+                self._arriving = ""
+                self._messages.settle(tag, requeue=False)
+
+    def register_brpop(self, original: Any, poller: Any, channel: Any) -> None:
+        if self._fetcher is None or channel is not self._channel:
+            original(poller, channel)
+
+    def poll(self, original: Any, poller: Any, *args: Any, **kwargs: Any) -> Any:
+        """Ask before a worker without an event loop waits."""
+        if poller is self._poller and not self._consumer.hub:
+            self._ask()
+        return original(poller, *args, **kwargs)
+
+    def handle_event(self, original: Any, poller: Any, fd: int, event: int) -> Any:
+        fetcher = self._fetcher
+        if fetcher is None or poller is not self._poller or fd != fetcher.link.fd:
+            return original(poller, fd, event)
+        fetcher.read()
+        return True
+
+    # In place of Kombu's record of unacknowledged messages
+
+    def append(self, original: Any, qos: Any, message: Any, tag: str) -> None:
+        channel = self._channel
+        if qos.channel is channel and self._arriving:
+            message.delivery_tag, self._arriving = self._arriving, ""
+        elif qos.channel is channel and (queue := self._popped_from(message)):
+            message.delivery_tag = f"{self._messages.prefix}{next(self._numbers)}"
+            raw = message._raw  # noqa: SLF001 - as Kombu records it
+            key = channel._q_for_pri(queue, channel._get_message_priority(raw))  # noqa: SLF001
+            key = channel.global_keyprefix + key
+            self._messages.store.record(message.delivery_tag, key, queue, dumps(raw))
+        else:
+            original(qos, message, tag)
+            return
+        virtual.QoS.append(qos, message, message.delivery_tag)
+
+    def _popped_from(self, message: Any) -> str:
+        """Return the queue from which ``BRPOP`` has taken a message; empty for a broadcast."""
+        queue = getattr(message._raw, "queue", "")  # noqa: SLF001 - ``note_queues`` has set it
+        is_popped = self._fetcher is None and message.channel is self._channel
+        return queue if is_popped and queue not in self._channel.active_fanout_queues else ""
+
+    def acknowledge(self, original: Any, qos: Any, tag: str) -> None:
+        if not self._messages.owns(tag):
+            original(qos, tag)
+            return
+        virtual.QoS.ack(qos, tag)
+        if self._fetcher is not None and qos.channel is self._channel and not self._can_block:
+            self._fetcher.acknowledge(tag)
+        else:
+            self._messages.settle(tag, requeue=False)
+
+    def reject(self, original: Any, qos: Any, tag: str, requeue: bool = False) -> None:
+        if not (self._messages.owns(tag) and qos.channel in self._channels):
+            original(qos, tag, requeue)
+            return
+        virtual.QoS.ack(qos, tag)
+        self._messages.settle(tag, requeue=requeue)
+
+    def restore_unacked(self, original: Any, qos: Any, *args: Any, **kwargs: Any) -> Any:
+        """Leave the messages of a lost connection to the next one, which knows what runs."""
+        if not _is_stopping():
+            for tag in list(filter(self._messages.owns, qos._delivered)):  # noqa: SLF001
+                del qos._delivered[tag]  # noqa: SLF001 - Kombu returns all of these
+        return original(qos, *args, **kwargs)
+
+
+def _is_stopping() -> bool:
+    # Each is an exit code while the worker stops, and that may be 0.
+    return any(
+        each is not None and each is not False
+        for each in (state.should_stop, state.should_terminate)
+    )

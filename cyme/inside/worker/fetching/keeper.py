@@ -1,0 +1,61 @@
+"""Renews a worker's marks, and returns the tasks of the workers whose marks have expired.
+
+It runs in a native thread, also under gevent and eventlet, because a task can block every greenlet.
+Their locks do not work between threads. So it shares no lock with the worker, and logs nothing.
+
+It connects for each round, because small hosted plans allow few connections.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from cyme.inside.worker.fetching.messages import Messages
+from cyme.inside.worker.native_threads import start_native_thread
+from cyme.worker_protocol.sessions.returns import SILENT
+from cyme.worker_protocol.sessions.store import Observer, SessionStore
+
+#: The pause after a round, and after one that failed, in seconds.
+PERIOD_S = 10.0
+RETRY_S = 2.0
+#: Redis has this long to accept a connection, and for each answer, in seconds.
+ANSWER_S = 5.0
+
+
+class Keeper:
+    def __init__(self, messages: Messages) -> None:
+        self._messages = messages
+        self._observer = Observer()
+        self._target: tuple[SessionStore, Any] | None = None
+
+    def follow(self, channel: Any) -> None:
+        """Use the server of the consumer's new channel. The first call starts the thread."""
+        pool = channel._get_pool()  # noqa: SLF001 - a new one, with the application's options
+        for name in ("socket_timeout", "socket_connect_timeout"):
+            if name in pool.connection_kwargs:
+                pool.connection_kwargs[name] = ANSWER_S
+        is_running, self._target = self._target is not None, (SessionStore(channel, pool), pool)
+        if not is_running:
+            start_native_thread(self._run)
+
+    def _run(self) -> None:
+        pause_s = PERIOD_S
+        while True:
+            time.sleep(pause_s)
+            try:
+                self._run_round()
+            except Exception:  # noqa: BLE001 - the top of a thread; the consumer logs an outage
+                pause_s = RETRY_S
+            else:
+                pause_s = PERIOD_S
+
+    def _run_round(self) -> None:
+        assert self._target is not None
+        store, pool = self._target
+        try:
+            self._messages.keep(store)
+            for session in self._observer.silent(store.survey()):
+                store.close_dead(session, SILENT)
+        finally:
+            pool.disconnect()

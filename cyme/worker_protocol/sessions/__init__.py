@@ -1,0 +1,1 @@
+"""The sessions of workers at Redis. ``cyme.inside.worker.fetching`` explains why they are safe."""
