@@ -139,3 +139,20 @@ def test_a_spare_permit_goes_to_a_worker_of_another_queue(url, tmp_path):
         shop.send("apart", options={"queue": f"{shop.name}-2"})
         shop.until(lambda: len(shop.names("end")) == 31)
         assert shop.most_at_once() == 1
+
+
+@pytest.mark.parametrize("pool", ["prefork", pytest.param("solo", marks=pytest.mark.rare)])
+def test_workers_that_share_no_queue_take_turns(url, tmp_path, pool):
+    with opened(url, tmp_path) as shop:
+        shop.set_limit(at_once=1)
+        shop.start(pool)
+        shop.start(pool, options=["-Q", f"{shop.name}-2"])
+        for number in range(600):
+            shop.send(f"t{number}")
+        shop.until(lambda: len(shop.names("end")) > 20)
+        for number in range(3):
+            before = len(shop.names("end"))
+            shop.send(f"apart{number}", options={"queue": f"{shop.name}-2"})
+            shop.until(lambda number=number: f"apart{number}" in shop.names("end"))
+            assert len(shop.names("end")) - before < 150  # each takes 0.03 s or more
+        assert shop.most_at_once() == 1

@@ -153,8 +153,21 @@ class Network:
     def add_host(self, name):
         """Plug a new host in; all others know its name, with ``.test`` behind it."""
         host = Host(name, f"{SUBNET}.{len(self.hosts) + 1}", f"{self._prefix}-{name}")
+        self.hosts.append(host)
+        self.plug_in(host)
+        self._tell_names()
+        return host
+
+    def unplug(self, host):
+        """Take a host away with its connections, so that no peer learns of their end."""
+        _run("ip", "-n", self._bridge, "link", "delete", host.name)
+        _run("ip", "netns", "delete", host.namespace)
+
+    def plug_in(self, host):
+        name = host.name
         self._add_namespace(host.namespace)
-        cable = ("link", "add", name, "type", "veth", "peer", "name", "eth0")
+        address = f"02:00:00:00:00:{self.hosts.index(host) + 1:02x}"  # the same after each boot
+        cable = ("link", "add", name, "type", "veth", "peer", "name", "eth0", "address", address)
         _run("ip", "-n", self._bridge, *cable, "netns", host.namespace)
         _run("ip", "-n", self._bridge, "link", "set", name, "master", _BRIDGE, "up")
         _run("ip", "-n", host.namespace, "address", "add", f"{host.address}/24", "dev", "eth0")
@@ -162,9 +175,6 @@ class Network:
             _run("ip", "-n", host.namespace, "link", "set", interface, "up")
         # As on most machines; it is also how a program finds out its own address.
         _run("ip", "-n", host.namespace, "route", "add", "default", "dev", "eth0")
-        self.hosts.append(host)
-        self._tell_names()
-        return host
 
     def add_redis(self):
         """Plug a host in that is a broker for all; return its URL."""

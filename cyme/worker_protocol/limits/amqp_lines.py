@@ -148,7 +148,8 @@ class AmqpLines(AmqpSession):
 
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
         with self._refusals():
-            for line in self.lines(limit, queues) or ():
+            lines = self.lines(limit, None) or ()
+            for line in (each for each in lines if each.queue in queues):
                 self._due.setdefault(line[:2], {}).setdefault(line, 0.0)
             waiting = [queue for queue in queues if self._due.get((limit.name, queue))]
             for queue in waiting:
@@ -156,7 +157,7 @@ class AmqpLines(AmqpSession):
                     self._backlog_since.setdefault(queue, time.monotonic())
                 else:
                     self._backlog_since.pop(queue, None)
-            return waiting
+            return [*waiting, *{each.queue for each in lines}.difference(queues)]
 
     def call(
         self, limit: Limit, queue: str, most: int, ended: Collection[str]

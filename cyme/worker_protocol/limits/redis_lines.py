@@ -159,14 +159,15 @@ class RedisLines(RedisSession):
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
         if not self._client.exists(self._prefix + list_of(limit.name)):
             return []
-        self._adopt(limit)
-        return [
+        others = {line.queue for line in self._adopt(limit)}.difference(queues)
+        own = [
             queue
             for queue in queues
             if self._client.exists(
                 *(self._prefix + self._turns_of(line) for line in self._ranks(limit, queue, SHARED))
             )
         ]
+        return [*own, *others]
 
     def must_yield(self, waiter: Waiter, *, is_full: bool) -> bool:
         return is_full or bool(self._client.exists(self._prefix + self._line_of(waiter).name))
@@ -214,15 +215,17 @@ class RedisLines(RedisSession):
     def try_permissions(self, limit: Limit) -> None:
         self._run(_TRY, (f"{limit.name}.check",))
 
-    def _adopt(self, limit: Limit) -> None:
-        """Give a turn to the lines that workers of Cyme 0.2 have filled, a part at a time."""
+    def _adopt(self, limit: Limit) -> list[Line]:
+        """Return the next part of all lines. Those that workers of Cyme 0.2 filled get a turn."""
         name, cursor = self._prefix + list_of(limit.name), self._cursors.get(limit.name, 0)
         self._cursors[limit.name], entries = self._client.sscan(name, cursor, count=LINES_MAX)
         turns: dict[str, dict[str, int]] = {}
-        for line in (Line.of(limit, entry) for entry in entries):
+        found = [Line.of(limit, entry) for entry in entries]
+        for line in found:
             turns.setdefault(self._turns_of(line), {})[_turn_of(line)] = 0
         for name, lines in turns.items():
             self._client.zadd(self._prefix + name, lines, nx=True)
+        return found
 
     def _line_of(self, waiter: Waiter) -> Line:
         priority = self._channel._get_message_priority(waiter.message._raw)  # noqa: SLF001 - as Kombu files it

@@ -87,7 +87,10 @@ class Session(Protocol):
         """Put a copy of each message into its line; return which of them the broker has stored."""
 
     def survey(self, limit: Limit, queues: Collection[str]) -> Collection[str]:
-        """Learn of the lines that others have filled; return the queues whose tasks wait."""
+        """Learn of the lines that others have filled; return the queues whose tasks wait.
+
+        The result is complete for the given queues. It may lack some of the others.
+        """
 
     def must_yield(self, waiter: Waiter, *, is_full: bool) -> bool:
         """Return whether a new task belongs behind those that wait."""

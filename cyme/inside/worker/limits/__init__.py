@@ -7,7 +7,7 @@ A worker has one *session* at the broker (``cyme.worker_protocol.limits``). When
 to start a task (``limiter``), the worker asks for a *permit* (``permits``). Without one, it *parks*
 the message in a *line* at the broker and goes on with other tasks. When the limit has room, a
 worker *calls* the task: it moves the message back to its queue (``lines``). Any worker of that
-queue then receives it, and asks for a permit again.
+queue then receives it, and asks for a permit again. Workers that share no queue take ``turns``.
 
 Why a limit is not exceeded:
 
@@ -19,7 +19,7 @@ Why a limit is not exceeded:
    permit, the last to add itself would have read ``n + 1``. So at most ``n`` have one.
 3. A permit belongs to a session, and a session to a connection. The broker ends it when the
    connection closes, as it does when the worker is killed; the worker's tasks die with it. A worker
-   that is silent keeps its permits for ``SILENCE_S``.
+   that is silent keeps its permits for ``SILENCE_S``, or until its tasks return (``fetching``).
 4. A worker that has lost its session opens another, and registers its running tasks without
    asking. A new session grants nothing for ``GRACE_S``. So after a restart of the broker, and when
    a limit is new, the running tasks of all workers are counted before another starts.

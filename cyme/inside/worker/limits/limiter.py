@@ -204,7 +204,8 @@ class Limiter(Gate):
     def on_ended(self, request: Any) -> None:
         limit = self._file.read().get(request.task.name)
         has_waiting = limit is not None and self._lines.has_waiting(limit)
-        self._permits.release(request, may_keep=not has_waiting)
+        stands_back = limit is not None and self._lines.ends_turn(limit)
+        self._permits.release(request, may_keep=not (has_waiting or stands_back))
         if limit is not None and has_waiting:
             self._lines.note_end(limit, key_of_request(limit, request))
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 import random
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
 from cyme.inside.worker.limits.permits import NoSession, Permits
+from cyme.inside.worker.limits.turns import Turns
 from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import CALL_S, Call, NotParked, Outcome, Session, Waiter
 
@@ -48,6 +49,8 @@ class Lines:
         self._ended: deque[tuple[str, str]] = deque()
         self._calls: dict[str, tuple[Limit, Call, float]] = {}
         self._surveyed_until: dict[str, float] = {}
+        self._turns: dict[str, Turns] = defaultdict(Turns)  # by limit
+        self._stood_back: set[str] = set()  # the limits without a call since then
         self._quiet_until = 0.0
 
     @property
@@ -65,7 +68,11 @@ class Lines:
     def must_yield(self, waiter: Waiter) -> bool:
         """Return whether a task belongs behind others that wait."""
         name = waiter.limit.name
-        if waiter.is_first or not self.is_busy:
+        if waiter.is_first:
+            return False
+        if self._turns[name].stands_back(time.monotonic()):
+            return True
+        if not self.is_busy:
             return False
         if (name, waiter.key) in self._refused_keys:
             return True
@@ -78,6 +85,14 @@ class Lines:
     def refuse(self, waiter: Waiter) -> None:
         self._refused_keys.add((waiter.limit.name, waiter.key))
         self.refused.append(waiter)
+
+    def ends_turn(self, limit: Limit) -> bool:
+        """Note that a task has ended; return whether its permit is for a worker of other queues."""
+        turns, now = self._turns[limit.name], time.monotonic()
+        turns.note_end(now)
+        if turns.stands_back(now):
+            self._stood_back.add(limit.name)
+        return turns.stands_back(now)
 
     def note_end(self, limit: Limit, key: str) -> None:
         """Note that a limit may have room again."""
@@ -149,8 +164,9 @@ class Lines:
             found: Collection[str] = ()
             with self._session() as session:
                 found = session.survey(limit, queues)
-            for queue in found:
+            for queue in (each for each in found if each in queues):
                 self._waiting.setdefault((name, queue), Outcome.BLOCKED)
+            self._turns[name].note_others((each for each in found if each not in queues), began)
             pause_s = max(SURVEY_S, (time.monotonic() - began) / SURVEY_SHARE if found else 0.0)
             # Chance keeps two workers from getting in each other's way again and again.
             self._surveyed_until[name] = began + pause_s * random.uniform(0.5, 1)  # noqa: S311
@@ -179,7 +195,7 @@ class Lines:
         if in_order:
             turns.sort(key=lambda each: queues.index(each[1]))
         for name, queue in turns:
-            if name in due:
+            if name in due and not self._turns[name].stands_back(now):
                 most -= self._call(limits[name], queue, most, ended.get(name, ()))
 
     def _call(self, limit: Limit, queue: str, most: int, ended: Collection[str]) -> int:
@@ -187,6 +203,10 @@ class Lines:
         with self._session() as session:
             if self._permits.may_grant:  # otherwise the tasks would only be parked again
                 called, outcome = session.call(limit, queue, most, ended)
+        if limit.name in self._stood_back:
+            self._stood_back.discard(limit.name)
+            if outcome is Outcome.FULL and not called:
+                self._turns[limit.name].note_full()
         if called or outcome is Outcome.EMPTY:
             del self._waiting[limit.name, queue]  # its next turn comes last
         if outcome is not Outcome.EMPTY:

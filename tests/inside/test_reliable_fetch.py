@@ -1,0 +1,211 @@
+"""On Redis, a real worker loses no message, and keeps its messages while it lives."""
+
+import time
+
+import pytest
+import redis
+
+from cyme.inside.worker.fetching import keeper
+from cyme.worker_protocol.sessions.returns import SILENT
+from cyme.worker_protocol.sessions.store import SessionStore
+from tests import own_servers
+from tests.inside.limited_shop import opened
+from tests.system.marks import rare
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.redis]
+
+POOLS = ["prefork", *map(rare, ("threads", "gevent", "eventlet"))]
+
+BLOCKING = """
+@app.task(name="block")
+def block():
+    note("start", "block")
+    while not Path("open-None").exists():  # no other greenlet runs meanwhile
+        os.system("sleep 0.1")
+"""
+
+
+@pytest.fixture
+def url(tmp_path):
+    port = own_servers.free_port()
+    with own_servers.redis_server(tmp_path, port=port):
+        eventually(lambda: own_servers.answers(redis.Redis(port=port)))
+        yield f"redis://127.0.0.1:{port}/0"
+
+
+@pytest.fixture
+def client(url):
+    with redis.from_url(url) as client:
+        yield client
+
+
+def store_of(shop):
+    channel = shop.celery.connection_for_read().default_channel
+    return SessionStore(channel, channel.pool)
+
+
+def sessions_of(shop):
+    return store_of(shop).survey("@").left_s
+
+
+def is_settled(client):
+    return not client.exists("unacked", "unacked_index") and not client.keys("unacked.cyme.*[0-9]")
+
+
+@pytest.mark.parametrize("pool", POOLS)
+def test_a_reconnect_returns_the_reserved_tasks_and_repeats_no_running_one(
+    url, client, tmp_path, pool
+):
+    with opened(url, tmp_path, task_acks_late=True) as shop:
+        shop.start(pool)
+        names = [f"t{number}" for number in range(6)]
+        shop.send("later", options={"countdown": 4})
+        for name in names[:2]:
+            shop.send(name, held=True)
+        shop.until(lambda: len(shop.names("start")) == 2 and client.hlen("unacked") == 3)
+        shop.proxy.cut()
+        shop.until(lambda: shop.output().count("] Connected to") == 2)
+        for name in names[2:]:
+            shop.send(name)
+        shop.until(lambda: "later" in shop.names("end"))
+        shop.open()
+        shop.until(lambda: len(shop.names("end")) == 7 and is_settled(client))
+        assert shop.names("start") == ["later", *names]
+
+
+@pytest.mark.parametrize("pool", [*POOLS, rare("solo")])
+def test_a_message_whose_answer_never_arrives_runs_once(url, client, tmp_path, pool):
+    with opened(url, tmp_path) as shop:
+        shop.start(pool)
+        shop.proxy.cut_at(b"on-the-wire")
+        shop.send("on-the-wire")
+        shop.until(lambda: shop.names("end") and is_settled(client))
+        assert shop.names("start") == ["on-the-wire"]
+        assert "Connection to broker lost" in shop.output()
+
+
+@pytest.mark.parametrize("pool", ["prefork", rare("gevent")])
+def test_an_acknowledgement_that_is_lost_is_repeated(url, client, tmp_path, pool):
+    with opened(url, tmp_path, task_acks_late=True) as shop:
+        shop.start(pool)
+        shop.send("once", held=True)
+        shop.until(lambda: shop.names("start"))
+        shop.proxy.cut_at(*client.hkeys("unacked"))
+        shop.open()
+        shop.until(lambda: is_settled(client))
+        shop.send("next")
+        shop.until(lambda: "next" in shop.names("end"))
+        assert shop.names("start") == ["next", "once"]
+
+
+@pytest.mark.parametrize("strategy", ["round_robin", rare("priority"), rare("sorted")])
+def test_tasks_arrive_in_the_order_of_brpop(url, tmp_path, strategy):
+    def order_in(place, more):
+        place.mkdir()
+        options = {"queue_order_strategy": strategy, "global_keyprefix": "p:", "sep": ":"}
+        # One process takes the tasks in batches, and runs them in the order of their arrival.
+        with opened(url, place, more, broker_transport_options=options) as shop:
+            for number in range(24):
+                route = {"queue": "cabbba"[number % 6], "priority": number % 4 // 3 * 6}
+                shop.send(f"t{number}", task="other", options=route)
+            shop.start("prefork", options=["-c1", "-Qc,a,b", "--prefetch-multiplier=8"])
+            shop.until(lambda: len(shop.names("other")) == 24)
+            return [each[1] for each in shop.notes("other")], len(sessions_of(shop))
+
+    switch_off = "os.environ['CYME_DISABLED_ADDITIONS'] = 'reliable-fetch'"
+    plain, sessions = order_in(tmp_path / "plain", switch_off)
+    assert sessions == 0
+    assert order_in(tmp_path / "reliable", "") == (plain, 1)
+
+
+@pytest.mark.parametrize("pool", ["gevent", *map(rare, ("solo", "eventlet"))])
+def test_a_blocked_worker_keeps_its_tasks_against_a_plain_one(url, client, tmp_path, pool):
+    options = {"broker_transport_options": {"visibility_timeout": 1}, "task_acks_late": True}
+    with opened(url, tmp_path, BLOCKING, **options) as shop:
+        shop.start(pool)
+        shop.send("later", options={"countdown": 600})
+        shop.send(task="block")
+        shop.until(lambda: shop.names("start"))
+        # The mark and the records look as if a long time had passed.
+        client.zadd("unacked.cyme", dict.fromkeys(client.zrange("unacked.cyme", 0, -1), 0))
+        client.zadd("unacked_index", dict.fromkeys(client.hkeys("unacked"), 0))
+        eventually(lambda: min(sessions_of(shop).values()) > 30, 3 * keeper.PERIOD_S)
+        with shop.celery.connection_for_read() as plain:
+            plain.default_channel.qos.restore_visible()
+        assert (client.hlen("unacked"), client.llen(shop.name)) == (2, 0)
+        shop.open()
+
+
+@pytest.mark.parametrize("pool", ["prefork", rare("threads")])
+def test_a_worker_that_has_counted_as_dead_drops_what_it_has_not_begun(url, client, tmp_path, pool):
+    with opened(url, tmp_path, task_acks_late=True) as shop:
+        shop.start(pool, options=["-c1"])
+        shop.send("running", held=True)
+        shop.send("reserved")
+        shop.until(lambda: shop.names("start") and client.hlen("unacked") == 2)
+        (session,) = sessions_of(shop)
+        assert store_of(shop).close_dead(session, SILENT) == 0  # its mark has not expired
+        shop.proxy.freeze()
+        client.zadd("unacked.cyme", {session.mark: 0})
+        assert store_of(shop).close_dead(session, SILENT) == 2
+        shop.proxy.thaw()
+        shop.open()
+        shop.until(lambda: len(shop.names("end")) == 3 and is_settled(client))
+        assert shop.names("start") == ["reserved", "running", "running"]
+        assert "out of reach" in shop.output()
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize(
+    ("rules", "warning", "sessions"),
+    [
+        ("~* +@all -client", "A message is lost if this worker dies", 1),
+        ("~* +@all -@scripting", "wait for the visibility timeout", 0),
+        ("~limits* ~unacked* ~_kombu* ~*pidbox* +@all", "", 1),
+    ],
+)
+def test_a_worker_does_what_its_user_may(url, client, tmp_path, rules, warning, sessions):
+    client.execute_command("ACL", "SETUSER", "shop", "on", ">secret", "&*", *rules.split())
+    with opened(url.replace("//", "//shop:secret@"), tmp_path, task_acks_late=True) as shop:
+        shop.start("prefork")
+        shop.send("a", held=True)
+        shop.until(lambda: shop.names("start"))
+        assert len(client.keys("unacked.cyme.*")) == sessions
+        shop.open()
+        shop.until(lambda: shop.names("end") and is_settled(client))
+        assert warning in shop.output()
+        assert ("Redis refuses" in shop.output()) == bool(warning)
+
+
+def test_an_idle_worker_sends_few_commands_and_wakes_at_once(url, client, tmp_path):
+    def commands():
+        return client.info("stats")["total_commands_processed"]
+
+    with opened(url, tmp_path) as shop:
+        shop.start("prefork", options=["--without-heartbeat"])
+        delays = []
+        for count in range(1, 11):
+            sent_at = time.monotonic()
+            shop.send(f"t{count}", task="other", options={"priority": count % 10})
+            shop.until(lambda count=count: len(shop.names("other")) == count)
+            delays.append(shop.notes("other")[-1][2] - sent_at)
+        assert min(delays) < 0.05
+        assert sorted(delays)[5] < 1  # a look without a notification takes three seconds
+        before = commands()
+        shop.stays(lambda: True, 5)
+        assert commands() - before < 3 * 5 + 10  # a plain one sends one a second
+
+
+def test_the_script_is_sent_again_and_a_queue_without_acknowledgement_leaves_no_record(
+    url, client, tmp_path
+):
+    more = "app.conf.task_queues = [Queue(app.conf.task_default_queue, no_ack=True)]"
+    with opened(url, tmp_path, more) as shop:
+        shop.start("prefork")
+        shop.send("a")
+        shop.until(lambda: shop.names("end"))
+        client.script_flush()
+        shop.send("b")
+        shop.until(lambda: shop.names("end") == ["a", "b"] and is_settled(client))
+        assert "broker lost" not in shop.output()

@@ -1,0 +1,274 @@
+"""No task is lost on Redis through kills, power cuts, partitions and pauses.
+
+Three hosts run a worker each, with late acknowledgement. The same faults hit plain workers, which
+the test restarts as systemd would. It prints both results: ``pytest -m soak -s`` on this file.
+"""
+
+import json
+import os
+import random
+import signal
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+
+import gevent
+import psutil
+import pytest
+
+from tests.system.branches import clean_environment
+from tests.system.cluster.test_hosts import new_site
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(3600)]
+
+TASKS = int(os.environ.get("CYME_TEST_TASKS", "100000"))
+FAULTS = TASKS // 2000
+TASKS_PER_S = 100
+
+#: The kinds of faults, and how many seconds each lasts. A worker counts as dead after a minute.
+KINDS = [
+    *[("kill", 0)] * 3,
+    ("kill with branch", 3),
+    ("power cut", 5),
+    ("power cut", 80),
+    ("partition", 20),
+    ("partition", 80),
+    ("pause", 10),
+    ("pause", 30),
+]
+COUNTS_AS_DEAD_S = 50
+
+#: A worker still has a task for at most this many seconds after the task's last line.
+ACKNOWLEDGED_S = 3.0
+
+#: The run ends when no task has ended for this many seconds.
+QUIET_S = 90
+
+POOLS = ("prefork", "threads", "gevent")
+SLOTS = 8
+
+SHOP = """
+import os, time
+from celery import Celery
+
+app = Celery("shop", broker={broker!r})
+app.conf.update(task_acks_late=True, broker_connection_max_retries=None)
+ledger = os.open({ledger!r}, os.O_WRONLY | os.O_APPEND)
+
+def work(number, seconds):
+    os.write(ledger, f"start {{number}} {{os.getpgrp()}} {{time.time()}}\\n".encode())
+    time.sleep(seconds)
+    os.write(ledger, f"end {{number}} {{os.getpgrp()}} {{time.time()}}\\n".encode())
+
+app.task(name="work")(work)
+app.task(name="limited")(work)
+
+def send(count, per_s):
+    began = time.monotonic()
+    for number in range(count):
+        time.sleep(max(0, began + number / per_s - time.monotonic()))
+        name = "limited" if number % 10 == 1 else "work"
+        seconds = 10 if number % 500 == 0 else 0.03
+        countdown = 15 if number % 100 == 2 else None
+        app.send_task(name, (number, seconds), countdown=countdown, priority=number % 2 * 3)
+"""
+
+
+@dataclass
+class Fault:
+    kind: str
+    began_at: float
+    seconds: float
+    workers: set[int]  # their process groups
+
+    def excuses(self, worker, _started_at, ended_at):
+        """Return whether a run was on a worker that died with it, or counted as dead."""
+        is_deadly = self.kind not in {"partition", "pause"} or self.seconds > COUNTS_AS_DEAD_S
+        had_it = self.began_at < ended_at + ACKNOWLEDGED_S
+        return is_deadly and worker in self.workers and had_it
+
+
+class CymeHost:
+    def __init__(self, branch):
+        self.branch, self.host = branch, branch.host
+
+    def processes(self):
+        return self.branch.worker_processes()
+
+    def end_supervisor(self):
+        self.branch.kill()
+
+    def supervise(self):
+        if self.branch.process.poll() is not None:
+            self.branch.launch()
+
+
+class PlainHost:
+    def __init__(self, host, pool, room):
+        command = [sys.executable, "-m", "celery", "-A", "shop", "worker", f"-n{host.name}"]
+        self.host, self.room = host, room
+        self._command = host.command(*command, f"-P{pool}", f"-c{SLOTS}")
+        self._process = None
+
+    def processes(self):
+        with suppress(psutil.NoSuchProcess):
+            worker = psutil.Process(self._process.pid)
+            return [worker, *worker.children()]
+        return []
+
+    def end_supervisor(self):
+        pass
+
+    def supervise(self):
+        if self._process is None or self._process.poll() is not None:
+            with (self.room / "plain.log").open("ab") as log:
+                self._process = subprocess.Popen(
+                    self._command,
+                    cwd=self.room,
+                    env=clean_environment(self.room),
+                    stdout=log,
+                    stderr=log,
+                    start_new_session=True,
+                )
+
+
+def send_signal(processes, number):
+    for each in processes:
+        with suppress(psutil.NoSuchProcess):
+            each.send_signal(number)
+
+
+class Run:
+    def __init__(self, site):
+        self.site, self.faults, self.machines = site, [], []
+        self.ledger = site.room / "ledger"
+        self.ledger.touch()
+        code = SHOP.format(broker=site.broker, ledger=str(self.ledger))
+        (site.room / "shop.py").write_text(code)
+        self._faulty, self._cut = set(), set()
+
+    def python(self, code, **options):
+        command = self.site.network.hosts[0].command(sys.executable, "-c", code)
+        return subprocess.Popen(command, cwd=self.site.room, **options)
+
+    def go(self):
+        chance = random.Random(1)
+        kinds = [KINDS[number % len(KINDS)] for number in range(FAULTS)]
+        chance.shuffle(kinds)
+        supervising = gevent.spawn(self._supervise)
+        sender = self.python(f"import shop; shop.send({TASKS}, {TASKS_PER_S})")
+        try:
+            hits = []
+            for kind, seconds in kinds:
+                gevent.sleep(TASKS / TASKS_PER_S / (FAULTS + 1))
+                machine = chance.choice(eventually(self._healthy, 300))
+                self._faulty.add(machine)
+                hits.append(gevent.spawn(self._hit, machine, kind, seconds))
+            gevent.joinall(hits, raise_error=True)
+            assert sender.wait() == 0
+            eventually(lambda: time.time() - self.ledger.stat().st_mtime > QUIET_S, 1800)
+        finally:
+            supervising.kill()
+            sender.kill()
+            for machine in self.machines:
+                machine.end_supervisor()
+                send_signal(machine.processes(), signal.SIGKILL)
+
+    def _healthy(self):
+        return [each for each in self.machines if each not in self._faulty and each.processes()]
+
+    def _supervise(self):
+        while True:
+            for machine in set(self.machines) - self._faulty:
+                machine.supervise()
+            gevent.sleep(1)
+
+    def _hit(self, machine, kind, seconds):
+        processes, groups = machine.processes(), set()
+        for each in processes:
+            with suppress(ProcessLookupError):
+                groups.add(os.getpgid(each.pid))
+        self.faults.append(Fault(kind, time.time(), seconds, groups))
+        if kind == "partition":
+            self._set_cut(self._cut | {machine.host})
+        elif kind == "pause":
+            send_signal(processes, signal.SIGSTOP)
+        else:
+            if kind == "power cut":
+                self.site.network.unplug(machine.host)
+            if kind != "kill":
+                machine.end_supervisor()
+            send_signal(machine.processes(), signal.SIGKILL)
+        gevent.sleep(seconds)
+        if kind == "partition":
+            self._set_cut(self._cut - {machine.host})
+        elif kind == "pause":
+            send_signal(processes, signal.SIGCONT)
+        elif kind == "power cut":
+            self.site.network.plug_in(machine.host)
+        self._faulty.discard(machine)
+
+    def _set_cut(self, hosts):
+        network, self._cut = self.site.network, hosts
+        network.heal()
+        for host in hosts:
+            network.cut(host, *(each for each in network.hosts if each != host))
+
+    def result(self):
+        runs = defaultdict(list)  # of each task: its worker, its start and its end
+        for line in self.ledger.read_text().splitlines():
+            step, number, worker, at = line.split()
+            if step == "start":
+                runs[int(number)].append([int(worker), float(at), inf])
+            else:
+                run = next(each for each in runs[int(number)] if each[::2] == [int(worker), inf])
+                run[2] = float(at)
+        ended = {number: sum(run[2] < inf for run in each) for number, each in runs.items()}
+        code = f"import redis; print(redis.from_url({self.site.broker!r}).hlen('unacked'))"
+        stranded = int(self.python(code, stdout=subprocess.PIPE).communicate()[0])
+        return {
+            "faults": len(self.faults),
+            "never ended": TASKS - sum(map(bool, ended.values())),
+            "stranded": stranded,
+            "ended twice": sum(count > 1 for count in ended.values()),
+            "repeated without a death": {
+                number: each for number, each in runs.items() if self._unexcused(each) > 1
+            },
+        }
+
+    def _unexcused(self, runs):
+        return sum(not any(fault.excuses(*run) for fault in self.faults) for run in runs)
+
+
+def test_no_task_is_lost_or_stranded_and_only_a_death_repeats_one():
+    with new_site() as site:
+        run, branches = Run(site), site.three()
+        first = branches[0]
+        first.put("/shop/", celery_app="shop", workdir=str(site.room), max_concurrency=SLOTS)
+        first.put("/shop/limits/limited/", at_once=4)
+        for pool, branch in zip(POOLS, branches, strict=True):
+            first.put(f"/shop/instances/{pool}/", pool=pool, branch=branch.name, pinned=False)
+            branch.running("shop", pool, 180)
+        run.machines = list(map(CymeHost, branches))
+        run.go()
+        result = run.result()
+    print("Cyme:", json.dumps(result))
+    assert (result["never ended"], result["stranded"]) == (0, 0)
+    assert result["repeated without a death"] == {}
+
+
+def test_the_same_faults_strand_tasks_of_plain_workers():
+    with new_site() as site:
+        run = Run(site)
+        hosts = [site.network.add_host(f"host{number}") for number in (1, 2, 3)]
+        run.machines = [PlainHost(*each, site.room) for each in zip(hosts, POOLS, strict=True)]
+        run.go()
+        result = run.result()
+    result["repeated without a death"] = len(result["repeated without a death"])
+    print("Plain Celery:", json.dumps(result))
+    assert result["stranded"] > 0
