@@ -257,7 +257,7 @@ def test_no_task_is_lost_or_stranded_and_only_a_death_repeats_one():
         run.machines = list(map(CymeHost, branches))
         run.go()
         result = run.result()
-    print("Cyme:", json.dumps(result))
+    print("Cyme:", json.dumps(result))  # noqa: T201 - the figures
     assert (result["never ended"], result["stranded"]) == (0, 0)
     assert result["repeated without a death"] == {}
 
@@ -270,5 +270,5 @@ def test_the_same_faults_strand_tasks_of_plain_workers():
         run.go()
         result = run.result()
     result["repeated without a death"] = len(result["repeated without a death"])
-    print("Plain Celery:", json.dumps(result))
+    print("Plain Celery:", json.dumps(result))  # noqa: T201 - the figures
     assert result["stranded"] > 0
