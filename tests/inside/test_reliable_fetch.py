@@ -161,8 +161,8 @@ def test_a_worker_that_has_counted_as_dead_drops_what_it_has_not_begun(url, clie
     ("rules", "warning", "sessions"),
     [
         ("~* +@all -client", "A message is lost if this worker dies", 1),
-        ("~* +@all -@scripting", "wait for the visibility timeout", 0),
-        ("~limits* ~unacked* ~_kombu* ~*pidbox* +@all", "", 1),
+        ("~limits* ~unacked ~unacked_* ~_kombu* +@all", "wait for the visibility timeout", 0),
+        ("~limits* ~unacked* ~_kombu* +@all", "", 1),
     ],
 )
 def test_a_worker_does_what_its_user_may(url, client, tmp_path, rules, warning, sessions):

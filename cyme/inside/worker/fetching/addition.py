@@ -1,7 +1,7 @@
 """Connects the reliable fetch to Kombu's channel and to Celery's consumer.
 
 A Redis that refuses notifications leaves the taking to Kombu's ``BRPOP``, and the worker records
-each message in a second step. One that refuses scripts leaves everything to Kombu.
+each message in a second step. One that refuses the sessions leaves everything to Kombu.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ class Link:
         self._socket.settimeout(ANSWER_S)
         self.fd = self._socket.fileno()
         # With NOLOOP, the worker's own changes cause no notification.
-        for words in (["HELLO", 3], ["CLIENT", "TRACKING", "ON", "NOLOOP"], ["EXISTS", ""]):
+        for words in (["HELLO", 3], ["CLIENT", "TRACKING", "ON", "NOLOOP"]):
             self.send(len(words), packed(words))
             while not (replies := self.read()):
                 pass
