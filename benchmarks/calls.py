@@ -9,8 +9,6 @@ from celery import Celery
 app = Celery("calls")
 app.conf.task_default_queue = "calls"
 app.conf.task_acks_late = True  # or a kill would lose the tasks that run
-# Redis delivers a killed worker's prefetched messages again only after this time.
-app.conf.broker_transport_options = {"visibility_timeout": 60}
 
 
 def _note(kind: str, number: int) -> None:

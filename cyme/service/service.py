@@ -324,6 +324,7 @@ class Service:
             parts.inspections,
             parts.default_result_backend,
             parts.alerts,
+            parts.cancelled,
         )
         self.diagnoses = Diagnoses(
             context,

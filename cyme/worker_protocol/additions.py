@@ -26,6 +26,7 @@ ADDITIONS = {
     "limits": "the worker ignores limits",
     "local-channel": "a worker on a relayed broker, such as SQS, cannot be supervised",
     "queues": "the worker consumes only from the queues that -Q can name",
+    "read-ahead": "a task on RabbitMQ costs more processor time",
     "refused-messages": "messages that the worker refuses are not kept or reported",
     "release": "the worker does not report the commit of its code",
     "reliable-fetch": "on Redis, the visibility timeout alone decides when a task returns",

@@ -1,12 +1,13 @@
 """On Redis, a real worker loses no message, and keeps its messages while it lives."""
 
 import time
+from contextlib import ExitStack
 
 import pytest
 import redis
 
 from cyme.inside.worker.fetching import keeper
-from cyme.worker_protocol.sessions.returns import SILENT
+from cyme.worker_protocol.sessions.returns import ENDED, SILENT
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests import own_servers
 from tests.inside.limited_shop import opened
@@ -209,3 +210,44 @@ def test_the_script_is_sent_again_and_a_queue_without_acknowledgement_leaves_no_
         shop.send("b")
         shop.until(lambda: shop.names("end") == ["a", "b"] and is_settled(client))
         assert "broker lost" not in shop.output()
+
+
+def test_a_full_redis_lets_no_mark_expire_and_one_that_refuses_writes_shows_no_death(
+    url, client, tmp_path
+):
+    with opened(url, tmp_path, task_acks_late=True) as shop:
+        shop.start("prefork")
+        shop.send("a", held=True)
+        shop.until(lambda: shop.names("start"))
+        store, (session,) = store_of(shop), sessions_of(shop)
+        client.config_set("maxmemory", 1)
+        assert store.renew(session)
+        assert store.close_dead(session, ENDED) == 1
+        client.config_set("min-replicas-to-write", 1)
+        with pytest.raises(redis.ResponseError):
+            store.survey()
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+@pytest.mark.parametrize("way", ["tls", "sentinel", "socket"])
+def test_every_way_to_redis_has_a_session_that_is_renewed(tmp_path, way, pool):
+    with ExitStack() as stack:
+        options = {}
+        if way == "tls":
+            port, _ = stack.enter_context(own_servers.redis_over_tls(tmp_path))
+            url = f"rediss://127.0.0.1:{port}/1"
+        elif way == "sentinel":
+            port = stack.enter_context(own_servers.redis_behind_sentinel(tmp_path))
+            url, options = f"sentinel://127.0.0.1:{port}/1", {"master_name": "mymaster"}
+        else:
+            url = f"redis+socket://{stack.enter_context(own_servers.redis_on_a_socket(tmp_path))}"
+        shop = stack.enter_context(opened(url, tmp_path, broker_transport_options=options))
+        shop.proxy.url = url
+        shop.start(pool)
+        shop.send("large", "x" * 300_000)
+        shop.until(lambda: shop.names("end") == ["large"])
+        store, (session,) = store_of(shop), sessions_of(shop)
+        store._client.zadd("unacked.cyme", {session.mark: 0})
+        eventually(lambda: store.survey("@").left_s[session] > 0, 3 * keeper.PERIOD_S)
+        assert "Redis refuses" not in shop.output()

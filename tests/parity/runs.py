@@ -39,6 +39,8 @@ class Run:
         missed: What the run has waited for in vain.
     """
 
+    is_managed = False  # whether a branch starts the workers
+
     def __init__(self, place, broker, backend):
         self.place, self.is_amqp = place, broker.startswith("amqp")
         self._settings = {"broker": broker, "backend": backend}

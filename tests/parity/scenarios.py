@@ -237,7 +237,7 @@ def lost_worker(run):
     yield Moment.DOOMED
     run.send("lost worker/late", "late", "kill worker", queue="bulk", priority=run.priority(0))
     yield Moment.RECOVERED
-    if run.is_amqp:  # Redis keeps the message until its visibility timeout
+    if run.is_amqp or run.is_managed:  # else Redis keeps it until its visibility timeout
         run.ends("lost worker/late")
 
 

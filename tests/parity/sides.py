@@ -129,6 +129,7 @@ class Cyme(Side):
     parameters = ()
 
     def open(self):
+        self.run.is_managed = True
         self.branches = self.stack.enter_context(together(**dict.fromkeys(self.branch_names, ())))
         self.branch = self.branches[0]
         code = {"celery_app": "awkward", "workdir": str(self.run.code("1")), "python": PYTHON}

@@ -37,11 +37,13 @@ class Intended(NamedTuple):
     row: str
     keys: str
     features: tuple[str, ...] = tuple(FEATURES)
+    brokers: tuple[str, ...] = ("rabbitmq", "redis")
 
 
 INTENDED = (
     Intended("revokes after a restart", "revokes/before a restart: *"),
     Intended("waiting for a limit", "signals/runs task_received: runs", ("limit",)),
+    Intended("dead worker on Redis", "lost worker/late: *", brokers=("redis",)),
 )
 
 
@@ -83,7 +85,10 @@ def records(request, tmp_path_factory):
 def test_a_worker_under_cyme_does_what_a_plain_worker_does(records, broker, feature):
     plain, managed = (records[broker, side].result() for side in sides_of(feature))
     assert plain["the run: missed"] == [], "the scenarios expect something else of plain Celery"
-    allowed = [each.keys for each in INTENDED if feature in each.features]
+    assert managed["lost worker/late: runs"] == 2
+    allowed = [
+        each.keys for each in INTENDED if feature in each.features and broker in each.brokers
+    ]
     differences = [
         f"{key} is {managed.get(key)}, and {plain.get(key)} under a plain worker"
         for key in sorted({*plain, *managed})

@@ -73,14 +73,15 @@ def workflow_of(message: Any) -> Mapping[str, Any]:
     payload = message.payload
     # Celery's first protocol has them beside the arguments.
     embedded = payload[-1] if isinstance(payload, (list, tuple)) and payload else payload
-    return embedded if isinstance(embedded, Mapping) else {}
+    return embedded if isinstance(embedded, dict) else {}
 
 
 def chain_options(message: Any) -> list[Mapping[str, Any]]:
     """Return the options of the tasks that follow a task in its chain."""
     chain = workflow_of(message).get("chain")
-    links = chain if isinstance(chain, (list, tuple)) else ()
-    options = [link.get("options") for link in links if isinstance(link, Mapping)]
+    if not isinstance(chain, (list, tuple)):
+        return []
+    options = [link.get("options") for link in chain if isinstance(link, Mapping)]
     return [each for each in options if isinstance(each, Mapping)]
 
 

@@ -144,7 +144,10 @@ def batches_of(events: list[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
     batch: list[dict[str, Any]] = []
     chars = 0
     for event in events:
-        event_chars = sum(len(text) for name in _TEXTS if isinstance(text := event.get(name), str))
+        event_chars = 0
+        for name in _TEXTS:
+            if name in event and isinstance(text := event[name], str):
+                event_chars += len(text)
         if batch and (len(batch) >= EVENTS_MAX or chars + event_chars > CHARS_MAX):
             yield batch
             batch, chars = [], 0

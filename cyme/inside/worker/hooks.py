@@ -30,6 +30,7 @@ from celery.worker.request import Request
 from cyme.inside.worker.gate import Gate, GatedPool
 
 _RECEIVED = "task-received"
+_SOLO = "celery.concurrency.solo"
 
 
 class Points:
@@ -56,6 +57,16 @@ class Hooks:
         self.app = worker.app
         self.points = points
         self._changes: list[Callable[[], object]] = []
+
+    @property
+    def is_solo(self) -> bool:
+        pool = get_implementation(self.worker.pool_cls)
+        return any(each.__module__ == _SOLO for each in pool.__mro__)
+
+    @property
+    def can_tasks_block(self) -> bool:
+        """Whether a task can keep the consumer from running, as in a solo or a greenlet pool."""
+        return self.is_solo or bool(get_implementation(self.worker.pool_cls).is_green)
 
     def apply(self) -> None:
         for change in self._changes:

@@ -118,8 +118,8 @@ def _fault_of(consumer: Any, message: Any) -> str:
         payload = message.payload  # decoded once, and cached for Celery
     except (ContentDisallowed, DecodeError):
         return ""  # Celery meets the same error, and refuses the message
-    is_hybrid = isinstance(payload, Mapping) and "args" in payload
-    if is_hybrid or (isinstance(payload, (list, tuple)) and len(payload) == _BODY_PARTS):
+    is_whole = isinstance(payload, (list, tuple)) and len(payload) == _BODY_PARTS
+    if is_whole or (isinstance(payload, Mapping) and "args" in payload):  # or a hybrid of protocols
         return ""
     return "the body is not a list of args, kwargs and options"
 

@@ -203,6 +203,7 @@ class ProcessScaling:
 
     worker: Any
     processes: int
+    min_concurrency: int
     max_concurrency: int
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -219,17 +220,22 @@ class ProcessScaling:
         # Up to Celery 5.5 a reconnect removes the running tasks from the reserved ones.
         return count + sum(each not in state.reserved_requests for each in state.active_requests)
 
+    def maybe_scale(self, req: Any = None) -> None:
+        # Celery calls this for each message, also if the pool has only one size.
+        if not self.min_concurrency == self.max_concurrency == self.processes:
+            super().maybe_scale(req)  # type: ignore[misc]
+
     def update(self, max: int | None = None, min: int | None = None) -> Any:  # noqa: A002 - Celery's names
         limits = super().update(max, min)  # type: ignore[misc]
         # Reserved tasks would wait for the next message, or for Celery's check every 30 seconds.
         if self.worker.use_eventloop and self.processes < self.max_concurrency:
-            self.maybe_scale()  # type: ignore[attr-defined]
+            self.maybe_scale()
         return limits
 
     def _scale_for(self, request: Any) -> Any:
         # Celery scales when a message arrives, but not when a countdown or a rate limit ends.
         if self.processes < self.max_concurrency:
-            self.maybe_scale()  # type: ignore[attr-defined]
+            self.maybe_scale()
         return self._submit(request)
 
 

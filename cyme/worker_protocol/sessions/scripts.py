@@ -43,16 +43,19 @@ local function forget(...)
 end
 """
 
+#: A full Redis allows a script all writes after a removal. So marks do not expire for lack of
+#: memory, and tasks still return. A Redis that refuses every write fails the script here.
+_WRITING = f"{_PRELUDE} redis.call('ZREM', marks, '')"
+
 _REFUSE_CLOSED = f"""
 if redis.call('EXISTS', closed) == 1 then return redis.error_reply('{CLOSED_ERROR}') end
 """
 
 #: Runs each command that a later step needs. A refusal in the middle of one would lose a message.
-CHECK = f"""{_PRELUDE}
+CHECK = f"""{_WRITING}
 now_ms()
 redis.call('EXISTS', closed)
 redis.call('HSCAN', taken, 0)
-redis.call('ZREM', marks, '')
 redis.call('RPUSH', taken .. '.check', '')
 redis.call('RPOP', taken .. '.check')
 record('check', 0, '', '""', '""')
@@ -101,12 +104,12 @@ return found
 """
 
 #: Records a message that ``BRPOP`` has taken.
-RECORD = f"{_PRELUDE} record(unpack(ARGV))"
+RECORD = f"{_WRITING} record(unpack(ARGV))"
 
 ACKNOWLEDGE = f"{_PRELUDE} forget(unpack(ARGV))"
 
 #: Notes that a task starts, unless the session is closed.
-START = f"""{_PRELUDE}
+START = f"""{_WRITING}
 if redis.call('EXISTS', closed) == 1 then return 0 end
 local entry = redis.call('HGET', taken, ARGV[1])
 if entry then redis.call('HSET', taken, ARGV[1], (string.gsub(entry, '^%a+', 'started'))) end
@@ -114,7 +117,7 @@ return 1
 """
 
 #: Renews the mark, and a part of the records. Returns the next cursor, and whether it is closed.
-RENEW = f"""{_PRELUDE}
+RENEW = f"""{_WRITING}
 local mark, time, cursor = unpack(ARGV)
 redis.call('ZADD', marks, now_ms() + {MARK_S * 1000}, mark)
 local page = redis.call('HSCAN', taken, cursor, 'COUNT', 500)
@@ -123,12 +126,11 @@ return {{page[1], redis.call('EXISTS', closed)}}
 """
 
 #: Returns Redis's time, and then each mark and its expiry if it has expired or contains a text.
-#: Its only key is ``marks``.
-SURVEY = """
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
-local all = redis.call('ZRANGEBYSCORE', KEYS[1], '-inf', ARGV[1] and '+inf' or now, 'WITHSCORES')
-local found = {now}
+#: It fails whenever a renewal would, so that such a time counts as an outage.
+SURVEY = f"""{_WRITING}
+local now = now_ms()
+local all = redis.call('ZRANGEBYSCORE', marks, '-inf', ARGV[1] and '+inf' or now, 'WITHSCORES')
+local found = {{now}}
 for at = 1, #all, 2 do
     local mark, expiry = all[at], tonumber(all[at + 1])
     if expiry <= now or string.find(mark, ARGV[1], 1, true) then
@@ -140,7 +142,7 @@ return found
 """
 
 #: Closes a session and returns its tags. If a mark is given, it must still be expired.
-CLOSE = f"""{_PRELUDE}
+CLOSE = f"""{_WRITING}
 if ARGV[1] and tonumber(redis.call('ZSCORE', marks, ARGV[1]) or 0) > now_ms() then return end
 redis.call('SET', closed, '', 'EX', {_CLOSED_S})
 return redis.call('HKEYS', taken)
@@ -158,7 +160,7 @@ return found
 #: Returns messages, unless somebody else has. Each has its list among the further keys, and three
 #: arguments: its tag, ``RPUSH``, ``LPUSH`` or a time, and its text. With a time, the text is a
 #: record, which stays until its visibility timeout.
-RETURN = f"""{_PRELUDE}
+RETURN = f"""{_WRITING}
 local count = 0
 for at = 1, #KEYS - 5 do
     local tag, way, text = unpack(ARGV, 3 * at - 2, 3 * at)

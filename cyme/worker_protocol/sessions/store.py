@@ -122,7 +122,7 @@ class SessionStore:
 
     def survey(self, *text: str) -> Survey:
         """Return the expired sessions, and those whose mark contains a text if one is given."""
-        now_ms, *found = self._script(scripts.SURVEY)([self._marks], text)
+        now_ms, *found = self._run(scripts.SURVEY, "", *text)
         left_s = {}
         for mark, expiry_ms in zip(found[::2], found[1::2]):  # noqa: B905 - Python 3.8
             with suppress(ValueError):  # Cyme has not written it

@@ -228,13 +228,25 @@ def test_what_version_1_wrote_is_kept(tmp_path):
     assert (new.release, new.group) == ("1.4", "g")
 
 
+def test_what_version_3_wrote_is_kept_and_a_return_is_stored_beside_it(tmp_path):
+    path, history = tmp_path / "tasks.sqlite", writer(tmp_path)
+    history.write([task(1)], NOW)
+    history.close()
+    with sqlite3.connect(path) as db:
+        db.execute("ALTER TABLE tasks DROP COLUMN returned")
+        db.execute("PRAGMA user_version = 3")
+    new = task(2, returned="the worker w1@b1 ended")
+    writer(tmp_path).write([new], NOW)
+    assert search.find(path, [task(1).uuid, new.uuid], 5.0) == [task(1), new]
+
+
 def test_what_version_2_wrote_is_kept_and_joins_a_workflow(tmp_path):
     path, history = tmp_path / "tasks.sqlite", writer(tmp_path)
     history.write([task(1, group="g")], NOW)
     history.close()
     with sqlite3.connect(path) as db:
         db.execute("DROP INDEX tasks_by_outer_group")
-        for column in ("tries", "plan", "outer_group"):
+        for column in ("returned", "tries", "plan", "outer_group"):
             db.execute(f"ALTER TABLE tasks DROP COLUMN {column}")
         db.execute("PRAGMA user_version = 2")
     new = task(2, outer_group="g", plan="[]", tries=((1.0, 2.0, 3.0, "RETRY"),))

@@ -92,6 +92,18 @@ def test_a_task_is_stranded_that_its_worker_left_behind_and_the_broker_has_not_g
     assert (found.uuid, found.instance, found.queue, found.at_s) == ("left", "w1", "orders", 100.0)
 
 
+def test_the_broker_or_an_event_shows_a_task_that_has_killed_three_workers():
+    tasks = heard(
+        ("requeued", "reported", 950.0, {"returned": "it ended", "deaths": 3}),
+        ("requeued", "twice", 950.0, {"returned": "it ended", "deaths": 2}),
+    )
+    shown = DeliveredTask(
+        uuid="shown", name="mail", queue="orders", delivered_at=900.0, deaths=3, dead_node="w2@b1"
+    )
+    found = [(each.uuid, each.instance, each.deaths) for each in stranded([shown], tasks, NOW)]
+    assert found == [("reported", "w1", 3), ("shown", "w2", 3)]
+
+
 def test_logs_show_ended_deliveries_once_and_of_killed_processes():
     assert timeouts_in("\n".join([RABBITMQ.format(1), RABBITMQ.format(1), RABBITMQ.format(2)])) == 2
     assert losses_in(f"{KILLED}\nfine\n{KILLED}") == 2

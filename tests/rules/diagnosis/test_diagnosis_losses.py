@@ -168,3 +168,20 @@ def test_a_lost_task_counts_until_one_of_its_name_succeeds():
     tasks = recents.newest(lambda _: True, 10)
     assert [each.uuid for each in lost(tasks, NOW + 60)] == ["c"]
     assert lost(tasks, NOW + 700) == []
+
+
+def test_a_task_that_waits_after_three_deaths_is_named_and_not_called_stranded():
+    waiting = (troubled(queue="orders", at_s=600.0, deaths=3),)
+    (found,) = diagnose(facts(worker(), depth=0, kind=REDIS, stranded=waiting)).findings
+    assert (found.cause, found.tasks) == (Cause.TASK_ENDS_WORKERS, ("t9",))
+    assert found.reason.endswith("ran the task mail; Redis delivers it again in 50 min.")
+    elsewhere = (troubled(queue="other", deaths=3),)
+    assert not diagnose(facts(worker(), depth=0, kind=REDIS, stranded=elsewhere)).findings
+
+
+def test_a_worker_that_keeps_its_messages_may_exceed_the_visibility_timeout():
+    def causes(**more):
+        known = facts(worker("w1", scheduled(7200.0), **more), depth=0, kind=REDIS)
+        return [each.cause for each in diagnose(known).findings]
+
+    assert (causes(), causes(keeps_messages=True)) == ([Cause.VISIBILITY_TIMEOUT], [])

@@ -1,6 +1,6 @@
 import pytest
 
-from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent, why_returned
 from cyme.monitoring.lost_tasks import MARGIN_S, WHY_LOST, end_of, is_left
 from cyme.monitoring.task_stats import PERIODS_MISSED_MAX, PIDS_MAX, TaskLedger
 
@@ -84,6 +84,21 @@ def test_what_a_worker_reports_counts_more_than_what_was_concluded(concluded, la
     )
     found = ledger.recents.find("u")
     assert (found.state, found.worker) == (state, later.node)
+
+
+@pytest.mark.parametrize(
+    ("reason", "words"),
+    [("ended", "w1@b1 ended"), ("rebooted", "restarted"), ("silent", "out of reach")],
+)
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_return_gives_its_reason_and_is_no_redelivery_of_a_reserved_task(reason, words, is_late):
+    returned = task_event("requeued", at=NOW + 5, returned=why_returned("w1@b1", reason))
+    again = [returned, task_event("received", at=NOW + 6, node="w2@b1")]
+    events = [task_event("received"), *(again[::-1] if is_late else again)]
+    task = ledger_of(*enumerate(events)).recents.find("u")
+    assert (task.state, task.worker) == ("RECEIVED", "w2@b1")
+    assert task.deliveries <= 1
+    assert words in task.sighting().returned
 
 
 def test_what_was_concluded_is_counted_once():

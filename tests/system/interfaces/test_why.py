@@ -200,9 +200,9 @@ def test_tasks_with_a_countdown_hold_others_up(shop):
 
 @pytest.mark.rare
 def test_a_task_ends_each_worker_that_takes_it(shop):
-    shop.add("deadly", pool="solo")
+    shop.add("deadly", pool="solo", disabled_additions=["reliable-fetch"])
     uuid = shop.send("deadly", "deadly")
-    # Redis gives it to the next worker only after its visibility_timeout.
+    # Without that addition, Redis gives it to the next worker only after its visibility_timeout.
     if shop.url.startswith("redis"):
         assert shop.comes_to("deadly", "tasks-stranded")["tasks"] == [uuid]
         return
@@ -253,9 +253,13 @@ def test_nothing_is_reported_of_queues_that_are_fine(shop):
 @pytest.mark.parametrize("url", [REDIS], indirect=True)
 def test_redis_delivers_again_what_takes_longer_than_its_visibility_timeout(shop):
     options = "'{\"visibility_timeout\": 5}'"
-    shop.add("patient", extra_config=f"broker_transport_options={options}")
-    shop.send("patient", "nap", 1, countdown=FOR_EVER)
+    settings = f"broker_transport_options={options}"
+    shop.add("keeping", extra_config=settings)
+    shop.add("patient", extra_config=settings, disabled_additions=["reliable-fetch"])
+    for queue in ("keeping", "patient"):
+        shop.send(queue, "nap", 1, countdown=FOR_EVER)
     assert "5 s" in shop.comes_to("patient", "visibility-timeout")["reason"]
+    assert not shop.why("keeping")["stuck"]
 
 
 @pytest.mark.rare

@@ -178,7 +178,10 @@ def test_a_task_that_kills_three_workers_waits_and_its_neighbour_runs(shop):
     assert neighbour not in shop.cyme("why")
     with shop.celery.connection_for_read(transport_options={"visibility_timeout": 0}) as plain:
         plain.default_channel.qos.restore_visible()
-    eventually(lambda: shop.runs().count("poison") == 4)
+    eventually(lambda: "4 workers died" in shop.cyme("why"), 60)
+    assert shop.runs().count("poison") == 4
+    shop.branch.post(f"/cluster/tasks/{poison}/cancel/")
+    eventually(lambda: poison not in shop.cyme("why"))
 
 
 @pytest.mark.rare

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -116,6 +116,7 @@ class BrokerFactFinder(UseCases):
     _inspections: Inspections
     _default_result_backend: str | None
     _alerts: Callable[[], tuple[Alert, ...]]
+    _cancelled: Container[str]
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -230,7 +231,11 @@ class BrokerFactFinder(UseCases):
             workers=tuple(workers),
             tasks=tuple(seen.troubled(tasks, now)),
             lost=tuple(seen.lost(tasks, now)),
-            stranded=tuple(seen.stranded(inspection.unacknowledged, tasks, now)),
+            stranded=tuple(
+                each
+                for each in seen.stranded(inspection.unacknowledged, tasks, now)
+                if each.uuid not in self._cancelled
+            ),
             unreceived=tuple(
                 each
                 for each in seen.unreceived(tasks, now, ledger.missed_at)

@@ -15,7 +15,6 @@ from typing import Any
 from weakref import WeakSet
 
 from celery import bootsteps
-from celery.concurrency import get_implementation
 from celery.worker import state
 from kombu.transport import virtual
 from kombu.utils.eventio import READ
@@ -34,8 +33,6 @@ from cyme.worker_protocol.sessions.store import SessionStore
 
 logger = logging.getLogger(__name__)
 
-_SOLO = "celery.concurrency.solo"
-
 
 def install(hooks: Hooks) -> None:
     with hooks.app.connection_for_read() as connection:  # it is not opened
@@ -43,10 +40,8 @@ def install(hooks: Hooks) -> None:
         if not is_redis or not connection.transport_options.get("ack_emulation", True):
             return
     kombu = sys.modules["kombu.transport.redis"]
-    pool = get_implementation(hooks.worker.pool_cls)
-    is_solo = any(each.__module__ == _SOLO for each in pool.__mro__)
-    messages = Messages(hooks.worker.hostname, is_solo=is_solo)
-    fetching = Fetching(kombu, messages, can_block=is_solo or pool.is_green)
+    messages = Messages(hooks.worker.hostname, is_solo=hooks.is_solo)
+    fetching = Fetching(kombu, messages, can_block=hooks.can_tasks_block)
     note_queues(hooks)
     hooks.add_step("consumer", ReliableFetch, fetching=fetching)
     hooks.before_start(messages)
