@@ -47,6 +47,7 @@ from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.load import CeleryLoadProbe
+from cyme.brokers.control.returns import MessageReturns
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.events.listeners import GATHER_S, WATCHED_GATHER_S, CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
@@ -399,6 +400,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))
+    run(MessageReturns(base.directory / CHANNELS_DIR, service.relay, service.find.brokers_in_use))
     run(service.adoptions.watch)
     run(service.release_driver)
     run(service.scaler)

@@ -10,6 +10,7 @@ from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.worker_protocol.additions import MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
+from cyme.worker_protocol.handles import KEEPS_KEY
 
 #: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
@@ -46,6 +47,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         registered=tuple(known),
         rate_limits={name: limit for name, limit in known.items() if limit},
         visibility_timeout_s=_number(stats, "broker", "transport_options", "visibility_timeout"),
+        keeps_messages_s=_number(stats, KEEPS_KEY) or None,
         missing_additions=missing_additions(stats),
     )
 

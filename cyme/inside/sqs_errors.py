@@ -6,9 +6,12 @@ from __future__ import annotations
 _MISSING = frozenset({"NonExistentQueue", "QueueDoesNotExist", "DoesNotExistQueueException"})
 _DENIED = frozenset({"AccessDenied", "AccessDeniedException", "AccessDeniedQueueException"})
 _REFUSED = _DENIED | {
-    "InvalidMessageContents", "InvalidParameterValue", "PurgeQueueInProgress",
-    "QueueDeletedRecently", "UndefinedQueueException",
+    "InvalidAttributeName", "InvalidAttributeValue", "InvalidMessageContents",
+    "InvalidParameterValue", "PurgeQueueInProgress", "QueueDeletedRecently",
+    "UndefinedQueueException",
 }  # fmt: skip
+#: SQS asks for fewer requests, or has too many hidden messages in the queue.
+_THROTTLED = ("RequestThrottled", "KmsThrottled", "Throttling", "OverLimit")
 _BAD_KEYS = frozenset({
     "ExpiredToken", "ExpiredTokenException", "InvalidClientTokenId", "NoCredentialsError",
     "SignatureDoesNotMatch", "UnrecognizedClientException",
@@ -23,6 +26,16 @@ def is_missing(error: Exception) -> bool:
 def is_refused(error: Exception) -> bool:
     """Return whether SQS or Kombu refuses one queue or message, while the broker works."""
     return _code(error) in _REFUSED
+
+
+def is_denied(error: Exception) -> bool:
+    """Return whether the application's user lacks the right for a request."""
+    return _code(error) in _DENIED
+
+
+def is_throttled(answer: object) -> bool:
+    """Return whether an error, or the body of a failed request, asks to try again later."""
+    return any(code in str(answer) for code in _THROTTLED)
 
 
 def explained(error: Exception) -> str:

@@ -60,6 +60,8 @@ class WorkerAnswer:
     #: Seconds until Redis redelivers an unacknowledged message; None if the worker does not report
     #: it.
     visibility_timeout_s: float | None = None
+    #: Seconds for which it keeps a message hidden at SQS; None if it does not extend that time.
+    keeps_messages_s: float | None = None
     #: The additions of Cyme that it lacks, each with the reason.
     missing_additions: Mapping[str, str] = field(default_factory=dict)
 

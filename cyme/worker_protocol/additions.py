@@ -27,6 +27,7 @@ ADDITIONS = {
     "revokes": "the id of an expired task stays revoked after a restart",
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "slots": "the pool may stay below max_concurrency",
+    "sqs-visibility": "SQS delivers a long task twice, and a dead worker's tasks late",
     "stacks": "cyme why shows no stack of a task in a greenlet",
     "task-logs": "a task's screen shows only the lines of Celery's task logger",
 }

@@ -19,9 +19,11 @@ from cyme.greenlets.gather import for_all
 from cyme.greenlets.threads import in_thread
 from cyme.worker_protocol.local_channel import (
     CONTROL,
+    DEATHS,
     EVENTS,
     FAILED,
     FILE_BYTES_MAX,
+    REJECTED,
     RESULTS,
 )
 from cyme.worker_protocol.sockets import socket_address, socket_name
@@ -33,8 +35,15 @@ WORKERS_MAX: Final = 1_000
 FILES_MAX: Final = 200
 
 DAY_S: Final = 86_400.0
-#: How long the files of each folder are kept, in seconds.
-KEPT_S: Final = {EVENTS: 7 * DAY_S, FAILED: 7 * DAY_S, RESULTS: DAY_S / 24}
+#: How long the files of each folder are kept, in seconds. SQS keeps a message for up to 14 days,
+#: and hides it for up to half a day.
+KEPT_S: Final = {
+    DEATHS: 14 * DAY_S,
+    EVENTS: 7 * DAY_S,
+    FAILED: 7 * DAY_S,
+    REJECTED: DAY_S,
+    RESULTS: DAY_S / 24,
+}
 PRUNE_PERIOD_S: Final = 600.0
 
 _NAME: Final = re.compile(r"[^./\0][^/\0]{0,254}")

@@ -74,8 +74,7 @@ class CeleryInspections:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
         workers = _answers(asked)
         if self._relay is not None and broker.kind.has_queue_timeouts:
-            with suppress(CymeError):
-                workers = _with_queue_timeouts(workers, self._relay, broker)
+            workers = _with_queue_timeouts(workers, self._relay, broker)
         return replace(found or Inspection(), workers=workers)
 
     def reserved(
@@ -186,18 +185,19 @@ def _answers(asked: Sequence[PendingCommand]) -> dict[str, WorkerAnswer]:
 def _with_queue_timeouts(
     workers: dict[str, WorkerAnswer], relay: Relay, broker: Broker
 ) -> dict[str, WorkerAnswer]:
-    """Give each unacknowledged task the visibility timeout of its queue."""
-    tasks = (task for each in workers.values() for task in each.tasks)
+    """Give each unacknowledged task the visibility timeout of its queue, or of its worker."""
+    tasks = (task for each in workers.values() if not each.keeps_messages_s for task in each.tasks)
     queues = sorted({each.queue for each in tasks if each.queue and not each.is_acknowledged})
-    if not queues:
-        return workers
-    timeouts = relay.at_broker(broker, "visibility_timeouts", queues, timeout_s=TIMEOUTS_S)
+    timeouts = {}
+    if queues:
+        with suppress(CymeError):
+            timeouts = relay.at_broker(broker, "visibility_timeouts", queues, timeout_s=TIMEOUTS_S)
     return {
         node: replace(
             answer,
             tasks=tuple(
-                replace(each, visibility_timeout_s=timeouts.get(each.queue))
-                for each in answer.tasks
+                replace(it, visibility_timeout_s=answer.keeps_messages_s or timeouts.get(it.queue))
+                for it in answer.tasks
             ),
         )
         for node, answer in workers.items()

@@ -34,6 +34,7 @@ from cyme.inside.worker import (
     revokes,
     scheduled_runs,
     slots,
+    sqs_visibility,
     stacks,
     task_logs,
 )
@@ -62,6 +63,7 @@ class Addition(NamedTuple):
 _REQUEST = "celery.worker.request"
 _CONSUMER = "celery.worker.consumer.consumer"
 _REDIS = "kombu.transport.redis"
+_SQS = "kombu.transport.SQS"
 
 _ON_MESSAGE = {_CONSUMER: "create_task_handler"}
 _ON_EVENT = {_REQUEST: "send_event"}
@@ -160,6 +162,14 @@ ALL = (
             {_REQUEST: "_on_reject", "amqp.channel": "_basic_publish"},
             {"kombu.connection": "_default_channel", _REDIS: "_pool _q_for_pri"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
+        ),
+    ),
+    Addition(
+        "sqs-visibility",
+        sqs_visibility.install,
+        (
+            {_SQS: "_get_async _on_messages_ready _message_to_python _messages_to_python _restore"},
+            {_SQS: "_active_queues _new_queue _noack_queues _predefined_queue_clients"},
         ),
     ),
 )

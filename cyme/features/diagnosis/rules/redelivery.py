@@ -134,6 +134,9 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
         else "Set broker_transport_options = {'visibility_timeout': SECONDS} in the application "
         "and in the sender."
     )
+    advice = f"{setting} SECONDS must exceed the longest task and the longest countdown."
+    if worker.answer and limit_s == worker.answer.keeps_messages_s and held_s > limit_s:
+        advice = f"{broker} hides no message for longer. Split the task, or its countdown."
     reason = f"{broker} delivers {task.name} again while {worker.instance} still has it: {limit}."
     if waits and deliveries == 1:
         reason = f"{task.name} {does}, and {broker} will deliver it again before it ends: {limit}."
@@ -145,7 +148,7 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
             *([Evidence(times)] if deliveries > 1 else []),
         ),
         remedy=Remedy(RemedyAction.DESCRIBE_APP, app=worker.app),
-        advice=f"{setting} SECONDS must exceed the longest task and the longest countdown.",
+        advice=advice,
         instances=(worker.instance,),
         tasks=(task.uuid,),
     )

@@ -8,10 +8,12 @@ import time
 import traceback
 from base64 import b64decode
 from contextlib import suppress
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 from cyme.inside import sqs_errors
 from cyme.inside.programs.sender.sending import last_line
+from cyme.inside.sqs_requests import BATCH_MAX, TRY_AGAIN, change_visibility, numbers_of
 
 #: Each request to SQS costs money, so the depth of a queue is kept for this many seconds. That
 #: makes fewer than ten requests a minute.
@@ -21,12 +23,20 @@ DEPTH_KEPT_S = 7.0
 BUSY_S = 30.0
 BUSY_DEPTH_KEPT_S = 1.0
 
+#: The attributes of a queue at SQS that count its waiting messages, and its hidden ones.
+_VISIBLE = "ApproximateNumberOfMessages"
+_HIDDEN = ("ApproximateNumberOfMessagesNotVisible", "ApproximateNumberOfMessagesDelayed")
+
+#: The program remembers this many messages that it has released.
+RELEASED_MAX = 1_000
+
 
 class _Reading(NamedTuple):
     """What is known of a queue. Times are monotonic seconds."""
 
     depth: int | str | None = None  # None if the queue is missing, or why it cannot be read
     visibility_timeout_s: int | None = None
+    hidden: int | None = None
     read_at: float = 0.0
     changed_at: float = 0.0
 
@@ -38,6 +48,7 @@ class _Reading(NamedTuple):
 #: The connections for reading and for writing, which may lead to different servers.
 _connections: dict[str, Any] = {}
 _readings: dict[str, _Reading] = {}  # by queue, on SQS
+_released: dict[str, str] = {}  # why SQS refused each receipt handle; empty if it did not
 
 
 def at_broker(app: Any, request: dict[str, Any]) -> dict[str, Any]:
@@ -84,6 +95,10 @@ def _visibility_timeouts(app: Any, queues: list[str], until: float) -> dict[str,
     return {queue: each.visibility_timeout_s for queue, each in found.items()}
 
 
+def _hidden(app: Any, queues: list[str], until: float) -> dict[str, int | None]:
+    return {queue: each.hidden for queue, each in _readings_of(app, queues, until).items()}
+
+
 def _readings_of(app: Any, queues: list[str], until: float) -> dict[str, _Reading]:
     now, found = time.monotonic(), {}
     for queue in [name for name, each in _readings.items() if now - each.read_at > BUSY_S]:
@@ -103,10 +118,12 @@ def _readings_of(app: Any, queues: list[str], until: float) -> dict[str, _Readin
 
 
 def _read(channel: Any, queue: str) -> _Reading:
+    from cyme.worker_protocol.depths import depth_of
+
     try:
         if _is_sqs(channel):
             return _read_at_sqs(channel, queue)
-        return _Reading(int(channel._size(queue)))
+        return _Reading(depth_of(channel, queue))
     except Exception as exc:
         if sqs_errors.is_missing(exc):
             return _Reading()
@@ -122,25 +139,60 @@ def _is_sqs(channel: Any) -> bool:
 
 
 def _read_at_sqs(channel: Any, queue: str) -> _Reading:
-    """Read a depth and a visibility timeout in one request. Kombu would create a missing queue."""
+    """Read the counts and the visibility timeout at once. Kombu would create a missing queue."""
     name = channel.canonical_queue_name(queue)
     if name not in channel._queue_cache:
         channel._update_queue_cache(name)
     if name not in channel._queue_cache:
         return _Reading()
-    attributes = channel.sqs(queue=name).get_queue_attributes(
-        QueueUrl=channel._queue_cache[name],
-        AttributeNames=["ApproximateNumberOfMessages", "VisibilityTimeout"],
-    )["Attributes"]
-    timeout = attributes.get("VisibilityTimeout")  # imitations of SQS may lack it
-    return _Reading(int(attributes["ApproximateNumberOfMessages"]), timeout and int(timeout))
+    url = channel._queue_cache[name]
+    found = numbers_of(channel, queue, url, _VISIBLE, *_HIDDEN, "VisibilityTimeout")
+    hidden = [found[each] for each in _HIDDEN if each in found]
+    return _Reading(
+        found.get(_VISIBLE, "the broker gives no count"),
+        found.get("VisibilityTimeout"),
+        sum(hidden) if hidden else None,
+    )
+
+
+def _release(app: Any, handles: list[list[str]], until: float) -> list[str]:
+    """Show hidden messages again, each named by its queue, that queue's URL and its receipt handle.
+
+    Return why each was refused, as far as SQS has answered. A repeated request does not reach SQS,
+    because another worker may have the message by then.
+    """
+    by_queue: dict[tuple[str, str], list[str]] = {}
+    for queue, url, receipt in handles:
+        if receipt not in _released:
+            by_queue.setdefault((queue, url), []).append(receipt)
+    for (queue, url), receipts in by_queue.items():
+        _readings.pop(queue, None)
+        while receipts and time.monotonic() < until:
+            _release_batch(_channel(app, "read"), queue, url, receipts[:BATCH_MAX])
+            del receipts[:BATCH_MAX]
+    answered = takewhile(_released.__contains__, (receipt for _, _, receipt in handles))
+    answers = [_released[each] for each in answered]
+    for receipt in list(_released)[:-RELEASED_MAX]:
+        del _released[receipt]
+    return answers
+
+
+def _release_batch(channel: Any, queue: str, url: str, receipts: list[str]) -> None:
+    try:
+        refused = change_visibility(channel, queue, url, dict.fromkeys(receipts, 0))
+    except Exception as exc:
+        if not (sqs_errors.is_refused(exc) or sqs_errors.is_missing(exc)):
+            raise
+        refused = dict.fromkeys(receipts, last_line(exc))
+    answers = {each: refused.get(each, "") for each in receipts}
+    _released.update({each: why for each, why in answers.items() if why != TRY_AGAIN})
 
 
 def _purge(app: Any, queue: str, _until: float) -> int | str:
     """Return how many messages were removed, or why the broker refuses."""
     channel = _channel(app, "read")
     _readings.pop(queue, None)
-    depth = _read(channel, queue).depth
+    depth, _, hidden, *_ = _read(channel, queue)
     if not isinstance(depth, int):
         return depth or 0
     try:
@@ -149,8 +201,9 @@ def _purge(app: Any, queue: str, _until: float) -> int | str:
         if sqs_errors.is_refused(exc):
             return last_line(exc)
         raise
-    # Kombu adds up ten readings of the depth on SQS.
-    return depth if _is_sqs(channel) or removed is None else int(removed)
+    # Kombu adds up ten readings of the depth on SQS. Up to version 5.5 it counts delivered rows.
+    is_wrong = removed is None or channel.connection.driver_type in {"sqs", "sql"}
+    return depth + (hidden or 0) if is_wrong else int(removed)
 
 
 def _limits(app: Any, limits: list[dict[str, Any]], _until: float) -> list[dict[str, Any]]:
@@ -215,8 +268,10 @@ def _publish_one(app: Any, message: dict[str, Any]) -> None:
 
 _ACTIONS: dict[str, Any] = {
     "depths": _depths_of,
+    "hidden": _hidden,
     "limits": _limits,
     "publish": _publish,
     "purge": _purge,
+    "release": _release,
     "visibility_timeouts": _visibility_timeouts,
 }

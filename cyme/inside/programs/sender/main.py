@@ -36,8 +36,9 @@ These act:
 ``{"reopen": {"chords": [KeptChord], "again": [id], "is_dry_run": false}}``
     ``{}``: failed chords wait for some tasks again; or the ``ChordRefusal``, and nothing changed.
 ``{"broker": {"action": ..., "of": ..., "until": monotonic seconds}}``
-    ``{"answer": ...}`` or ``{"unavailable": why}``. The action is ``depths`` of queues or the
-    figures of ``limits``, which change nothing, ``purge`` of a queue, or ``publish`` of messages.
+    ``{"answer": ...}`` or ``{"unavailable": why}``. The actions ``depths``, ``hidden``,
+    ``visibility_timeouts`` and ``limits`` only read. The others are ``purge`` of a queue, and
+    ``publish`` and ``release`` of messages.
 ``{"ran": {name: seconds}}``
     ``{}``: the rows of django-celery-beat record when each ran last.
 

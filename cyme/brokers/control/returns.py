@@ -1,0 +1,187 @@
+"""Releases the messages that dead workers of this branch had taken from SQS.
+
+``cyme.inside.worker.sqs_visibility`` writes the journals, and has the argument why this is safe.
+
+Laws:
+
+* A worker is dead only if the lock of its journal is free, or the machine has booted since. That
+  also shows a death while the branch was away, of an earlier worker, or of a deleted instance.
+* A message whose timeout has ended is left alone, because another worker may have it.
+* A task that ran at ``DEATHS_MAX`` deaths, on any branches, waits for its visibility timeout.
+* A journal stays until SQS has answered for all its messages.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import logging
+import os
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+from cyme.brokers.keys import Access, channel_name
+from cyme.brokers.relay import Relay
+from cyme.errors import DeadlineExceeded
+from cyme.greenlets.gather import for_all
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.greenlets.threads import in_thread
+from cyme.models.records import Broker
+from cyme.worker_protocol.handles import Handle, Journal, boot_id, line_of, lock_of
+from cyme.worker_protocol.local_channel import DEATHS, EVENTS, HANDLES
+
+logger = logging.getLogger(__name__)
+
+#: Seconds between two rounds: while any worker has a journal, and otherwise.
+PERIOD_S: Final = 1.0
+IDLE_PERIOD_S: Final = 5.0
+
+DEATHS_MAX: Final = 3
+
+#: One call to the application's interpreter releases this many messages, within ``RELEASE_S``.
+HANDLES_MAX: Final = 100
+RELEASE_S: Final = 20.0
+#: The timeout for the deaths that other branches have seen, in seconds.
+ASK_S: Final = 2.0
+#: A journal is tried again after this many seconds.
+RETRY_S: Final = 3.0
+
+#: As ``Lookup.brokers_in_use``.
+BrokersInUse = Callable[[], tuple[Mapping[Access, Broker], object]]
+
+
+class MessageReturns(PeriodicTask):
+    """Looks for the journals of dead workers in the local channels of this branch."""
+
+    def __init__(self, directory: Path, relay: Relay, brokers: BrokersInUse) -> None:
+        super().__init__(
+            self.poll,
+            period_s=lambda: self._pause_s,
+            what="returning the tasks of dead workers",
+            is_due=True,
+        )
+        self._directory, self._relay, self._brokers = directory, relay, brokers
+        self._pause_s = IDLE_PERIOD_S
+
+    def poll(self) -> None:
+        paths, dead = in_thread(self._journals)
+        if dead:
+            brokers = {channel_name(each): each for each in self._brokers()[0].values()}
+            done = for_all(
+                dead,
+                lambda path: self._return(path, brokers.get(path.parent.parent.name)),
+                timeout_s=10 * RELEASE_S,
+            )
+            dead = [each for each in dead if not done.get(each)]
+        self._pause_s = RETRY_S if dead else PERIOD_S if paths else IDLE_PERIOD_S
+
+    def _journals(self) -> tuple[list[Path], list[Path]]:
+        """Return all journals, and those of dead workers."""
+        paths = list(self._directory.glob(f"*/{HANDLES}/[!.]*"))
+        return paths, list(filter(_has_ended, paths))
+
+    def _return(self, path: Path, broker: Broker | None) -> bool:
+        """Release the messages of a journal, and return whether it is done with."""
+        try:
+            journal = in_thread(lambda: Journal.from_bytes(path.read_bytes()))
+            if hidden := _still_hidden(journal.handles):
+                if broker is None:  # its application is not loaded yet, or its app is gone
+                    return False
+                deaths = self._deaths(path, broker, hidden)
+                for start in range(0, len(hidden), HANDLES_MAX):
+                    some = _still_hidden(hidden[start : start + HANDLES_MAX])
+                    self._release(path, broker, journal, some, deaths)
+            in_thread(lambda: _remove(path))
+        except OSError as exc:
+            logger.debug("cannot use the journal %s: %s", path, exc)
+            return False
+        return True
+
+    def _deaths(self, path: Path, broker: Broker, handles: Sequence[Handle]) -> Counter[str]:
+        """Record this death for the running tasks, and count the deaths of all branches."""
+        own = {f"{_key(each)}.{path.name}" for each in handles if each.runs}
+        for name in own:
+            in_thread((path.parent.parent / DEATHS / name).touch)
+        found = for_all(
+            self._relay.branches(broker),
+            lambda branch: self._relay.names(broker, branch, DEATHS),
+            timeout_s=ASK_S,
+        )
+        return Counter(name.partition(".")[0] for name in own.union(*found.values()))
+
+    def _release(
+        self,
+        path: Path,
+        broker: Broker,
+        journal: Journal,
+        handles: Sequence[Handle],
+        deaths: Counter[str],
+    ) -> None:
+        delayed = {it.receipt for it in handles if it.runs and deaths[_key(it)] >= DEATHS_MAX}
+        asked = [(it.queue, it.url, it.receipt) for it in handles if it.receipt not in delayed]
+        at = time.time()  # before another worker can receive them
+        answers = self._relay.at_broker(broker, "release", asked, timeout_s=RELEASE_S)
+        refusals = {receipt: why for (_, _, receipt), why in zip(asked, answers, strict=False)}
+        done = [each for each in handles if each.receipt in delayed or each.receipt in refusals]
+        events = [
+            {
+                "type": "task-returned",
+                "timestamp": at,
+                "uuid": each.uuid,
+                "name": each.name,
+                "queue": each.queue,
+                "hostname": journal.hostname,
+                "reason": "ended" if journal.boot_id == boot_id() else "rebooted",
+                "deaths": deaths[_key(each)],
+                "is_delayed": each.receipt in delayed,
+            }
+            for each in done
+            if each.uuid and not refusals.get(each.receipt)
+        ]
+        in_thread(lambda: _record(path, done, events))
+        for why in sorted(set(filter(None, refusals.values()))):
+            logger.warning("SQS does not release a message of %s: %s", journal.hostname, why)
+        if len(done) < len(handles):
+            raise DeadlineExceeded("SQS has not answered for all messages.")
+
+
+def _has_ended(journal: Path) -> bool:
+    """Return whether the worker of a journal and its pool have ended. A lost lock is no proof."""
+    with suppress(OSError):
+        if not lock_of(journal).exists():
+            return Journal.from_bytes(journal.read_bytes()).boot_id != boot_id()
+        with lock_of(journal).open("r+b") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return True
+    return False
+
+
+def _still_hidden(handles: Iterable[Handle]) -> list[Handle]:
+    now = time.time()
+    return [each for each in handles if each.until > now]
+
+
+def _key(handle: Handle) -> str:
+    """Return the id of a message as the first part of a file name."""
+    return quote(handle.message_id, safe="").replace(".", "%2E")
+
+
+def _record(journal: Path, done: Sequence[Handle], events: Sequence[object]) -> None:
+    """Drop messages from a journal, and write their events as a worker would."""
+    with journal.open("ab") as file:
+        file.write(b"".join(line_of(number=each.number) for each in done))
+    if events:
+        name, folder = f"{time.time_ns()}.{os.getpid()}.returned", journal.parent.parent / EVENTS
+        (folder / f".{name}").write_text(json.dumps(events), encoding="utf-8")
+        (folder / f".{name}").rename(folder / name)
+
+
+def _remove(journal: Path) -> None:
+    for path in (journal, *journal.parent.glob(f".{journal.name}.*")):
+        with suppress(FileNotFoundError):
+            path.unlink()

@@ -1,0 +1,339 @@
+"""Keeps the messages of a live worker hidden at SQS, and records them for the case that it dies.
+
+A native thread extends the visibility timeout of each message when half of it has passed. It has a
+connection of its own, so it needs neither the event loop nor the branch. The worker also lists the
+receipt handles in a journal, from which ``cyme.brokers.control.returns`` releases them.
+
+Why this is safe:
+
+* Nothing here deletes or sends a message. A fault can only change when SQS shows one again.
+* An extension is as long as the queue's own timeout. So a message of a worker that is paused, cut
+  off or without power returns about as soon as with plain Celery.
+* Only a message that the worker still has is extended. That ends with its acknowledgement, its
+  rejection, its return, the close of its channel, or a task that has ended without any of these.
+* A rejection waits for an extension that is under way. So SQS gets the application's
+  ``backoff_policy`` last, and keeps to it.
+* The journal drops a message before the worker rejects or returns it, and records when its timeout
+  ends. So the branch releases no message that waits for a backoff or belongs to another worker.
+* The branch releases only after the worker and its pool have ended, so no task runs beside its
+  second delivery.
+
+SQS hides a message for twelve hours at most. A call that keeps Python's global lock for half of the
+timeout also stops the thread. In both cases the task is delivered again, as with plain Celery.
+"""
+
+from __future__ import annotations
+
+import _thread
+import logging
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+from celery import bootsteps
+from kombu.transport import get_transport_cls
+
+from cyme.inside.sqs_errors import is_denied
+from cyme.inside.sqs_requests import BATCH_MAX, TRY_AGAIN, change_visibility, numbers_of
+from cyme.inside.worker.gate import Gate
+from cyme.inside.worker.handle_journal import HandleJournal
+from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.native_threads import native
+from cyme.worker_protocol.handles import HIDDEN_S_MAX, KEEPS_KEY, Handle
+from cyme.worker_protocol.local_channel import HANDLES, VARIABLE
+
+logger = logging.getLogger(__name__)
+
+#: The thread looks for due messages this often, in seconds.
+PERIOD_S = 0.5
+#: The shortest extension, in seconds. A shorter one would not outlast one slow request.
+EXTENSION_S_MIN = 10
+#: Extensions end this many seconds before Amazon's limit, which counts by Amazon's clock.
+MARGIN_S = 60
+
+#: A queue's timeout is read again after this many seconds.
+TIMEOUT_KEPT_S = 60.0
+#: Amazon's default timeout in seconds, which is assumed for a queue that cannot be read.
+DEFAULT_TIMEOUT_S = 30
+
+#: The timeout of connecting and of reading, and the longest pause after failures, in seconds.
+REQUEST_S = 5
+PAUSE_S_MAX = 8.0
+
+
+def install(hooks: Hooks) -> None:
+    if VARIABLE not in os.environ:
+        return
+    if hooks.app.connection_for_read().transport.driver_type != "sqs":
+        return
+    channel = get_transport_cls("sqs").Channel
+    journal = HandleJournal(Path(os.environ[VARIABLE], HANDLES), hooks.worker.hostname)
+    journal.open()
+    taken = TakenMessages(journal)
+    extender = Extender(hooks.app, taken)
+    receiving = _Receiving(hooks.worker, taken, extender.start)
+    hooks.wrap(channel, "_get_async", receiving.on_poll)
+    hooks.wrap(channel, "_on_messages_ready", receiving.on_answer)
+    hooks.wrap(channel, "_messages_to_python", receiving.on_blocking_answer)
+    hooks.wrap(channel.QoS, "ack", taken.on_ack)
+    hooks.wrap(channel.QoS, "reject", taken.on_reject)
+    hooks.wrap(channel, "_restore", taken.on_restore)
+    hooks.before_start(taken)
+    hooks.add_step("worker", KeepsMessages, extender=extender)
+
+
+@dataclass(eq=False)
+class Taken:
+    """A message that the worker has. Its times are monotonic seconds.
+
+    Attributes:
+        extension_s: The length of each extension.
+        hidden_at: When SQS last began to count its timeout, and ``hidden_s`` is that timeout.
+        ended: The request of its task, once that has ended.
+    """
+
+    handle: Handle
+    channel: Any
+    extension_s: int
+    received_at: float
+    hidden_at: float
+    hidden_s: int
+    ended: Any = None
+    is_in_request: bool = False
+
+    def used_part(self, now: float) -> float:
+        return (now - self.hidden_at) / max(1, self.hidden_s)
+
+    def next_s(self, now: float) -> int:
+        """Return the length of an extension now; 0 if Amazon's limit allows none."""
+        left_s = int(self.received_at + HIDDEN_S_MAX - MARGIN_S - now)
+        return min(self.extension_s, left_s) if now + left_s > self.hidden_at + self.hidden_s else 0
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether Celery will never settle it, or has yet to decide after its task."""
+        return bool(self.channel.closed or (self.ended and not self.ended.acknowledged))
+
+
+class TakenMessages(Gate):
+    """The messages that the worker has, by their receipt handles, which are their delivery tags."""
+
+    def __init__(self, journal: HandleJournal) -> None:
+        self.journal = journal
+        self.by_receipt: dict[str, Taken] = {}
+        self.requesting = native(_thread, "allocate_lock")()
+
+    def add(self, taken: Taken) -> None:
+        self.journal.add(taken.handle)
+        self.by_receipt[taken.handle.receipt] = taken
+
+    def drop(self, receipt: str) -> Taken | None:
+        taken = self.by_receipt.pop(receipt, None)
+        if taken is not None:
+            self.journal.remove(taken.handle)
+        return taken
+
+    def on_ack(self, original: Any, qos: Any, receipt: str) -> Any:
+        self.drop(receipt)
+        return original(qos, receipt)
+
+    def on_reject(self, original: Any, qos: Any, receipt: str, *args: Any, **kwargs: Any) -> Any:
+        self._give_up(receipt)
+        return original(qos, receipt, *args, **kwargs)
+
+    def on_restore(self, original: Any, channel: Any, message: Any, *args: Any) -> Any:
+        self._give_up(message.delivery_tag)
+        return original(channel, message, *args)
+
+    def _give_up(self, receipt: str) -> None:
+        """Drop a message, and wait for the end of a request that extends it."""
+        taken = self.drop(receipt)
+        if taken and taken.is_in_request and self.requesting.acquire(timeout=3 * REQUEST_S):
+            self.requesting.release()
+
+    def admit(self, request: Any) -> bool:
+        if taken := self.by_receipt.get(request.message.delivery_tag):
+            self.journal.change(taken.handle, runs=True, uuid=request.id, name=request.name)
+        return True
+
+    def on_ended(self, request: Any) -> None:
+        if taken := self.by_receipt.get(request.message.delivery_tag):
+            taken.ended = request
+            self.journal.change(taken.handle, runs=False)
+
+
+class _Receiving:
+    """Notes all messages of an answer at once, because the first task may block the others."""
+
+    def __init__(self, worker: Any, taken: TakenMessages, on_taken: Callable[[], None]) -> None:
+        self._worker, self._taken, self._on_taken = worker, taken, on_taken
+        self._numbers = count()
+        self._answered_by: dict[str, float] = {}  # the end of the latest poll of each queue
+        self._timeouts: dict[str, tuple[float, int | None]] = {}  # with when each was read
+
+    def on_poll(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        self._answered_by[queue] = time.monotonic() + channel.wait_time_seconds
+        return original(channel, queue, *args, **kwargs)
+
+    def on_answer(self, original: Any, channel: Any, url: str, queue: str, answer: Any) -> Any:
+        if answer and answer.get("Messages"):
+            now = time.monotonic()
+            at = min(now, self._answered_by.get(queue, now))
+            answer = {**answer, "Messages": self._take(channel, queue, url, answer["Messages"], at)}
+        return original(channel, url, queue, answer)
+
+    def on_blocking_answer(self, original: Any, channel: Any, messages: Any, queue: str) -> Any:
+        url = channel._new_queue(queue)  # noqa: SLF001 - as the original finds it
+        return original(channel, self._take(channel, queue, url, messages, time.monotonic()), queue)
+
+    def _take(self, channel: Any, queue: str, url: str, messages: Any, at: float) -> Any:
+        """Note the messages that SQS handed over by ``at``, and return those that may run."""
+        tasks = self._worker.consumer.task_consumer
+        is_consumed = tasks and tasks.channel is channel and queue in channel._active_queues  # noqa: SLF001 - nothing else shows it
+        if not is_consumed or queue in channel._noack_queues:  # noqa: SLF001 - as above
+            return messages
+        timeout_s = self._timeout_s(channel, queue, url)
+        extension_s = max(EXTENSION_S_MIN, timeout_s or int(channel.visibility_timeout))
+        hidden_at, hidden_s = at, DEFAULT_TIMEOUT_S if timeout_s is None else timeout_s
+        if time.monotonic() - at > max(1, hidden_s):
+            # The answer lay unread while a task blocked the event loop. SQS refuses to extend the
+            # messages that it has shown again since, and this worker must not run those too.
+            with suppress(Exception):
+                seconds = {each["ReceiptHandle"]: extension_s for each in messages}
+                now, refused = time.monotonic(), change_visibility(channel, queue, url, seconds)
+                lost = {receipt for receipt, code in refused.items() if code != TRY_AGAIN}
+                messages = [each for each in messages if each["ReceiptHandle"] not in lost]
+                hidden_at, hidden_s = now, extension_s
+        until = time.time() - time.monotonic() + hidden_at + hidden_s
+        for each in messages:
+            number, receipt = next(self._numbers), each["ReceiptHandle"]
+            handle = Handle(number, each["MessageId"], receipt, queue, url, until)
+            with suppress(Exception):  # Kombu meets the same error
+                headers = channel._message_to_python(each, queue, url)["headers"]  # noqa: SLF001 - only decodes
+                handle.uuid, handle.name = str(headers["id"]), str(headers["task"])
+            self._taken.add(Taken(handle, channel, extension_s, at, hidden_at, hidden_s))
+        self._on_taken()
+        return messages
+
+    def _timeout_s(self, channel: Any, queue: str, url: str) -> int | None:
+        """Return the visibility timeout of a queue; None if it cannot be read."""
+        read_at, timeout_s = self._timeouts.get(url, (None, None))
+        if read_at is None or time.monotonic() - read_at > TIMEOUT_KEPT_S:
+            with suppress(Exception):  # the user may lack the right
+                found = numbers_of(channel, queue, url, "VisibilityTimeout")
+                timeout_s = found["VisibilityTimeout"]
+            self._timeouts[url] = time.monotonic(), timeout_s
+        return timeout_s
+
+
+class Extender:
+    """The thread that extends visibility timeouts. It starts with the first message.
+
+    Attributes:
+        is_denied: Whether SQS refused the last request to the application's user.
+    """
+
+    def __init__(self, app: Any, taken: TakenMessages) -> None:
+        self._app, self._taken = app, taken
+        self._channel: Any = None
+        self._connection: Any = None
+        self._is_started = False
+        self._failures = 0
+        self.is_denied = False
+
+    def start(self) -> None:
+        if not self._is_started:
+            self._is_started = True
+            native(_thread, "start_new_thread")(self._run, ())
+
+    def _run(self) -> None:
+        sleep = native(time, "sleep")
+        while True:
+            self.extend_due()
+            self._taken.journal.tend()
+            sleep(min(PAUSE_S_MAX, PERIOD_S * 2 ** min(self._failures // 2, 8)))
+
+    def extend_due(self) -> None:
+        """Extend the due messages. A queue that fails does not keep the others waiting."""
+        errors: dict[str, Exception] = {}
+        for batch in self._due_batches(time.monotonic()):
+            queue = batch[0].handle.queue
+            if queue not in errors:
+                try:
+                    self._extend(batch)
+                except Exception as exc:  # noqa: BLE001 - the top of a thread
+                    errors[queue] = exc
+                else:
+                    self.is_denied = False
+        for queue, error in errors.items():
+            self.is_denied |= is_denied(error)
+            if not self._failures:
+                logger.warning("The messages of %s cannot be kept hidden: %s", queue, error)
+        self._failures = self._failures + 1 if errors else 0
+
+    def _due_batches(self, now: float) -> Iterator[Sequence[Taken]]:
+        """Yield the batches with a due message. Others of its queue fill a batch up."""
+        by_queue: dict[str, list[Taken]] = {}
+        for each in self._taken.by_receipt.copy().values():
+            if not each.is_abandoned and each.next_s(now):
+                by_queue.setdefault(each.handle.queue, []).append(each)
+            elif each.used_part(now) > 1:
+                self._taken.drop(each.handle.receipt)
+        for taken in by_queue.values():
+            taken.sort(key=lambda each: -each.used_part(now))
+            due = sum(each.used_part(now) >= 1 / 2 for each in taken)
+            yield from (taken[start : start + BATCH_MAX] for start in range(0, due, BATCH_MAX))
+
+    def _extend(self, batch: Sequence[Taken]) -> None:
+        channel, first = self._own_channel(), batch[0].handle
+        with self._taken.requesting:
+            try:
+                for each in batch:  # first, so that a message is either dropped or waited for
+                    each.is_in_request = True
+                now, wall, taken = time.monotonic(), time.time(), self._taken.by_receipt
+                kept = {it.handle.receipt: it for it in batch if it.handle.receipt in taken}
+                seconds = {key: next_s for key, it in kept.items() if (next_s := it.next_s(now))}
+                if not seconds:
+                    return
+                refused = change_visibility(channel, first.queue, first.url, seconds)
+            finally:
+                for each in batch:
+                    each.is_in_request = False
+        for receipt, hidden_s in seconds.items():
+            each = kept[receipt]
+            if receipt not in refused:
+                each.hidden_at, each.hidden_s = now, hidden_s
+                self._taken.journal.change(each.handle, until=wall + hidden_s)
+            elif refused[receipt] != TRY_AGAIN:
+                self._taken.drop(receipt)
+
+    def _own_channel(self) -> Any:
+        if self._channel is None:
+            config = {
+                **(self._app.conf.broker_transport_options.get("client-config") or {}),
+                "connect_timeout": REQUEST_S,
+                "read_timeout": REQUEST_S,
+                "retries": {"total_max_attempts": 1},
+            }
+            options = {"client-config": config}
+            self._connection = self._app.connection_for_read(transport_options=options)
+            self._connection.ensure_connection(max_retries=0)
+            channel = self._connection.channel()
+            # Before version 5.7, all channels share these. A socket of gevent is for one thread.
+            vars(channel)["_predefined_queue_clients"] = {}
+            self._channel = channel
+        return self._channel
+
+
+class KeepsMessages(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Reports how long the worker can keep a message, for the diagnosis."""
+
+    extender: Extender
+
+    def info(self, _worker: Any) -> dict[str, int]:
+        return {} if self.extender.is_denied else {KEEPS_KEY: HIDDEN_S_MAX}

@@ -1,0 +1,149 @@
+"""A worker extends only the messages that it has, in batches and within Amazon's limits."""
+
+import _thread
+import os
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from cyme.inside.worker import handle_journal, sqs_visibility
+from cyme.inside.worker.handle_journal import HandleJournal
+from cyme.inside.worker.native_threads import native
+from cyme.inside.worker.sqs_visibility import Extender, Taken, TakenMessages
+from cyme.worker_protocol.handles import HIDDEN_S_MAX, Handle, Journal
+
+TIMEOUT_S = 1800
+
+
+class Ground:
+    """A worker's messages, a clock, and the batches that reach SQS."""
+
+    def __init__(self, folder):
+        self.now, self.folder, self.batches, self.refused = 0.0, folder, [], {}
+        self.on_request = Mock()
+        journal = HandleJournal(folder, "w1@here")
+        journal.open()
+        self.taken = TakenMessages(journal)
+        self.extender = Extender(Mock(), self.taken)
+        self.extender._channel = self.channel = SimpleNamespace(closed=False)
+
+    def take(self, *numbers):
+        for each in numbers:
+            handle = Handle(each, f"id{each}", f"r{each}", "q", "url", self.now + TIMEOUT_S)
+            self.taken.add(Taken(handle, self.channel, TIMEOUT_S, self.now, self.now, TIMEOUT_S))
+
+    def change_visibility(self, _channel, _queue, _url, seconds):
+        self.on_request()
+        self.batches.append(seconds)
+        return self.refused
+
+    def at(self, now):
+        """Return the batches of a round at that time."""
+        self.now, self.batches = now, []
+        self.extender.extend_due()
+        return self.batches
+
+    def recorded(self):
+        [path] = self.folder.glob("[!.]*")
+        return Journal.from_bytes(path.read_bytes()).handles
+
+
+@pytest.fixture
+def ground(tmp_path, monkeypatch):
+    made = Ground(tmp_path)
+    clock = SimpleNamespace(monotonic=lambda: made.now, time=lambda: made.now)
+    monkeypatch.setattr(sqs_visibility, "time", clock)
+    monkeypatch.setattr(sqs_visibility, "change_visibility", made.change_visibility)
+    return made
+
+
+def request_of(receipt):
+    message = SimpleNamespace(delivery_tag=receipt)
+    return SimpleNamespace(message=message, id="uuid", name="mail", acknowledged=False)
+
+
+def test_messages_are_extended_after_half_of_their_timeout_in_full_batches(ground):
+    ground.take(*range(12))
+    ground.now = 500
+    ground.take(*range(12, 25))
+    assert ground.at(899) == []
+    assert [len(each) for each in ground.at(900)] == [10, 10]
+    assert {each.until for each in ground.recorded()} == {2700, 2300}
+    assert ground.at(901) == []
+
+
+def test_no_extension_exceeds_twelve_hours(ground):
+    ground.take(1)
+    ends = [now + batch["r1"] for now in range(0, 50_000, 100) for batch in ground.at(now)]
+    assert HIDDEN_S_MAX - 100 < max(ends) < HIDDEN_S_MAX
+    assert ground.recorded() == []
+
+
+@pytest.mark.parametrize(
+    "give_up",
+    [
+        lambda it: it.taken.on_ack(Mock(), None, "r1"),
+        lambda it: it.taken.on_reject(Mock(), None, "r1", requeue=False),
+        lambda it: it.taken.on_restore(Mock(), None, request_of("r1").message),
+        lambda it: it.taken.on_ended(request_of("r1")),
+        lambda it: setattr(it.channel, "closed", True),
+    ],
+    ids=["acknowledged", "rejected", "restored", "ended", "closed"],
+)
+def test_a_message_that_the_worker_no_longer_has_is_not_extended(ground, give_up):
+    ground.take(1)
+    give_up(ground)
+    assert ground.at(1000) == ground.at(2000) == []
+    assert ground.recorded() == []
+
+
+def test_a_refused_handle_is_dropped_and_a_failed_request_is_repeated(ground):
+    ground.take(1, 2)
+    ground.refused = {"r1": "MessageNotInflight", "r2": sqs_visibility.TRY_AGAIN}
+    ground.at(1000)
+    ground.on_request = Mock(side_effect=OSError("no route"))
+    ground.at(1001)
+    ground.on_request = Mock()
+    assert ground.at(1002) == [{"r2": TIMEOUT_S}]
+
+
+def test_a_backoff_reaches_sqs_after_an_extension_that_was_under_way(ground):
+    order, has_rejected = [], native(_thread, "allocate_lock")()
+    has_rejected.acquire()
+
+    def reject():
+        ground.taken.on_reject(lambda *_: order.append("backoff"), None, "r1")
+        has_rejected.release()
+
+    def slow():
+        native(_thread, "start_new_thread")(reject, ())
+        assert not has_rejected.acquire(timeout=0.2)
+        order.append("extension")
+
+    ground.take(1)
+    ground.on_request = slow
+    ground.at(1000)
+    assert has_rejected.acquire(timeout=30)
+    assert order == ["extension", "backoff"]
+
+
+def test_the_journal_shows_which_task_runs_and_stays_short(ground):
+    ground.take(*range(2_000))
+    ground.taken.admit(request_of("r7"))
+    for number in range(10, 2_000):
+        ground.taken.drop(f"r{number}")
+    ground.taken.journal.tend()
+    assert [each.number for each in ground.recorded() if each.runs] == [7]
+    assert sum(len(each.read_bytes().splitlines()) for each in ground.folder.iterdir()) == 11
+
+
+def test_a_journal_that_missed_a_change_is_empty_until_it_is_whole_again(ground, monkeypatch):
+    ground.take(1, 2)
+    with monkeypatch.context() as full:
+        full.setattr(handle_journal, "_write", Mock(side_effect=OSError(os.strerror(28))))
+        ground.taken.drop("r1")
+        ground.taken.journal.tend()
+        assert ground.recorded() == []
+    ground.taken.journal.tend()
+    assert [each.receipt for each in ground.recorded()] == ["r2"]
