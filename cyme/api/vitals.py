@@ -38,6 +38,7 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
     ``waiting`` is the sum of ``depth``, the messages in the queue, and ``reserved``, the tasks that
     workers have taken but not started. ``age_s`` is the age of these figures. If the broker
     ``is_relayed``, the figures are those of one app, and ``consumers`` counts only its instances.
+    On SQS, ``hidden`` counts the messages that are taken or delayed, and not yet deleted.
     """
 
     app: str
@@ -53,6 +54,7 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
     age_s: float | None
     error: str
     is_relayed: bool
+    hidden: int | None
 
 
 class TaskTotalsReply(Figures, frozen=True, kw_only=True):

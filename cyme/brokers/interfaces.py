@@ -28,12 +28,21 @@ class QueueStatus:
         oldest_at: When the oldest message was sent, according to its header, in seconds since 1970
             UTC; None if the queue is empty or the time is unknown.
         error: Why the broker reports no status, in words; otherwise empty.
+        hidden: How many more messages it has, which are taken or delayed; None if unknown.
     """
 
     depth: int | None = None
     consumers: int | None = None
     oldest_at: float | None = None
     error: str = ""
+    hidden: int | None = None
+
+    @classmethod
+    def of(cls, depth: int | str | None, hidden: int | None = None) -> QueueStatus:
+        """Build a status from a depth, from why there is none, or from None for no queue."""
+        if isinstance(depth, int):
+            return cls(depth=depth, hidden=hidden)
+        return cls(error=f"it cannot be read: {depth}" if depth else MISSING)
 
     @property
     def is_missing(self) -> bool:

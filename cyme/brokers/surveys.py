@@ -45,6 +45,9 @@ class WorkerSurveys(Protocol):
     ) -> Mapping[str, CancelOutcome]:
         """Return the cancelled tasks that workers run, or began within the last ``since_s``."""
 
+    def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:
+        """Return the ids of the tasks that workers have rejected, and that the broker repeats."""
+
 
 class QueuePass(Protocol):
     """One pass over the tasks in some queues, which all stay there.

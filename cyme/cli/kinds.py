@@ -230,6 +230,7 @@ QUEUES = ResourceKind("queues", "queue", ("q",), "name", (
     number("consumers"),
     number("oldest_s", "OLDEST", figures.age),
     number("limited"),
+    number("hidden", wide=True),
     number("age_s", "READ", figures.age, wide=True),
     number("in_rate", "IN/S", figures.rate, wide=True),
     number("out_rate", "OUT/S", figures.rate, wide=True),

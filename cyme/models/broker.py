@@ -36,6 +36,8 @@ class BrokerKind:
     visibility_timeout_s: float = 0.0
     #: Each queue has its own visibility timeout. The application's applies only to new queues.
     has_queue_timeouts: bool = False
+    #: A taken, delayed or rejected message stays in its queue, outside the depth, and returns.
+    hides_messages: bool = False
     has_identity: bool = False  # Cyme can find out whether two host names lead to it
     has_nodes: bool = False  # its other host names may work while one is down
     has_leases: bool = False  # so that only one branch sends the runs of schedules
@@ -92,7 +94,11 @@ REDIS = BrokerKind(
     stores_results=True,
 )
 SQS = BrokerKind(
-    name="Amazon SQS", is_relayed=True, visibility_timeout_s=1800.0, has_queue_timeouts=True
+    name="Amazon SQS",
+    is_relayed=True,
+    visibility_timeout_s=1800.0,
+    has_queue_timeouts=True,
+    hides_messages=True,
 )
 
 #: Schemes whose remote control works, with their drivers. A branch that has the driver opens such a

@@ -222,6 +222,7 @@ class BrokerQueuePoller(PeriodicTask):
                 row,
                 depth=observed.depth,
                 reserved=held,
+                hidden=observed.hidden,
                 is_growing=known.history.is_growing(),
                 consumers=len(ours.nodes) if counted is None else counted,
                 oldest_s=known.history.age_s(now) if sent_at is None else max(0.0, wall - sent_at),

@@ -76,6 +76,8 @@ class QueueVitals:
         broker: The URL of its broker, with the password masked.
         depth: The messages in the queue itself.
         reserved: The tasks of the queue that workers have taken and not begun.
+        hidden: The messages that the broker has beside ``depth``, because they are taken or
+            delayed; None where it does not count them.
         age_s: How long ago these figures were read, in seconds.
         is_growing: Whether the depth has risen for a while; a single burst does not count.
         oldest_s: The age of the oldest message, in seconds.
@@ -98,6 +100,7 @@ class QueueVitals:
     age_s: float | None = None
     is_growing: bool = False
     is_relayed: bool = False
+    hidden: int | None = None
 
     def place(self, broker: str) -> str:
         """Return a name of its broker. If that is relayed, each app has its own queues and name."""

@@ -214,7 +214,7 @@ class Service:
             parts.limit_reader,
         )
         self.task_cancelling = TaskCancelling(
-            context, applications, reports, parts.brokers, cancelled, new_run
+            context, applications, reports, parts.brokers, parts.surveys, cancelled, new_run
         )
         self.task_retries = TaskRetries(
             context, reports, telemetry, gateway, cancelled, parts.watched_app

@@ -21,6 +21,7 @@ class FakeSurveys:
         workers: The workers that answer, by node name.
         held: The tasks of the workers that list them, by node name.
         cancel_outcomes: Their answers after a cancel; by default no task had begun.
+        rejected_ids: The failed tasks that the broker will deliver again.
         pings: How often all workers were pinged.
     """
 
@@ -28,6 +29,7 @@ class FakeSurveys:
         self.workers: dict[str, WorkerProfile] = {}
         self.held: dict[str, Holdings] = {}
         self.cancel_outcomes: dict[str, CancelOutcome] = {}
+        self.rejected_ids: set[str] = set()
         self.pings = 0
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -53,6 +55,9 @@ class FakeSurveys:
         self, broker: Broker, nodes: Sequence[str], since_s: float, *, timeout_s: float
     ) -> Mapping[str, CancelOutcome]:
         return {node: self.cancel_outcomes.get(node, CancelOutcome()) for node in nodes}
+
+    def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:
+        return self.rejected_ids
 
 
 class FakeBrowser:

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import fields
+from functools import partial
 from typing import Any, TypeGuard
+from urllib.parse import unquote
 from uuid import uuid4
 
 from cyme.brokers.answers import (
@@ -30,11 +32,13 @@ from cyme.brokers.control.mailbox import (
     questions,
 )
 from cyme.brokers.relay import Relay
+from cyme.greenlets.gather import for_all
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
+from cyme.worker_protocol.local_channel import REJECTED
 
 #: A broker has this long to connect and to return the echo, in seconds.
 BROKER_S = 3.0
@@ -106,6 +110,14 @@ class CelerySurveys:
             for node, answer in asked.answers.items()
             if _is_result(answer)
         }
+
+    def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:
+        relay = self._relay
+        if relay is None or not broker.kind.hides_messages:
+            return set()
+        names = partial(relay.names, broker, folder=REJECTED)
+        found = for_all(relay.branches(broker), names, timeout_s=timeout_s)
+        return {unquote(name.partition("-")[2]) for each in found.values() for name in each}
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
         if self._relay is not None and broker.kind.is_relayed:

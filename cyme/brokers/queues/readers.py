@@ -23,6 +23,7 @@ from cyme.brokers.moments import moment_of
 from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.inspection import UNREACHABLE
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
+from cyme.worker_protocol.depths import depth_of
 from cyme.worker_protocol.rabbitmq import is_absent
 from cyme.worker_protocol.redis import evaluate
 
@@ -143,8 +144,7 @@ def headers_and_properties(message: object) -> tuple[Mapping[str, Any], Mapping[
 
 def _by_size(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueStatus]]:
     for queue in queues:
-        size = channel._size(queue)  # noqa: SLF001 - as kombu's own queue_declare
-        yield queue, QueueStatus(depth=int(size))
+        yield queue, QueueStatus.of(depth_of(channel, queue))
 
 
 def waiting_tasks(channel: Any, queue: str, count: int) -> Sequence[WaitingTask]:

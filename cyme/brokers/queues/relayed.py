@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 
-from cyme.brokers.interfaces import MISSING, QueueStatus
+from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.relay import BrokerLate, Relay
 from cyme.brokers.surveys import LimitReader
-from cyme.errors import Conflict
+from cyme.errors import Conflict, CymeError
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
+
+#: The timeout for the hidden messages, in seconds. The interpreter has read them with the depths.
+HIDDEN_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,12 +32,11 @@ class RelayedProbe:
             depths = self.relay.at_broker(self.broker, "depths", list(queues), timeout_s=timeout_s)
         except BrokerLate:
             return {}
-        return {
-            name: QueueStatus(depth=depth)
-            if isinstance(depth, int)
-            else QueueStatus(error=f"it cannot be read: {depth}" if depth else MISSING)
-            for name, depth in depths.items()
-        }
+        hidden = {}
+        if self.broker.kind.hides_messages:
+            with suppress(CymeError):  # the interpreter of an earlier Cyme does not know them
+                hidden = self.relay.at_broker(self.broker, "hidden", [*depths], timeout_s=HIDDEN_S)
+        return {name: QueueStatus.of(depth, hidden.get(name)) for name, depth in depths.items()}
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
         status = self.poll([queue], timeout_s=timeout_s / 2).get(queue)

@@ -305,6 +305,8 @@ def purge(session: Session, words: Sequence[str]) -> int:
     if stats.get("error"):
         session.warn(f"The queue cannot be read: {stats['error']}")
     limited = actions.for_limits(session, app, name)
+    if hidden := stats.get("hidden"):  # the broker purges these too
+        depth += hidden
     if depth == 0:
         session.info(_nothing_in(app, name, limited))
     if limited:

@@ -24,6 +24,10 @@ from cyme.text.words import counted
 _AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES)
 _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive", "disabled")
 
+#: A broker that hides messages gives approximate counts, which a branch keeps for seven seconds. So
+#: its queue must stay empty for this many seconds.
+_STAYS_EMPTY_S = 8.0
+
 
 @command(
     "wait",
@@ -90,27 +94,36 @@ def _unseen_s(app: Row, instance: Row) -> float:
 def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
     timeout_s = session.given.wait_timeout_s
     rows = rows_of(session, kinds.QUEUES, Wanted(names=names))
+    filled_at = time.monotonic()
 
     def are_empty(is_last: bool) -> bool:
-        depths = {}
+        nonlocal filled_at
+        depths, is_approximate = {}, False
         for row in rows:
-            depths[row["name"]] = _waiting(session, str(row["app"]), str(row["name"]))
+            app, name = str(row["app"]), str(row["name"])
+            stats = session.get(app, "queues", name, "stats")
+            depths[name] = _waiting(session, app, name, stats)
+            is_approximate |= stats.get("hidden") is not None
         full = [name for name, depth in depths.items() if depth != 0]
+        if full:
+            filled_at = time.monotonic()
         if full and is_last:
             depth = depths[full[0]]
             left = "an unknown number of messages" if depth is None else counted(depth, "message")
             raise CommandFailed(
                 f"After {timeout_s:g} s the queue {full[0]} still has {left}.", Exit.TIMED_OUT
             )
-        return not full
+        is_sure = is_last or not is_approximate or time.monotonic() - filled_at > _STAYS_EMPTY_S
+        return is_sure and not full
 
     waiting.until(session, timeout_s, are_empty)
 
 
-def _waiting(session: Session, app: str, queue: str) -> int | None:
+def _waiting(session: Session, app: str, queue: str, stats: Row) -> int | None:
     """Return how many tasks of a queue wait, also for a limit; None if that is not known."""
-    stats = session.get(app, "queues", queue, "stats")
     counts = [stats.get("waiting", stats.get("depth"))]
+    if stats.get("hidden") is not None:  # these include the tasks that workers have reserved
+        counts.append(max(0, stats["hidden"] - (stats["reserved"] or 0)))
     # Tasks move from the queue to the lines of limits, so the lines are read last.
     with suppress(NotFound):  # an earlier Cyme has no limits
         for limit in session.get(app, "limits", details=True):

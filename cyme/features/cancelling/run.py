@@ -134,6 +134,7 @@ class CancelRun(UseCases):
             known = list(self._task_reports.matching(replace(timeless(wanted), states=states)))
         else:
             known = list(self._task_reports.sightings([self._request.uuid]).values())
+        known += self._failed_and_returning()
 
         def heard_of(uuid: str) -> TaskSighting | None:
             seen = self._telemetry.seen(uuid)
@@ -147,6 +148,29 @@ class CancelRun(UseCases):
             heard_of=heard_of,
             locate=self._telemetry.locate,
         )
+
+    def _failed_and_returning(self) -> list[TaskSighting]:
+        """Return the matching tasks that have failed, and wait for the broker to repeat them."""
+        uuid, wanted = self._request.uuid, self._request.wanted
+        if wanted.states is not None and TaskState.RETRY not in wanted.states:
+            return []
+        rejected = {
+            each
+            for broker in {self._plan.broker, *self._plan.variants}
+            for each in self._surveys.rejected(broker, timeout_s=ANSWER_S)
+        }
+        if not rejected:
+            return []
+        if uuid is None:
+            failed = replace(timeless(wanted), states=(TaskState.FAILURE,))
+            tasks = list(self._task_reports.matching(failed))
+        else:
+            tasks = list(self._task_reports.sightings([uuid]).values())
+        return [
+            replace(each, state=TaskState.RETRY)
+            for each in tasks
+            if each.state == TaskState.FAILURE and each.uuid in rejected
+        ]
 
     def _find_workers(self, with_matches: Container[str]) -> None:
         """Find the workers to ask: those on the queues, and those whose events match."""

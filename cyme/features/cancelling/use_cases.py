@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from cyme.brokers.monitor import Brokers
+from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
@@ -27,6 +28,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.tasks import SELECTED_MAX, TaskReports
@@ -62,6 +64,7 @@ class TaskCancelling(UseCases):
     _applications: Applications
     _task_reports: TaskReports
     _brokers: Brokers
+    _surveys: WorkerSurveys
     _cancelled: CancelledTasks
     _new_run: Callable[..., CancelRun]  # takes the plan, the request and ``publish``
 
@@ -82,7 +85,7 @@ class TaskCancelling(UseCases):
             if self._is_group(members, caller, timeout_s):
                 request = CancelRequest(wanted=members, terminate=terminate)
         else:
-            if seen.state not in UNDER_WAY:
+            if seen.state not in UNDER_WAY and not self._will_run_again(seen):
                 raise Conflict(f"The task {uuid!r} has already ended: it is {seen.state}.")
             if terminate and seen.state == TaskState.STARTED and seen.instance is not None:
                 self._check_can_end(seen.instance)
@@ -108,6 +111,13 @@ class TaskCancelling(UseCases):
             return Cancelled()
         request = CancelRequest(wanted=wanted, terminate=terminate, dry_run=dry_run)
         return self._cancel(request, caller, timeout_s)
+
+    def _will_run_again(self, task: TaskSighting) -> bool:
+        """Return whether a task has failed, and its broker will deliver it again."""
+        return task.state == TaskState.FAILURE and any(
+            task.uuid in self._surveys.rejected(each, timeout_s=COMMAND_S)
+            for each in self._in_use()
+        )
 
     def _is_group(self, members: TaskFilter, caller: Caller, timeout_s: float) -> bool:
         """Return whether the events or a worker know tasks of a group; no queue is read."""

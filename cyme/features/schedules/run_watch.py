@@ -253,6 +253,6 @@ def _is_gone(queue: QueueVitals | None, after_s: float) -> bool:
 
     Some workers receive tasks without sending events (``worker_send_task_events``).
     """
-    if queue is None or queue.depth is None:
+    if queue is None or queue.depth is None or queue.hidden:
         return False
     return queue.depth == 0 or (queue.oldest_s is not None and queue.oldest_s < after_s - MARGIN_S)

@@ -607,6 +607,20 @@ def test_sqs_applies_the_visibility_timeout_of_a_queue_also_to_a_task_that_waits
     assert "VisibilityTimeout of the queue orders" in found.advice
 
 
+def test_a_countdown_beyond_the_limit_of_sqs_cannot_be_mended_by_a_setting():
+    task = scheduled(13 * HOUR_S, queue="orders", visibility_timeout_s=12 * HOUR_S)
+    keeper = worker("w1", task, has={"keeps_messages_s": 12 * HOUR_S})
+    (found,) = diagnose(facts(keeper, depth=0, kind=SQS)).findings
+    assert found.advice.startswith("Amazon SQS hides no message for longer.")
+
+
+def test_hidden_messages_that_no_worker_reports_are_named():
+    known = facts(worker("w1", active(1)), depth=0, kind=SQS, queue={"hidden": 3})
+    diagnosis = diagnose(known)
+    assert diagnosis.state == "0 messages in orders, and 3 more that the broker hides."
+    assert diagnosis.unknown[0].startswith("when 2 hidden messages of orders will return")
+
+
 def test_a_broker_that_refuses_the_user_of_an_application_need_not_be_started():
     known = facts(kind=SQS, failure="it refuses the application's user; allow sqs:ListQueues")
     assert diagnose(known).findings[0].advice.startswith("Correct the credentials")

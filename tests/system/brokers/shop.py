@@ -28,6 +28,13 @@ def mail(word, seconds=0):
     time.sleep(seconds)
     note(word)
 
+@app.task(name="block")
+def block(word, seconds):
+    import ctypes
+    note(word)
+    ctypes.CDLL(None).sleep(seconds)  # no other greenlet runs meanwhile
+    note(word + "-done")
+
 @app.task(name="weigh")
 def weigh(word):
     os.stat({ledger!r} + ".mended")

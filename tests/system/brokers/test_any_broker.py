@@ -9,15 +9,22 @@ import pytest
 
 from tests import own_servers, servers
 from tests.system.brokers.shop import shop_with
+from tests.system.brokers.sqs_front import front_of
+from tests.system.brokers.sqs_shop import python_with
 from tests.system.clusters import know_each_other
 from tests.system.environments import environment
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
+LOWEST_KOMBU = "5.2.4"
+
 KINDS = (
     pytest.param("sqs", marks=pytest.mark.rare),
     pytest.param("sqlalchemy", marks=pytest.mark.rare),
+    pytest.param("mariadb", marks=(pytest.mark.rare, pytest.mark.mysql)),
+    pytest.param("sqs-lowest", marks=pytest.mark.soak),
+    pytest.param("sqlalchemy-lowest", marks=pytest.mark.soak),
     pytest.param("rabbitmq", marks=(pytest.mark.rare, pytest.mark.rabbitmq)),
     pytest.param("redis", marks=(pytest.mark.rare, pytest.mark.redis)),
     pytest.param("redis-with-provider", marks=(pytest.mark.soak, pytest.mark.redis)),
@@ -31,15 +38,29 @@ def python_with_pgmq():
     return environment("pgmq", sys.executable, ("celery", "kombu[pgmq]", "psycopg[binary]"))
 
 
+def interpreter_of(kind):
+    """Return the application's interpreter; None for the branch's own."""
+    if kind == "sqlalchemy-lowest":
+        packages = ("celery==5.2.*", f"kombu=={LOWEST_KOMBU}", "sqlalchemy<2", "setuptools<80")
+        return environment("sql", sys.executable, packages)
+    if kind == "sqs-lowest":
+        return python_with(LOWEST_KOMBU)
+    return python_with_pgmq() if kind == "pgmq" else None
+
+
 def broker_of(kind, stack, directory):
     """Start a broker, and return the settings and the variables that lead to it."""
-    if kind == "sqs":
-        _, port = stack.enter_context(own_servers.moto_server())
+    if kind.startswith("sqs"):
+        _, moto_port = stack.enter_context(own_servers.moto_server())
+        port = stack.enter_context(front_of(moto_port)).port
         options = {"is_secure": False, "wait_time_seconds": 1, "queue_name_prefix": "shop-"}
         url = f"sqs://127.0.0.1:{port}"
         settings = f"broker_url={url!r}, broker_transport_options={options}"
         return settings, own_servers.aws_variables(port)
-    if kind == "sqlalchemy":
+    if kind == "mariadb":
+        url = stack.enter_context(servers.mysql_database())
+        return f"broker_url={url.replace('mysql:', 'sqla+mysql+pymysql:', 1)!r}", {}
+    if kind.startswith("sqlalchemy"):
         return f"broker_url='sqla+sqlite:///{directory}/broker.db'", {}
     if kind == "mongodb":
         return f"broker_url={stack.enter_context(own_servers.mongodb_server(directory))!r}", {}
@@ -65,7 +86,7 @@ def shop(request, tmp_path_factory):
         broker = broker_of(request.param, stack, tmp_path_factory.mktemp("broker"))
         made = stack.enter_context(shop_with(*broker))
         made.kind = request.param
-        made.interpreter = python_with_pgmq() if made.kind == "pgmq" else None
+        made.interpreter = interpreter_of(made.kind)
         is_relayed = "through the application" in made.create()
         assert is_relayed is (made.kind not in {"rabbitmq", "redis"})
         made.start("w1", 0)
@@ -99,6 +120,10 @@ def test_a_queue_is_measured_explained_purged_and_consumed(shop):
     shop.ran("kept")
     shop.reaches(cancelled, "REVOKED")
     assert shop.runs().keys().isdisjoint({"purged", "cancelled"})
+    eventually(lambda: shop.depth("parked") == 0, 60)
+    shop.cyme("pause parked -a shop")
+    shop.python("[mail.apply_async(['later'], queue='parked') for _ in range(2)]")
+    eventually(lambda: (shop.depth("parked") or 0) + shop.runs()["later"] == 2, 60)
 
 
 def test_a_queued_url_is_requested_and_has_its_result(shop, target):

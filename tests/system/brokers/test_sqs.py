@@ -4,51 +4,19 @@ import json
 import os
 import shlex
 import signal
-import sys
 import time
-from contextlib import contextmanager
-from urllib.request import Request, urlopen
 
 import pytest
 
 from tests import own_servers
 from tests.system.branches import lives
-from tests.system.brokers.shop import Shop, shop_with
-from tests.system.brokers.sqs_front import DENIED, front_of
+from tests.system.brokers.shop import Shop
+from tests.system.brokers.sqs_front import DENIED, THROTTLED
+from tests.system.brokers.sqs_shop import call, on_sqs, python_with
 from tests.system.clusters import know_each_other, seconds_of, show
-from tests.system.environments import environment
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
-
-
-def call(port, action, **body):
-    headers = {
-        "X-Amz-Target": f"AmazonSQS.{action}",
-        "Content-Type": "application/x-amz-json-1.0",
-        "Authorization": "AWS4-HMAC-SHA256 Credential=made-up/20260101/us-east-1/sqs/aws4_request",
-    }
-    with urlopen(Request(f"http://127.0.0.1:{port}/", json.dumps(body).encode(), headers)) as reply:
-        return json.load(reply)
-
-
-@contextmanager
-def on_sqs(more="", transport=lambda _: {}, **options):
-    with own_servers.moto_server() as (server, moto_port), front_of(moto_port) as front:
-        port = front.port
-        given = {"is_secure": False, "wait_time_seconds": 1, **transport(port)}
-        url = f"http://127.0.0.1:{port}"
-        settings = f"broker_transport='sqs', broker_url={url!r}, broker_transport_options={given}"
-        with shop_with(f"{settings}, {more}", own_servers.aws_variables(port), **options) as shop:
-            shop.server, shop.port, shop.front = server, port, front
-            shop.create()
-            yield shop
-
-
-def python_with(kombu):
-    boto = "boto3<1.28" if kombu < "5.3" else "boto3"  # later ones speak JSON to SQS
-    packages = (f"celery=={kombu[:3]}.*", f"kombu=={kombu}", boto, "pycurl", "setuptools<80")
-    return str(environment("sqs", sys.executable, packages))
 
 
 @pytest.mark.soak
@@ -151,6 +119,94 @@ def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
         show("tasks run again", seconds_of(lambda: shop.ran("after", 200)))
 
 
+@pytest.mark.parametrize(
+    "pool",
+    [
+        pytest.param("prefork", marks=pytest.mark.rare),
+        pytest.param("threads", marks=pytest.mark.soak),
+    ],
+)
+def test_a_throttled_worker_polls_slowly_and_goes_on(pool):
+    with on_sqs(transport=lambda _: {"polling_interval": 0.01}) as shop:
+        shop.start("w1", pool=pool)
+        pid, asked = shop.branch.main_pid("shop", "w1"), shop.front.count("ReceiveMessage")
+        shop.front.faults = {"ReceiveMessage": THROTTLED}
+        took_s = seconds_of(
+            lambda: eventually(lambda: shop.front.count("ReceiveMessage") > asked + 8, 90)
+        )
+        shop.front.faults = {}
+        shop.python("mail.delay('after')")
+        shop.ran("after")
+        assert took_s > 1
+        assert shop.branch.main_pid("shop", "w1") == pid
+
+
+@pytest.mark.rare
+def test_the_direct_queue_is_created_without_the_attributes_of_fifo_queues():
+    attributes = {"ContentBasedDeduplication": "true", "MessageRetentionPeriod": "600"}
+    options = {"sqs-creation-attributes": attributes}
+    with on_sqs("task_default_queue='mail.fifo'", lambda _: options) as shop:
+        shop.start("w1")
+        shop.cyme("send shop mail direct --queue dq.w1")
+        shop.ran("direct")
+        created = {
+            body["QueueName"]: body["Attributes"].keys() & attributes.keys()
+            for action, text in shop.front.seen
+            if action == "CreateQueue" and (body := json.loads(text))
+        }
+        assert created == {"mail.fifo": set(attributes), "dq-w1": {"MessageRetentionPeriod"}}
+
+
+@pytest.mark.rare
+def test_a_queue_with_hidden_messages_is_not_empty():
+    with on_sqs() as shop:
+        url = call(shop.port, "CreateQueue", QueueName="parked")["QueueUrl"]
+        shop.cyme("create queue parked -a shop")
+        call(shop.port, "SendMessage", QueueUrl=url, MessageBody="taken")
+        call(shop.port, "ReceiveMessage", QueueUrl=url, VisibilityTimeout=900)
+        call(shop.port, "SendMessage", QueueUrl=url, MessageBody="delayed", DelaySeconds=900)
+        stats = "/shop/queues/parked/stats/"
+        eventually(lambda: shop.branch.ask("GET", stats).json.get("hidden") == 2, 60)
+        assert shop.depth("parked") == 0
+        assert "still has 2" in shop.cyme("wait queue parked -a shop --wait-timeout 1", 7)
+        assert "2 more that the broker hides" in shop.cyme("why parked -a shop", None)
+        assert "Deleted 2" in shop.cyme("purge parked -a shop --yes")
+        shop.cyme("wait queue parked -a shop --wait-timeout 60")
+
+
+def with_backoff(port):
+    made = call(port, "CreateQueue", QueueName="celery", Attributes={"VisibilityTimeout": "900"})
+    backoff = {"backoff_policy": {1: 15}, "backoff_tasks": ["weigh", "mail"]}
+    return {"predefined_queues": {"celery": {"url": made["QueueUrl"], **backoff}}}
+
+
+@pytest.mark.rare
+def test_a_failed_task_is_cancelled_during_its_backoff():
+    with on_sqs("task_acks_late=True, task_acks_on_failure_or_timeout=False", with_backoff) as shop:
+        shop.start("w1")
+        uuids = shop.python("print(*(weigh.delay(each).id for each in ('one', 'other')))").split()
+        for uuid in uuids:
+            shop.reaches(uuid, "FAILURE")
+        shop.cyme(f"cancel {uuids[0]}", None)
+        shop.cyme("cancel -a shop --name weigh --yes", None)
+        shop.ledger.with_suffix(".mended").touch()
+        eventually(lambda: shop.front.count("DeleteMessage") == 2, 60)
+        assert shop.runs() == {}
+
+
+@pytest.mark.rare
+def test_a_stopping_worker_returns_all_its_tasks_in_spite_of_a_backoff_policy():
+    with on_sqs("task_acks_late=True", with_backoff) as shop:
+        shop.start("w1")
+        uuids = shop.python("print(*(mail.delay(n, 600 * (n == 0)).id for n in range(4)))").split()
+        shop.reaches(uuids[0], "STARTED")
+        for uuid in uuids[1:]:
+            shop.reaches(uuid, "RECEIVED")
+        shop.branch.put("/shop/instances/w1/", is_enabled=False)
+        shop.start("w2")
+        eventually(lambda: shop.runs() == {"1": 1, "2": 1, "3": 1}, 60)
+
+
 @pytest.mark.rare
 def test_events_wait_for_a_branch_that_is_away():
     with on_sqs() as shop:
@@ -227,7 +283,9 @@ def test_an_app_without_an_application_requests_urls(start_branch, target):
 def test_a_task_that_outlasts_the_visibility_timeout_of_its_queue_is_a_finding():
     with on_sqs("task_acks_late=True", lambda _: {"visibility_timeout": 3600}) as shop:
         call(shop.port, "CreateQueue", QueueName="celery", Attributes={"VisibilityTimeout": "3"})
-        shop.start("w1", min_concurrency=2, max_concurrency=2)
+        shop.start(
+            "w1", min_concurrency=2, max_concurrency=2, disabled_additions=["sqs-visibility"]
+        )
         shop.cyme("send shop mail long 100")
         eventually(lambda: "its visibility_timeout is 3 s" in shop.cyme("why", None), 60)
         assert "VisibilityTimeout of the queue celery" in shop.cyme("why", None)

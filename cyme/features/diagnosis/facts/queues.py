@@ -93,7 +93,7 @@ class QueueFactFinder(UseCases):
             if each.depth and each.name not in asked.there.queues:
                 self._remember(asked, each.name)
         # Direct queues are seldom used, and an empty one adds no information.
-        used = [each for each in found if each.depth or not _direct_last(each.name)[0]]
+        used = [it for it in found if it.depth or it.hidden or not _direct_last(it.name)[0]]
         return used or ([] if asked.queues is None else found)
 
     def second_look(self, asked: Asked, queues: list[QueueFacts], began: float) -> list[QueueFacts]:
@@ -190,6 +190,7 @@ class QueueFactFinder(UseCases):
             name=row.name,
             app=row.app,
             depth=row.depth,
+            hidden=row.hidden,
             # Unless the broker counts consumers, the row only repeats Cyme's own count.
             consumers=row.consumers if kind.counts_consumers else None,
             # On RabbitMQ the age is an estimate, which does not count expired messages.

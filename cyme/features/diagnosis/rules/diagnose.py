@@ -146,6 +146,8 @@ def _state(case: Case) -> str:
             f"{counted(case.waiting, 'task')} of {queue.name} {wait}: {queue.depth} in the queue, "
             f"{case.reserved} reserved by workers"
         )
+    elif queue.hidden:
+        state += f", and {queue.hidden} more that the broker hides"
     elif not queue.depth:
         state = f"{queue.name} is empty"
     if queue.done_lately:

@@ -25,6 +25,7 @@ class QueueFacts:
 
     Attributes:
         depth_before: The depth about a second earlier.
+        hidden: The messages that are taken or delayed; None where the broker does not count them.
         consumers: How many consumers the broker counts; None where it does not count them.
         done_lately: How many of its tasks its workers finished within the last minute.
         per_minute: Their throughput per minute, computed from those tasks.
@@ -44,6 +45,7 @@ class QueueFacts:
     app: str = ""
     depth: int | None = None
     depth_before: int | None = None
+    hidden: int | None = None
     consumers: int | None = None
     oldest_s: float | None = None
     in_rate: float | None = None

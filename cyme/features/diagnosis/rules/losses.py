@@ -140,7 +140,8 @@ def other_consumer(case: Case) -> Verdict:
 def unrouted(facts: Facts) -> Finding | None:
     """Return the finding of tasks that were sent to an exchange, and are in no queue."""
     tasks = [each for each in facts.unreceived if not each.queue and each.name in facts.known_tasks]
-    may_be_somewhere = facts.strays or facts.unmanaged or any(q.depth != 0 for q in facts.queues)
+    may_be_queued = any(each.depth != 0 or each.hidden for each in facts.queues)
+    may_be_somewhere = facts.strays or facts.unmanaged or may_be_queued
     if not tasks or may_be_somewhere:
         return None
     names = list(dict.fromkeys(each.name for each in tasks))

@@ -1,0 +1,135 @@
+"""On SQS, a live worker keeps its messages, and those of a dead worker return."""
+
+import base64
+import json
+import os
+import signal
+
+import pytest
+
+from tests.system.branches import lives
+from tests.system.brokers.sqs_front import DENIED
+from tests.system.brokers.sqs_shop import call, on_sqs, python_with
+from tests.system.clusters import seconds_of, show
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+
+rare, soak = pytest.mark.rare, pytest.mark.soak
+
+#: The visibility timeout of the queue, and a task that outlasts it and its first extension.
+SHORT_S, LONG_S = 6, 20
+
+
+def with_timeout(seconds):
+    def options(port):
+        attributes = {"VisibilityTimeout": str(seconds)}
+        call(port, "CreateQueue", QueueName="celery", Attributes=attributes)
+        return {}
+
+    return options
+
+
+def visible(shop):
+    """Take the messages that SQS shows, as a plain worker would."""
+    url = call(shop.port, "GetQueueUrl", QueueName="celery")["QueueUrl"]
+    return call(shop.port, "ReceiveMessage", QueueUrl=url, WaitTimeSeconds=1).get("Messages", [])
+
+
+def assert_hidden_until(shop, word):
+    def is_done():
+        assert visible(shop) == []
+        return shop.runs()[word]
+
+    eventually(is_done, 120)
+
+
+def releases(shop):
+    batches = [body for action, body in shop.front.seen if action.endswith("VisibilityBatch")]
+    entries = [each for body in batches for each in json.loads(body)["Entries"]]
+    return sum(each["VisibilityTimeout"] == 0 for each in entries)
+
+
+@pytest.mark.parametrize(
+    ("pool", "kombu"),
+    [
+        pytest.param("solo", None, marks=rare),
+        pytest.param("gevent", None, marks=rare),
+        *(pytest.param(each, None, marks=soak) for each in ("prefork", "threads", "eventlet")),
+        *(pytest.param("prefork", each, marks=soak) for each in ("5.2.4", "5.5.4", "5.6.2")),
+    ],
+)
+def test_a_blocked_worker_keeps_its_messages_while_its_branch_is_away(pool, kombu):
+    with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
+        shop.python(f"block.delay('long', {LONG_S}); mail.delay('next')")
+        own = {"python": python_with(kombu)} if kombu else {}
+        shop.branch.put("/shop/instances/w1/", branch=shop.branches[1].name, pool=pool, **own)
+        shop.ran("long", 120)
+        shop.branches[1].kill()
+        assert_hidden_until(shop, "long-done")
+        eventually(lambda: shop.runs() == {"long": 1, "long-done": 1, "next": 1}, 30)
+        assert shop.front.amazon.refused == []
+
+
+@rare
+def test_a_worker_that_finishes_its_last_task_keeps_it_and_that_is_no_finding():
+    with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
+        shop.start("w1")
+        shop.python(f"block.delay('long', {LONG_S + 10})")
+        eventually(lambda: shop.front.count("ChangeMessageVisibilityBatch") >= 2, 60)
+        assert "visibility_timeout is" not in shop.cyme("why", None)
+        shop.branch.put("/shop/instances/w1/", is_enabled=False)
+        assert_hidden_until(shop, "long-done")
+        eventually(lambda: shop.front.count("DeleteMessage") == 1, 30)
+        assert (shop.runs()["long"], releases(shop)) == (1, 0)
+
+
+@rare
+def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
+    with on_sqs("task_acks_late=True") as shop:
+        shop.start("w1", 1)
+        shop.python("block.delay('long', 600); mail.delay('next')")
+        uuid = shop.python("print(mail.apply_async(['later'], countdown=600).id)")
+        shop.reaches(uuid, "RECEIVED")
+        pid = shop.branch.main_pid("shop", "w1")
+        shop.branches[1].kill()
+        os.kill(pid, signal.SIGKILL)
+        shop.branches[1].start()
+        eventually(lambda: releases(shop) == 3, 60)
+        eventually(lambda: shop.runs()["long"] == 2, 60)
+
+
+@rare
+def test_the_tasks_of_a_deleted_instance_return():
+    with on_sqs("task_acks_late=True") as shop:
+        shop.start("w1", stop_timeout=1)
+        shop.python("block.delay('long', 600)")
+        shop.ran("long")
+        pid = shop.branch.main_pid("shop", "w1")
+        shop.cyme("delete instance w1 --yes", None)
+        eventually(lambda: not lives(pid), 60)
+        show("tasks return", seconds_of(lambda: eventually(lambda: visible(shop), 30)))
+
+
+@rare
+def test_a_task_that_ran_at_three_deaths_waits_and_its_neighbour_does_not():
+    with on_sqs("task_acks_late=True") as shop:
+        shop.python("block.delay('fatal', 600); mail.apply_async(['later'], countdown=600)")
+        for death, (name, branch) in enumerate([("w1", 0), ("w2", 1), ("w3", 0)], 1):
+            shop.start(name, branch, stop_timeout=1)
+            eventually(lambda n=death: shop.runs()["fatal"] == n, 60)
+            os.kill(shop.branch.main_pid("shop", name), signal.SIGSTOP)  # it returns nothing itself
+            shop.branch.put(f"/shop/instances/{name}/", is_enabled=False)
+            eventually(lambda n=death: releases(shop) == min(2 * n, 5), 60)
+        [message] = eventually(lambda: visible(shop), 30)
+        assert "later" in base64.b64decode(message["Body"]).decode()
+        assert (visible(shop), releases(shop)) == ([], 5)
+
+
+@rare
+def test_a_worker_that_may_not_extend_runs_its_tasks_and_the_timeout_is_a_finding():
+    with on_sqs("task_acks_late=True", with_timeout(3)) as shop:
+        shop.front.faults = {"ChangeMessageVisibilityBatch": DENIED}
+        shop.start("w1", min_concurrency=2, max_concurrency=2)
+        shop.cyme("send shop mail long 100")
+        eventually(lambda: "its visibility_timeout is 3 s" in shop.cyme("why", None), 60)
