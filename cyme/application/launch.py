@@ -166,7 +166,7 @@ def broker_of(
 
 def _of_app(broker: Broker, instance: Instance | None, app: App | None) -> Broker:
     """Return a relayed broker with the name of its app, and any other as it is."""
-    if not broker.kind.is_relayed:
+    if not broker.kind.is_per_app:
         return broker
     name = instance.app if instance is not None else app.name if app is not None else ""
     return replace(broker, options=replace(broker.options, app=name))
@@ -328,7 +328,7 @@ def launch_of(
         "env": env,
         # A worker asks for messages in another way where one of its queues is of this type.
         **({"quorum": True} if any(_is_quorum(queue, application) for queue in queues) else {}),
-        **({"local_channel": True} if broker.kind.is_relayed else {}),
+        **({"local_channel": True} if broker.kind.needs_local_channel else {}),
     }
     return Launch(
         instance=instance.name,
@@ -345,7 +345,7 @@ def launch_of(
             **_with_broker(env, spec, application),
             **(SETS_BACKEND if _sets_backend(spec) else {}),
             **_declarations(consumed, named),
-            **(_local_channel(spec, broker, defaults) if broker.kind.is_relayed else {}),
+            **(_local_channel(spec, broker, defaults) if broker.kind.needs_local_channel else {}),
             **({} if defaults.failed_tasks else {"CYME_KEEP_FAILED_TASKS": "0"}),
             **({} if cancelled is None else {"CYME_CANCELLED_TASKS": cancelled}),
             **({} if limits is None else {"CYME_LIMITS": f"{limits}/{instance.app}.json"}),
@@ -360,7 +360,7 @@ def usual_settings(spec: WorkerSpec, application: Application | None) -> Mapping
     if application is None:
         return {**_RETRY_SETTINGS, **({} if spec.celery_app is None else _PROCESS_START)}
     ours = {**_RETRY_SETTINGS, **(_PROCESS_START if pool_of(spec).name == "prefork" else {})}
-    reached = {} if spec.broker is not None and spec.broker.kind.is_relayed else _REACHED
+    reached = _REACHED if spec.broker is None or spec.broker.kind.has_remote_control else {}
     return {
         **{name: value for name, value in ours.items() if name not in application.said},
         **{name: value for name, value in reached.items() if name in application.said},

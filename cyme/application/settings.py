@@ -119,7 +119,7 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
             "that URL, with its password."
         )
     kind = broker_of(None, app, default_broker, lambda *_: application).kind
-    if kind.is_relayed:
+    if kind.is_per_app:
         found.append(
             f"The broker is {kind.name}, so Cyme reaches it through the application. There, "
             f"{'; '.join(kind.restrictions)}."

@@ -124,7 +124,7 @@ class LivenessCheck:
                     f"have {self._wait_after_revived_s:.0f} s to reconnect"
                 ),
             )
-        return Verdict.FREE, "its worker cannot be asked" if broker.kind.is_relayed else ""
+        return Verdict.FREE, "" if broker.kind.has_remote_control else "its worker cannot be asked"
 
     def _answers(self, broker: Broker, control: Control, node: str) -> bool:
         """Return whether a worker answers. The holder of the lock polls for all waiting checks."""

@@ -136,7 +136,7 @@ class Branches(UseCases):
     def _too_old_for(self, branch: BranchId, needs: Needs) -> str:
         """Return why the version of a branch does not meet the needs; empty if it does."""
         info = self._members.info(branch)
-        if info is None or info.relays or not needs.is_relayed:
+        if info is None or needs.suit_version_of(info):
             return ""
         return f"it has Cyme {info.version}, which cannot use this kind of broker"
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from cyme.models.broker import BrokerKind
 from cyme.models.records import BranchId
 
 #: Default maximum number of instances on one branch.
@@ -62,6 +63,10 @@ class BranchInfo:
     def relays(self) -> bool:
         """Whether its version can run and watch the workers of a relayed broker."""
         return not self.version.startswith(("0.1.", "0.2."))
+
+    def can_use(self, kind: BrokerKind) -> bool:
+        """Return whether its version can run and watch the workers on a kind of broker."""
+        return self.relays or not kind.needs_local_channel
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

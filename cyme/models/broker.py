@@ -52,6 +52,26 @@ class BrokerKind:
         return NotSupported(f"{feature} need RabbitMQ, Redis or Valkey; the broker is {self.name}.")
 
     @property
+    def needs_local_channel(self) -> bool:
+        """Whether its workers need a private directory of their branch, and a Cyme that has one."""
+        return self.is_relayed
+
+    @property
+    def has_remote_control(self) -> bool:
+        """Whether any branch can ask any worker through it, even one that Cyme did not start."""
+        return not self.is_relayed
+
+    @property
+    def carries_events(self) -> bool:
+        """Whether events pass through it. Otherwise they wait in files for the event leader."""
+        return not self.is_relayed
+
+    @property
+    def is_per_app(self) -> bool:
+        """Whether each app reaches it by its own code, so that equal URLs may be two brokers."""
+        return self.is_relayed
+
+    @property
     def has_schedules(self) -> bool:
         return self.has_leases or self.is_relayed
 

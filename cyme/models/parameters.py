@@ -122,7 +122,7 @@ def check_spec(
         faults += exc.faults
     if spec.celery_app is None:
         faults += _faults_without_application(spec)
-    if effective.broker and effective.broker.kind.is_relayed and _changes_user(spec):
+    if effective.broker and effective.broker.kind.needs_local_channel and _changes_user(spec):
         detail = (
             f"--uid cannot be used on {effective.broker.kind.name}; run the branch as that user"
         )

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from hashlib import blake2b
 
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
+from cyme.models.branches import BranchInfo
 from cyme.models.labels import Labels, labels_text
 from cyme.models.records import BranchId, Instance, InstanceName, WorkerSpec
 
@@ -34,9 +35,13 @@ class Needs:
     workdir: str | None = None
     is_relayed: bool = False  # its broker
 
+    def suit_version_of(self, branch: BranchInfo) -> bool:
+        return branch.relays or not self.is_relayed
+
 
 def needs_of(spec: WorkerSpec) -> Needs:
-    return Needs(spec.python, spec.workdir, spec.broker is not None and spec.broker.kind.is_relayed)
+    needs_channel = spec.broker is not None and spec.broker.kind.needs_local_channel
+    return Needs(spec.python, spec.workdir, needs_channel)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

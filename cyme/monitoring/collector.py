@@ -242,7 +242,8 @@ class Collecting(PeriodicTask):
                 self.default_broker,
                 self.records.application,
             )
-            self._relayed = {key for (key, _), it in self._brokers.items() if it.kind.is_relayed}
+            kinds = {key: each.kind for (key, _), each in self._brokers.items()}
+            self._relayed = {key for key, kind in kinds.items() if not kind.carries_events}
 
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
@@ -342,9 +343,9 @@ class Collecting(PeriodicTask):
         """Return the keys of the brokers that this branch listens to now."""
         return frozenset(key for key, _ in self._listeners)
 
-    def is_relayed(self, key: str) -> bool:
+    def reads_files(self, key: str) -> bool:
         """Return whether the events of a ledger come from the files of workers."""
-        return key in self._collected and self._collected[key].broker.kind.is_relayed
+        return key in self._collected and not self._collected[key].broker.kind.carries_events
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""

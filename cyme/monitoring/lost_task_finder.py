@@ -97,7 +97,7 @@ class LostTasks(PeriodicTask):
             )
         ]
         elsewhere: Collection[str] = ()
-        if self.collecting.is_relayed(key):
+        if self.collecting.reads_files(key):
             left = self._without_unread_events(key, left)
             elsewhere = self._followed_elsewhere(left)
         late = self._late(left)

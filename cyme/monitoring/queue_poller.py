@@ -125,8 +125,8 @@ class BrokerQueuePoller(PeriodicTask):
                 yield replace(row, app=app, age_s=age_s)
 
     def _unseen(self, name: str, why: str) -> QueueVitals:
-        url, is_relayed = self.broker.masked_url, self.broker.kind.is_relayed
-        return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_relayed)
+        url, is_per_app = self.broker.masked_url, self.broker.kind.is_per_app
+        return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_per_app)
 
     def ask(
         self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float

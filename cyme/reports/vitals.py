@@ -109,7 +109,9 @@ class Vitals(UseCases):
         if info is None or info.relays:
             return share
         brokers = {app.name: self._find.broker_of(app) for app in self._records.apps()}
-        urls = {app: each.masked_url for app, each in brokers.items() if each.kind.is_relayed}
+        urls = {
+            app: each.masked_url for app, each in brokers.items() if not info.can_use(each.kind)
+        }
         # The branch is right to report that it cannot run its own instances.
         apps = urls.keys() - {each.app for each in self._records.instances_owned(branch)}
         subjects = {urls[app] for app in apps}

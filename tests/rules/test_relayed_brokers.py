@@ -11,7 +11,8 @@ from cyme.errors import InvalidRequest
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.parameters import check_spec
-from cyme.models.records import Broker
+from cyme.models.placement import needs_of
+from cyme.models.records import Broker, WorkerSpec
 from cyme.monitoring.vitals import QueueVitals
 from tests.rules import records
 
@@ -68,6 +69,14 @@ def test_the_user_learns_what_the_broker_does_not_allow():
 )
 def test_only_a_later_branch_relays(version, relays):
     assert BranchInfo(id="b1", version=version).relays is relays
+
+
+@pytest.mark.parametrize(("url", "is_direct"), [("sqs://", False), ("redis://host", True)])
+def test_only_a_direct_broker_carries_commands_and_events_and_suits_every_version(url, is_direct):
+    broker, old = Broker(url), BranchInfo(id="b1", version="0.2.0")
+    assert broker.kind.has_remote_control is broker.kind.carries_events is is_direct
+    assert old.can_use(broker.kind) is is_direct
+    assert needs_of(WorkerSpec(broker=broker)).suit_version_of(old) is is_direct
 
 
 @pytest.mark.parametrize(("is_relayed", "place"), [(True, "url?app=shop"), (False, "url")])

@@ -120,7 +120,7 @@ class Gate(UseCases):
             queue=queue.name,
             expires=self._clock.wall() + GATE_WAITS_S,
         )
-        if broker.kind.is_relayed:  # where the worker may lack its direct queue
+        if broker.kind.needs_local_channel:  # where the worker may lack its direct queue
             run = {"name": request.name, "uuid": request.id, "queue": queue.name}
             node = node_name(instance.name, instance.owner)
             self._brokers.control(broker).ask([node], RUN_COMMAND, run, timeout_s=SEND_S)

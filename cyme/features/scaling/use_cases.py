@@ -174,8 +174,8 @@ class Scalings(UseCases):
     def _check_versions(self, app: App) -> None:
         """Raise ``Conflict`` if a branch might scale the app although it cannot run its workers."""
         kind = self._find.broker_of(app).kind
-        for info in self._peers.infos() if kind.is_relayed else ():
-            if not (info.relays or info.is_absent):
+        for info in self._peers.infos():
+            if not (info.can_use(kind) or info.is_absent):
                 raise Conflict(
                     f"Branch {info.id!r} has Cyme {info.version}, which cannot scale an app on "
                     f"{kind.name}. Upgrade it first."

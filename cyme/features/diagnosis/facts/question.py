@@ -35,7 +35,7 @@ class Asked:
     @property
     def scope(self) -> str:
         """The key of the queues that are diagnosed together. A relayed app has its own."""
-        return channel_name(self.broker) if self.broker.kind.is_relayed else self.key
+        return channel_name(self.broker) if self.broker.kind.is_per_app else self.key
 
     def may_concern(self, app: str | None) -> bool:
         """Return whether an app may use these queues; true if the app is not known."""
