@@ -15,10 +15,8 @@ import sys
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import partial
-from typing import cast
 
 import psutil
-from gevent.event import AsyncResult
 
 from cyme.api.app import create_app
 from cyme.api.streaming.broadcaster import Broadcaster
@@ -26,13 +24,13 @@ from cyme.branch.alerting import alert_secret, of_unsent, sender_of, thresholds_
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import is_loopback, machine_names
+from cyme.branch.broker_access import start_relay
 from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import (
     ADOPTIONS_FILE,
     ALERT_TARGETS_FILE,
     CANCELLED_TASKS_FILE,
-    CHANNELS_DIR,
     LIMITS_DIR,
     MOMENTS_FILE,
     MUTES_FILE,
@@ -43,11 +41,9 @@ from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
 from cyme.branch.worker_lines import WorkerLines
 from cyme.brokers.connection.serializers import Serialized
-from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.load import CeleryLoadProbe
-from cyme.brokers.control.returns import MessageReturns
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.events.listeners import GATHER_S, WATCHED_GATHER_S, CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
@@ -58,7 +54,6 @@ from cyme.brokers.queues.limits import KombuLimitReader
 from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.queues.relayed import RelayedLimitReader, RelayedProbe
-from cyme.brokers.relay import Relay
 from cyme.brokers.schedules.interfaces import Lease
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
@@ -129,16 +124,6 @@ class _Parts:
     diagnoses: DiagnosisWatch
     runs: RunWatch
     scheduler: Scheduler
-
-
-class _Later:
-    """Stands for a part that is built after its users. An early call waits for it."""
-
-    def __init__(self) -> None:
-        self.part = AsyncResult()
-
-    def __getattr__(self, name: str) -> object:
-        return getattr(self.part.get(), name)
 
 
 def start_branch(
@@ -217,9 +202,8 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             return leases.lease_of(broker)
         return lease_of(settings.cluster, branch_id, broker)
 
-    relay = cast(Relay, later := _Later())
-    channels = ChannelDirectories(base.directory / CHANNELS_DIR)
-    base.lifetimes.run(PeriodicTask(channels.prune, period_s=PRUNE_PERIOD_S, what="pruning files"))
+    known = start_applications(base)
+    relay = start_relay(base, cluster, known)
     leases = ClusterLeases(base.directory / MOMENTS_FILE, cluster.peers, relay, clock)
     leases.load()
     gateway = CeleryTaskGateway(branch_id, base.database, clock, base.interpreter, serialize, relay)
@@ -236,7 +220,6 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     adoptions = AdoptionFile(base.directory / ADOPTIONS_FILE)
     base.lifetimes.step("", adoptions.load)
     base.lifetimes.run(LimitFiles(base.directory / LIMITS_DIR, records))
-    known = start_applications(base)
     supervisor = start_supervisor(base, cluster, brokers, known, probe_of)
 
     def leads(broker: Broker) -> bool:
@@ -276,7 +259,6 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         supervisor=supervisor,
         brokers=brokers,
         gateway=gateway,
-        channels=channels,
         journal=base.journal,
         members=cluster.members,
         peers=cluster.peers,
@@ -311,7 +293,6 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         on_run_by_hand=lambda *args: scheduler.note_run_by_hand(*args),  # noqa: PLW0108 - as above
     )
     service = Service(parts)
-    later.part.set(service.relay)
     base.lifetimes.at_end(partial(service.stop, PART_STOP_TIMEOUT_S))
     diagnoses = DiagnosisWatch(service.diagnoses, queues, service.telemetry.collecting, clock)
     runs = RunWatch(
@@ -400,7 +381,6 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))
-    run(MessageReturns(base.directory / CHANNELS_DIR, service.relay, service.find.brokers_in_use))
     run(service.adoptions.watch)
     run(service.release_driver)
     run(service.scaler)

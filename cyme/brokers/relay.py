@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from cyme.errors import BrokerUnavailable
+from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import BranchId, Broker
 
 #: A remote control command of Celery, and its arguments.
@@ -44,6 +45,19 @@ class LocalChannels(Protocol):
         """
 
     def remove(self, channel: str, folder: str, names: Collection[str]) -> None: ...
+
+
+class BrokerClients(Protocol):
+    """The interpreters of this branch in which applications use their relayed brokers."""
+
+    def at_broker(
+        self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
+    ) -> Mapping[str, object]:
+        """Have an application use its relayed broker. It stays loaded.
+
+        Raises:
+            BrokerUnavailable: It cannot be loaded. A failure of the broker is part of the answer.
+        """
 
 
 class Relay(Protocol):

@@ -195,15 +195,6 @@ class TaskGateway(Protocol):
             BrokerUnavailable: It cannot be loaded.
         """
 
-    def at_broker(
-        self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
-    ) -> Mapping[str, object]:
-        """Have an application use its relayed broker. It stays loaded, as for ``send_run``.
-
-        Raises:
-            BrokerUnavailable: It cannot be loaded. A failure of the broker is part of the answer.
-        """
-
     def prepare(
         self, request: TaskRequest, *, broker: Broker, queue: Queue, timeout_s: float
     ) -> PreparedTask:

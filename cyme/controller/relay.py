@@ -14,21 +14,24 @@ from typing import Any, Final
 
 from gevent.pool import Pool
 
+from cyme.application.known import KnownApplications
 from cyme.application.launch import OWN_APP, source_of
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.connection.connections import note_if_refused
 from cyme.brokers.keys import channel_name
-from cyme.brokers.relay import BrokerLate, Command, LocalChannels
-from cyme.brokers.task_interfaces import TaskGateway
-from cyme.controller.applications import OWN_PYTHON, Applications
-from cyme.controller.use_cases import UseCases
+from cyme.brokers.relay import BrokerClients, BrokerLate, Command, LocalChannels
+from cyme.controller.applications import OWN_PYTHON
+from cyme.controller.lookup import Lookup
 from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded, NotFound
 from cyme.greenlets.detached import DetachedCalls
 from cyme.greenlets.gather import for_all
 from cyme.latest import Latest
+from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import BranchId, Broker
+from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
+from cyme.store.records import RecordStore
 from cyme.supervisor.interfaces import Machine
 from cyme.timers import timer_s
 from cyme.worker_protocol.local_channel import FILE_BYTES_MAX
@@ -60,14 +63,21 @@ class _Health:
     failure: BrokerUnavailable | None = None
 
 
-class BrokerRelay(UseCases):
-    _applications: Applications
-    _gateway: TaskGateway
+@dataclass(eq=False, repr=False)
+class BrokerRelay:
+    """It needs no use case and no adapter of a broker, so a branch builds it before those."""
+
+    _records: RecordStore
+    _find: Lookup
+    _peers: Peers
+    _clock: Clock
+    _applications: KnownApplications
+    _clients: BrokerClients
     _channels: LocalChannels
     _machine: Machine
 
     def __post_init__(self) -> None:
-        super().__post_init__()
+        self._peers.serve(self)
         self._calls = DetachedCalls()  # a caller's timeout must not end the interpreter
         self._checks = Pool(BROKERS_MAX)
         self._health: Latest[Broker, _Health] = Latest(BROKERS_MAX)
@@ -227,7 +237,7 @@ class BrokerRelay(UseCases):
         return json.dumps(done or ({"unavailable": failure} if failure else {}))
 
     def _ask(self, broker: Broker, code: AppCode, request: Mapping[str, object]) -> object:
-        reply = self._gateway.at_broker(code, request, timeout_s=BROKER_S)
+        reply = self._clients.at_broker(code, request, timeout_s=BROKER_S)
         note_if_refused(broker.url, str(reply.get("refused", "")))
         if reply.keys() - {"refused"}:
             self._failures[broker] = reply.get("unavailable")

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
 from cyme.brokers.monitor import Brokers
-from cyme.brokers.relay import LocalChannels
 from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
@@ -56,7 +55,6 @@ class Parts:
 
     brokers: Brokers
     gateway: TaskGateway
-    channels: LocalChannels
     event_listeners: ListenerOf
     watching: QueueMonitor
     inspections: Inspections

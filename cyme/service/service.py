@@ -18,7 +18,6 @@ from cyme.controller.own_serializers import OwnSerializers
 from cyme.controller.owners import Owners
 from cyme.controller.proposals import Judge, Trial
 from cyme.controller.queues import Queues
-from cyme.controller.relay import BrokerRelay
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.tokens import Tokens
 from cyme.controller.use_cases import Context
@@ -160,9 +159,6 @@ class Service:
         self.draining = Draining(context, branches, self.moves, background, supervisor)
         self.leftovers = Leftovers(context, self.apps, self.queues, background)
         self.own_serializers = OwnSerializers(context, applications, parts.gateway)
-        self.relay = BrokerRelay(
-            context, applications, parts.gateway, parts.channels, parts.machine
-        )
         self.tokens = Tokens(context, branches, parts.token_store)
 
     def _build_reports(self, parts: Parts, context: Context) -> None:
@@ -340,7 +336,6 @@ class Service:
         """Stop background work, and wait up to ``timeout_s`` for asynchronous writes."""
         self.draining.stop()
         self.own_serializers.stop(timeout_s)
-        self.relay.stop(timeout_s)
         self.application_runs.stop(timeout_s)
         self.task_retries.stop(timeout_s)
         self.background.stop(timeout_s)

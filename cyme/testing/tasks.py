@@ -197,11 +197,6 @@ class FakeTaskGateway:
         self._raise_failure()
         return Serialized(body.encode(), f"application/x-{code.app}", "utf-8")
 
-    def at_broker(
-        self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
-    ) -> Mapping[str, object]:
-        return {"unavailable": "no application runs in a test"}
-
     def prepare(
         self, request: TaskRequest, *, broker: Broker, queue: Queue, timeout_s: float
     ) -> PreparedTask:

@@ -198,7 +198,6 @@ def _served(
         memory_bytes=int,
         brokers=nobody,
         gateway=nobody,
-        channels=nobody,
         event_listeners=nobody,
         watching=cast(Any, OfflineQueues()),
         inspections=unsupported("asks workers"),

@@ -63,10 +63,9 @@ class MessageReturns(PeriodicTask):
             self.poll,
             period_s=lambda: self._pause_s,
             what="returning the tasks of dead workers",
-            is_due=True,
         )
         self._directory, self._relay, self._brokers = directory, relay, brokers
-        self._pause_s = IDLE_PERIOD_S
+        self._pause_s = PERIOD_S
 
     def poll(self) -> None:
         paths, dead = in_thread(self._journals)

@@ -146,10 +146,6 @@ class CeleryTaskGateway:
         """Return a separate interpreter, because a hook may hang the one that sends runs."""
         return ResidentApplication(self._application, self.clock)
 
-    def _broker_client(self, _channel: str) -> ResidentApplication:
-        """Return a separate interpreter, because a hook must not delay the reading of queues."""
-        return ResidentApplication(self._application, self.clock)
-
     def _asked(self, source: ApplicationSource) -> ApplicationTasks:
         return self._connections.get(self._application, source)
 
@@ -285,13 +281,6 @@ class CeleryTaskGateway:
         resident = self._residents.get(self._serializer, code.app)
         application = resident.updated(code.source, code.version, timeout_s)
         return application.serialize(body, timeout_s=timeout_s)
-
-    def at_broker(
-        self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
-    ) -> Mapping[str, object]:
-        resident = self._residents.get(self._broker_client, code.app)
-        application = resident.updated(code.source, code.version, timeout_s)
-        return application.at_broker(request, timeout_s=timeout_s)
 
     def prepare_by_application(
         self, source: ApplicationSource, requests: Sequence[TaskRequest], *, timeout_s: float
