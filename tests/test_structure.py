@@ -42,6 +42,11 @@ def test_only_the_adapters_know_a_broker_by_name():
     }
 
 
+def test_only_the_wiring_tests_whether_a_broker_is_relayed():
+    found = modules_with(r"(kind|kind\))\.is_relayed")
+    assert {each for each in found if not each.startswith("branch/")} == set()
+
+
 def test_only_peers_sends_calls_and_ranks_branches():
     assert modules_with(r"members\.forward\(") == {"peers/peers.py"}
     assert modules_with(r"peers\.ranking import .*ranking") == {

@@ -1,25 +1,95 @@
-"""Builds the relay, through which a branch uses the brokers that it does not open."""
+"""Builds the adapters of direct and of relayed brokers, and chooses those of each broker."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 
 from cyme.application.known import KnownApplications
+from cyme.branch.access import AccessTo, BrokerAccess
 from cyme.branch.base import Base
 from cyme.branch.cluster_setup import ClusterSetup
-from cyme.branch.directory import CHANNELS_DIR
+from cyme.branch.directory import CHANNELS_DIR, MOMENTS_FILE
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
+from cyme.brokers.connection.serializers import Serialize
 from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
+from cyme.brokers.control.control import CeleryControl
+from cyme.brokers.control.inspection import CeleryInspections
+from cyme.brokers.control.load import CeleryLoadProbe
+from cyme.brokers.control.relayed import (
+    RelayedControl,
+    RelayedInspections,
+    RelayedLoadProbe,
+    RelayedSurveys,
+)
 from cyme.brokers.control.returns import MessageReturns
+from cyme.brokers.control.surveys import CelerySurveys
+from cyme.brokers.events.listeners import GATHER_S, WATCHED_GATHER_S, CeleryEventListener, files
+from cyme.brokers.events.time_slices import TimeSlices
+from cyme.brokers.queues.limits import KombuLimitReader
+from cyme.brokers.queues.probe import KombuProbe
+from cyme.brokers.queues.relayed import RelayedLimitReader, RelayedProbe
 from cyme.brokers.relay import Relay
+from cyme.brokers.schedules.leases import lease_of
+from cyme.brokers.task_interfaces import ListenerOf
 from cyme.brokers.tasks.broker_clients import ResidentBrokerClients
+from cyme.brokers.tasks.routes import direct_route, relayed_route
 from cyme.controller.lookup import Lookup
 from cyme.controller.relay import BrokerRelay
+from cyme.features.schedules.cluster_lease import ClusterLeases
+from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.supervisor.celery_multi.machine import LocalMachine
 
 
-def start_relay(base: Base, cluster: ClusterSetup, known: KnownApplications) -> Relay:
+def start_access(
+    base: Base, cluster: ClusterSetup, known: KnownApplications, serialize: Serialize
+) -> AccessTo:
+    """Return the function that chooses the adapters of a broker."""
+    gather_s = WATCHED_GATHER_S if base.settings.watch else GATHER_S
+    listener_of = partial(CeleryEventListener, base.branch_id, TimeSlices(), gather_s=gather_s)
+    direct = _direct(base, serialize, listener_of)
+    relayed = _relayed(base, cluster, _start_relay(base, cluster, known), listener_of)
+    return lambda broker: relayed if broker.kind.is_relayed else direct
+
+
+def _direct(base: Base, serialize: Serialize, listener_of: ListenerOf) -> BrokerAccess:
+    branch_id = base.branch_id
+    probe_of = partial(KombuProbe, branch_id=branch_id)
+    return BrokerAccess(
+        control_of=partial(CeleryControl, branch_id=branch_id, serialize=serialize),
+        probe_of=probe_of,
+        load_probe_of=partial(CeleryLoadProbe, branch_id, serialize, probe_of),
+        listener_of=listener_of,
+        lease_of=partial(lease_of, base.settings.cluster, branch_id),
+        route=direct_route(branch_id, base.database, base.clock),
+        inspections=CeleryInspections(branch_id, serialize),
+        surveys=CelerySurveys(branch_id, serialize),
+        limit_reader=KombuLimitReader(branch_id),
+    )
+
+
+def _relayed(
+    base: Base, cluster: ClusterSetup, relay: Relay, listener_of: Callable[..., Part]
+) -> BrokerAccess:
+    branch_id = base.branch_id
+    probe_of = partial(RelayedProbe, relay=relay)
+    leases = ClusterLeases(base.directory / MOMENTS_FILE, cluster.peers, relay, base.clock)
+    leases.load()
+    return BrokerAccess(
+        control_of=partial(RelayedControl, branch_id=branch_id, relay=relay),
+        probe_of=probe_of,
+        load_probe_of=partial(RelayedLoadProbe, branch_id, probe_of, relay),
+        listener_of=partial(listener_of, source_of=partial(files, relay)),
+        lease_of=leases.lease_of,
+        route=relayed_route(relay, base.clock),
+        inspections=RelayedInspections(branch_id, relay),
+        surveys=RelayedSurveys(branch_id, relay),
+        limit_reader=RelayedLimitReader(relay),
+    )
+
+
+def _start_relay(base: Base, cluster: ClusterSetup, known: KnownApplications) -> Relay:
     """Start the relay, and the parts that tend the local channels."""
     lifetimes, directory = base.lifetimes, base.directory / CHANNELS_DIR
     channels = ChannelDirectories(directory)

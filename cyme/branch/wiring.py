@@ -20,11 +20,12 @@ import psutil
 
 from cyme.api.app import create_app
 from cyme.api.streaming.broadcaster import Broadcaster
+from cyme.branch.access import AnyInspections, AnyLimitReader, AnySurveys
 from cyme.branch.alerting import alert_secret, of_unsent, sender_of, thresholds_of
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import is_loopback, machine_names
-from cyme.branch.broker_access import start_relay
+from cyme.branch.broker_access import start_access
 from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import (
@@ -32,7 +33,6 @@ from cyme.branch.directory import (
     ALERT_TARGETS_FILE,
     CANCELLED_TASKS_FILE,
     LIMITS_DIR,
-    MOMENTS_FILE,
     MUTES_FILE,
     TASKS_FILE,
     WORKERS_DIR,
@@ -41,21 +41,10 @@ from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
 from cyme.branch.worker_lines import WorkerLines
 from cyme.brokers.connection.serializers import Serialized
-from cyme.brokers.control.control import CeleryControl
-from cyme.brokers.control.inspection import CeleryInspections
-from cyme.brokers.control.load import CeleryLoadProbe
-from cyme.brokers.control.surveys import CelerySurveys
-from cyme.brokers.events.listeners import GATHER_S, WATCHED_GATHER_S, CeleryEventListener
-from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.interfaces import QueueProbe
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
-from cyme.brokers.queues.limits import KombuLimitReader
 from cyme.brokers.queues.namespaces import identify_namespaces
-from cyme.brokers.queues.probe import KombuProbe
-from cyme.brokers.queues.relayed import RelayedLimitReader, RelayedProbe
-from cyme.brokers.schedules.interfaces import Lease
-from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.errors import SettingsError
 from cyme.features.adoption.file import AdoptionFile
@@ -68,7 +57,6 @@ from cyme.features.diagnosis.duty import DiagnosisWatch
 from cyme.features.limits.duty import LimitFiles
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.schedules.beat import FOLLOW_S
-from cyme.features.schedules.cluster_lease import ClusterLeases
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_watch import RunWatch
 from cyme.features.watching import duty as watching
@@ -193,23 +181,21 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         return service.own_serializers.serialize(body, broker)  # it is made below
 
     def probe_of(broker: Broker) -> QueueProbe:
-        return (
-            RelayedProbe(broker, relay) if broker.kind.is_relayed else KombuProbe(broker, branch_id)
-        )
-
-    def lease_at(broker: Broker) -> Lease:
-        if broker.kind.is_relayed:
-            return leases.lease_of(broker)
-        return lease_of(settings.cluster, branch_id, broker)
+        return access_to(broker).probe_of(broker)
 
     known = start_applications(base)
-    relay = start_relay(base, cluster, known)
-    leases = ClusterLeases(base.directory / MOMENTS_FILE, cluster.peers, relay, clock)
-    leases.load()
-    gateway = CeleryTaskGateway(branch_id, base.database, clock, base.interpreter, serialize, relay)
+    access_to = start_access(base, cluster, known, serialize)
+    gateway = CeleryTaskGateway(
+        branch_id,
+        base.database,
+        clock,
+        base.interpreter,
+        lambda each: access_to(each).route,
+        serialize,
+    )
     base.lifetimes.run(gateway)
     brokers = Brokers(
-        partial(CeleryControl, branch_id=branch_id, serialize=serialize, relay=relay),
+        lambda each: access_to(each).control_of(each),
         clock,
         base.journal,
         interval_s=settings.sup_interval_s,
@@ -225,7 +211,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     def leads(broker: Broker) -> bool:
         return service.telemetry.collecting.leader(broker) == branch_id
 
-    inspections = CeleryInspections(branch_id, serialize, relay)
+    inspections = AnyInspections(access_to)
     queues = QueueMonitor(
         probe_of=probe_of,
         records=records,
@@ -253,7 +239,6 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             kept_s=settings.task_history_days * DAY_S,
             bytes_max=settings.task_history_bytes,
         )
-    gather_s = WATCHED_GATHER_S if settings.watch else GATHER_S
     parts = Parts(
         records=records,
         supervisor=supervisor,
@@ -276,19 +261,17 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         alert_targets=alert_targets,
         mutes=mutes,
         machine=LocalMachine(),
-        event_listeners=partial(
-            CeleryEventListener, branch_id, TimeSlices(), gather_s=gather_s, relay=relay
-        ),
+        event_listeners=lambda each, sink: access_to(each).listener_of(each, sink),
         cancelled=cancelled_tasks,
         known_applications=known,
         task_history=history,
         inspections=inspections,
-        load_probe_of=partial(CeleryLoadProbe, branch_id, serialize, probe_of, relay=relay),
-        surveys=CelerySurveys(branch_id, serialize, relay),
+        load_probe_of=lambda each: access_to(each).load_probe_of(each),
+        surveys=AnySurveys(access_to),
         foreign_workers=LocalForeignWorkers(),
         adoption_file=adoptions,
         browser=KombuBrowser(branch_id),
-        limit_reader=RelayedLimitReader(KombuLimitReader(branch_id), relay),
+        limit_reader=AnyLimitReader(access_to),
         read_stacks=read_stacks,
         on_run_by_hand=lambda *args: scheduler.note_run_by_hand(*args),  # noqa: PLW0108 - as above
     )
@@ -307,7 +290,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         records=records,
         members=cluster.members,
         peers=cluster.peers,
-        lease_of=lease_at,
+        lease_of=lambda each: access_to(each).lease_of(each),
         clock=clock,
         journal=base.journal,
         default_broker=default_broker,

@@ -31,11 +31,9 @@ from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, 
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
-    ask_by_relay,
     complete_replies,
     questions,
 )
-from cyme.brokers.relay import Relay
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker, Queue
@@ -62,10 +60,8 @@ class CeleryControl:
         branch_id: str,
         wait_s: float = TIMEOUT_S,
         serialize: Serialize = by_stock_serializer,
-        relay: Relay | None = None,
     ) -> None:
         self._broker = broker
-        self._relay = relay if broker.kind.is_relayed else None
         self._serialize = serialize
         self._name = f"cyme-{branch_id}"
         self._timeout_s = wait_s
@@ -159,8 +155,7 @@ class CeleryControl:
             finally:
                 leave(connection, DROP_S)
 
-        if self._relay is None:  # else only the worker can try the declaration
-            self._calls.make(check, timeout_s)
+        self._calls.make(check, timeout_s)
 
     def close(self) -> None:
         self._drop(CLOSE_TIMEOUT_S)
@@ -189,9 +184,6 @@ class CeleryControl:
         return answer
 
     def _ask(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
-        if self._relay is not None:
-            ask_by_relay(self._relay, self._broker, commands, timeout_s)
-            return
         try:
             serialize = serializer_for(self._broker, self._serialize)
         except NotSupported as exc:

@@ -27,14 +27,12 @@ from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, 
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
-    ask_by_relay,
     complete_replies,
     questions,
 )
 from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import unacknowledged
-from cyme.brokers.relay import Relay
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.inspection import Inspection, RedisInfo, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
@@ -49,17 +47,12 @@ T = TypeVar("T")
 BEGIN_S = 0.02
 YIELD_S = 0.2
 
-#: An inspection waits this much longer for the visibility timeouts of queues, in seconds.
-TIMEOUTS_S = 0.5
-
 
 class CeleryInspections:
     """The ``Inspections`` port."""
 
-    def __init__(
-        self, branch_id: str, serialize: Serialize = by_stock_serializer, relay: Relay | None = None
-    ) -> None:
-        self._serialize, self._relay = serialize, relay
+    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
+        self._serialize = serialize
         self._name = f"cyme-{branch_id}-why"
         self._id = uuid4().hex
         self._slots: set[int] = set()
@@ -72,10 +65,7 @@ class CeleryInspections:
             found = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
-        workers = _answers(asked)
-        if self._relay is not None and broker.kind.has_queue_timeouts:
-            workers = _with_queue_timeouts(workers, self._relay, broker)
-        return replace(found or Inspection(), workers=workers)
+        return replace(found or Inspection(), workers=_answers(asked))
 
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
@@ -105,9 +95,6 @@ class CeleryInspections:
         timeout_s: float,
     ) -> T | None:
         """Ask workers, all at a time, and then do something with any connection."""
-        if self._relay is not None and broker.kind.is_relayed:
-            ask_by_relay(self._relay, broker, commands, timeout_s)
-            return None
         serialize = serializer_for(broker, self._serialize)
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
@@ -136,8 +123,6 @@ class CeleryInspections:
         self, broker: Broker, search: StraySearch, *, timeout_s: float
     ) -> Sequence[StrayQueue]:
         found: list[StrayQueue] = []
-        if self._relay is not None and broker.kind.is_relayed:
-            return found
         gevent.sleep(BEGIN_S)
         self._quiet.wait(YIELD_S)
         # Return a partial result after a timeout, or if the user lacks permission.
@@ -180,28 +165,6 @@ def _redis_info(connection: Connection) -> RedisInfo:
 
 def _answers(asked: Sequence[PendingCommand]) -> dict[str, WorkerAnswer]:
     return {node: answer_of(replies) for node, replies in complete_replies(asked).items()}
-
-
-def _with_queue_timeouts(
-    workers: dict[str, WorkerAnswer], relay: Relay, broker: Broker
-) -> dict[str, WorkerAnswer]:
-    """Give each unacknowledged task the visibility timeout of its queue, or of its worker."""
-    tasks = (task for each in workers.values() if not each.keeps_messages_s for task in each.tasks)
-    queues = sorted({each.queue for each in tasks if each.queue and not each.is_acknowledged})
-    timeouts = {}
-    if queues:
-        with suppress(CymeError):
-            timeouts = relay.at_broker(broker, "visibility_timeouts", queues, timeout_s=TIMEOUTS_S)
-    return {
-        node: replace(
-            answer,
-            tasks=tuple(
-                replace(it, visibility_timeout_s=answer.keeps_messages_s or timeouts.get(it.queue))
-                for it in answer.tasks
-            ),
-        )
-        for node, answer in workers.items()
-    }
 
 
 def _refuse(_reason: str) -> None:

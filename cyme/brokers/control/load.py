@@ -20,7 +20,6 @@ from cyme.brokers.connection.serializers import Serialize
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.mailbox import PendingCommand, complete_replies, questions
 from cyme.brokers.interfaces import ProbeOf
-from cyme.brokers.relay import Relay
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker
 from cyme.models.scaling import WorkerLoad
@@ -40,9 +39,8 @@ class CeleryLoadProbe(CeleryControl):
         serialize: Serialize,
         probe_of: ProbeOf,
         broker: Broker,
-        relay: Relay | None = None,
     ) -> None:
-        super().__init__(broker, f"{branch_id}-scaler", ECHO_S, serialize, relay)
+        super().__init__(broker, f"{branch_id}-scaler", ECHO_S, serialize)
         self._queues = probe_of(broker)
         self._earlier: deque[PendingCommand] = deque(maxlen=ROUNDS_MAX)
         self._limited: set[str] | None = None  # the tasks that have a rate limit

@@ -25,8 +25,7 @@ from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Serialized, written
-from cyme.brokers.relay import Relay
-from cyme.models.records import Broker, BrokerOptions
+from cyme.models.records import BrokerOptions
 from cyme.worker_protocol.commands import ANSWER_IN
 
 logger = logging.getLogger(__name__)
@@ -80,17 +79,6 @@ def complete_replies(asked: Sequence[PendingCommand]) -> dict[str, dict[str, obj
     """Return the replies by node and command, if a worker sent all; a part would mislead."""
     nodes = set.intersection(*(set(each.answers) for each in asked))
     return {node: {each.command: each.answers[node] for each in asked} for node in nodes}
-
-
-def ask_by_relay(
-    relay: Relay, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float
-) -> None:
-    """Do as ``Mailbox.ask`` on a relayed broker. All commands are for the same workers."""
-    nodes = None if commands[0].is_for_all else sorted(commands[0].nodes)
-    asked = [(each.command, each.arguments) for each in commands]
-    for node, answers in relay.ask_workers(broker, nodes, asked, timeout_s).items():
-        for command, answer in zip(commands, answers, strict=True):
-            command.answers[node] = answer
 
 
 class Mailbox:

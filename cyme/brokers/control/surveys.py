@@ -7,9 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import fields
-from functools import partial
 from typing import Any, TypeGuard
-from urllib.parse import unquote
 from uuid import uuid4
 
 from cyme.brokers.answers import (
@@ -27,18 +25,14 @@ from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, 
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
-    ask_by_relay,
     complete_replies,
     questions,
 )
-from cyme.brokers.relay import Relay
-from cyme.greenlets.gather import for_all
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
-from cyme.worker_protocol.local_channel import REJECTED
 
 #: A broker has this long to connect and to return the echo, in seconds.
 BROKER_S = 3.0
@@ -49,10 +43,8 @@ _PROFILE = ("active_queues", "registered", "stats", "active")
 class CelerySurveys:
     """The ``WorkerSurveys`` port."""
 
-    def __init__(
-        self, branch_id: str, serialize: Serialize = by_stock_serializer, relay: Relay | None = None
-    ) -> None:
-        self._serialize, self._relay = serialize, relay
+    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
+        self._serialize = serialize
         self._name = f"cyme-{branch_id}-survey"
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -111,18 +103,10 @@ class CelerySurveys:
             if _is_result(answer)
         }
 
-    def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:
-        relay = self._relay
-        if relay is None or not broker.kind.hides_messages:
-            return set()
-        names = partial(relay.names, broker, folder=REJECTED)
-        found = for_all(relay.branches(broker), names, timeout_s=timeout_s)
-        return {unquote(name.partition("-")[2]) for each in found.values() for name in each}
+    def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:  # noqa: ARG002 - the port
+        return set()  # these brokers drop a rejected message
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
-        if self._relay is not None and broker.kind.is_relayed:
-            ask_by_relay(self._relay, broker, commands, timeout_s)
-            return
         serialize = serializer_for(broker, self._serialize)
         connection = connection_to(broker, self._name)
         mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize)

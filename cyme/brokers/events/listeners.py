@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from typing import Final
 
 import gevent
@@ -36,6 +37,18 @@ WATCHED_GATHER_S: Final = 0.2
 RETRY_S_FIRST: Final = 1.0
 RETRY_S_MAX: Final = 10.0
 
+Source = EventFiles | EventQueue | RedisSubscription
+#: Makes the source of a broker's events. It takes a name for its connection.
+SourceOf = Callable[[Broker, str, Intake, TimeSlices], Source]
+
+
+def subscription(broker: Broker, name: str, intake: Intake, slices: TimeSlices) -> Source:
+    return (RedisSubscription if broker.kind is REDIS else EventQueue)(broker, name, intake, slices)
+
+
+def files(relay: Relay, broker: Broker, _name: str, intake: Intake, slices: TimeSlices) -> Source:
+    return EventFiles(broker, relay, intake, slices)
+
 
 class CeleryEventListener(PeriodicTask):
     """Listens to the events of one broker's workers.
@@ -52,17 +65,12 @@ class CeleryEventListener(PeriodicTask):
         sink: EventSink,
         *,
         gather_s: float = GATHER_S,
-        relay: Relay | None = None,
+        source_of: SourceOf = subscription,
     ) -> None:
         super().__init__(
             self._listen, period_s=self._next_retry_s, what="listening to events", is_due=True
         )
-        self._source: EventFiles | EventQueue | RedisSubscription
-        if relay is not None and broker.kind.is_relayed:
-            self._source = EventFiles(broker, relay, Intake(sink), slices)
-        else:
-            source_of = RedisSubscription if broker.kind is REDIS else EventQueue
-            self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), slices)
+        self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), slices)
         self._broker = broker
         self._sink = sink
         self._gather_s = gather_s

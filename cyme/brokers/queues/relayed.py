@@ -1,5 +1,7 @@
 """Reads the queues and the limits of a relayed broker, through the application's interpreter."""
 
+# ruff: noqa: ARG002 - the ports decide the signatures
+
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
@@ -8,7 +10,6 @@ from dataclasses import dataclass
 
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.relay import BrokerLate, Relay
-from cyme.brokers.surveys import LimitReader
 from cyme.errors import Conflict, CymeError
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
@@ -47,7 +48,7 @@ class RelayedProbe:
             raise Conflict(f"The broker does not purge the queue {queue!r}: {removed}")
         return int(removed)
 
-    def waiting(self, queue: str, *, count: int, timeout_s: float) -> Sequence[WaitingTask]:  # noqa: ARG002 - the port
+    def waiting(self, queue: str, *, count: int, timeout_s: float) -> Sequence[WaitingTask]:
         raise self.broker.kind.refusal("Searches in queues")
 
     def close(self) -> None:
@@ -56,20 +57,17 @@ class RelayedProbe:
 
 @dataclass(frozen=True, slots=True)
 class RelayedLimitReader:
-    """The ``LimitReader`` port. ``direct`` reads all other brokers, and refuses unsuitable ones."""
+    """The ``LimitReader`` port."""
 
-    direct: LimitReader
     relay: Relay
 
     def check(self, broker: Broker, app: str, limit: TaskLimit, *, timeout_s: float) -> None:
-        if not _is_relayed(broker):
-            self.direct.check(broker, app, limit, timeout_s=timeout_s)
+        _check_kind(broker)
 
     def usage(
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> Sequence[LimitUsage]:
-        if not _is_relayed(broker):
-            return self.direct.usage(broker, app, limits, timeout_s=timeout_s)
+        _check_kind(broker)
         asked = [each.for_workers(app) for each in limits]
         found = self.relay.at_broker(broker, "limits", asked, timeout_s=timeout_s)
         return [LimitUsage(**each) for each in found]
@@ -77,10 +75,10 @@ class RelayedLimitReader:
     def lines(
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> AbstractContextManager[Mapping[str, str]]:
-        if not _is_relayed(broker):
-            return self.direct.lines(broker, app, limits, timeout_s=timeout_s)
+        _check_kind(broker)
         return nullcontext({})  # their tasks cannot be read
 
 
-def _is_relayed(broker: Broker) -> bool:
-    return broker.kind.is_relayed and broker.kind.has_limits
+def _check_kind(broker: Broker) -> None:
+    if not broker.kind.has_limits:
+        raise broker.kind.refusal("Limits")

@@ -14,8 +14,8 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -25,18 +25,15 @@ import gevent
 from cyme.brokers.connection.declarations import declaration_of
 from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
-from cyme.brokers.relay import Relay
 from cyme.brokers.task_interfaces import FailedTasks
 from cyme.brokers.tasks.application import ApplicationTasks
 from cyme.brokers.tasks.connection_cache import ConnectionCache
-from cyme.brokers.tasks.failed_tasks import failed_tasks
-from cyme.brokers.tasks.failed_tasks_files import FailedTaskFiles
 from cyme.brokers.tasks.messages import addressed, application_task, webhook_task
 from cyme.brokers.tasks.polling import PolledResults
 from cyme.brokers.tasks.relayed_sender import RelayedSender
 from cyme.brokers.tasks.replies import KeptResults, ReplyResults
 from cyme.brokers.tasks.resident import ResidentApplication
-from cyme.brokers.tasks.result_files import ResultFiles
+from cyme.brokers.tasks.routes import TaskRoute
 from cyme.brokers.tasks.sender import TaskSender
 from cyme.brokers.tasks.stores import RedisStore, reader_of
 from cyme.errors import CymeError
@@ -83,11 +80,10 @@ class CeleryTaskGateway:
     kept: KeptResults
     clock: Clock
     interpreter: Interpreter
+    route_to: Callable[[Broker], TaskRoute]
     serialize: Serialize = by_stock_serializer
-    relay: Relay | None = None
 
     def __post_init__(self) -> None:
-        self._name = f"cyme-{self.branch_id}-tasks"
         self._connections = ConnectionCache()
         self._residents = ConnectionCache()
         self._pruner = PeriodicTask(
@@ -118,20 +114,11 @@ class CeleryTaskGateway:
 
     # --- objects that own connections, one for each target ----------------------------------------
 
-    def _relay_of(self, broker: Broker) -> Relay | None:
-        return self.relay if broker.kind.is_relayed else None
-
     def _sender(self, broker: Broker) -> TaskSender | RelayedSender:
-        if relay := self._relay_of(broker):
-            return RelayedSender(broker, relay)
-        return TaskSender(broker, self._name, self.clock)
+        return self.route_to(broker).sender(broker)
 
-    def _replies(self, broker: Broker) -> ReplyResults:
-        return ReplyResults(broker, self.branch_id, self._name, self.kept, self.clock)
-
-    def _result_files(self, broker: Broker) -> PolledResults:
-        assert self.relay is not None
-        return PolledResults(ResultFiles(broker, self.relay), self.clock)
+    def _replies(self, broker: Broker) -> ReplyResults | PolledResults:
+        return self.route_to(broker).replies(broker)
 
     def _polled(self, backend: Broker) -> PolledResults:
         return PolledResults(RedisStore(backend), self.clock)
@@ -190,8 +177,9 @@ class CeleryTaskGateway:
         timeout_s: float,
     ) -> None:
         queues = [declaration_of(queue)]
-        if _is_replied(broker, result_backend) and not self._relay_of(broker):
-            results = self._connections.get(self._replies, broker)
+        is_replied = _is_replied(broker, result_backend)
+        results = self._connections.get(self._replies, broker) if is_replied else None
+        if isinstance(results, ReplyResults):
             results.start()
             task.properties["reply_to"] = results.reply_queue.name
             queues.append(results.reply_queue)
@@ -210,9 +198,7 @@ class CeleryTaskGateway:
         self._connections.get(self._sender, broker).send(task, timeout_s=timeout_s)
 
     def failed_tasks(self, broker: Broker) -> AbstractContextManager[FailedTasks]:
-        if relay := self._relay_of(broker):
-            return nullcontext(FailedTaskFiles(broker, relay))
-        return failed_tasks(broker, self._name)
+        return self.route_to(broker).failed_tasks(broker)
 
     # --- their results ---------------------------------------------------------------------------
 
@@ -228,8 +214,6 @@ class CeleryTaskGateway:
 
     def _results(self, broker: Broker, result_backend: str | None) -> ReplyResults | PolledResults:
         if _is_replied(broker, result_backend):
-            if self._relay_of(broker):
-                return self._connections.get(self._result_files, broker)
             return self._connections.get(self._replies, broker)
         backend = Broker(result_backend or broker.url)
         if backend.kind is not REDIS:

@@ -13,6 +13,7 @@ import celery
 from cyme.application.launch import _declarations
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
+from cyme.brokers.tasks.routes import direct_route
 from cyme.errors import StorageUnavailable
 from cyme.interpreter.programs import Interpreter
 from cyme.models.records import AppName, Broker, Queue, QueueName, Stamp
@@ -62,8 +63,9 @@ class Gateway:
         self.result_backend = url if url.startswith("redis") else None
         self.kept = Kept() if kept is None else kept
         self.branch = branch or unique("branch")
+        route = direct_route(self.branch, self.kept, SystemClock())
         self.gateway = CeleryTaskGateway(
-            self.branch, self.kept, SystemClock(), Interpreter(Path("/"), {})
+            self.branch, self.kept, SystemClock(), Interpreter(Path("/"), {}), lambda _: route
         )
         self.gateway.start()
 

@@ -1,0 +1,125 @@
+"""The one interface to a broker, whether the branch opens it or a relay stands between.
+
+``broker_access`` builds a ``BrokerAccess`` for each way, and chooses one for each broker. Some
+ports take the broker with each call, so a small class follows that choice for each of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence, Set
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+
+from cyme.brokers.control.result_backends import backend_fault
+from cyme.brokers.interfaces import Control, Inspections, LoadProbe, ProbeOf
+from cyme.brokers.schedules.interfaces import Lease
+from cyme.brokers.surveys import LimitReader, WorkerSurveys
+from cyme.brokers.task_interfaces import ListenerOf
+from cyme.brokers.tasks.routes import TaskRoute
+from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
+from cyme.models.limits import LimitUsage, TaskLimit
+from cyme.models.open_tasks import CancelOutcome, Holdings
+from cyme.models.records import Broker
+from cyme.models.stacks import StackFrame
+from cyme.models.unmanaged_workers import WorkerProfile
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BrokerAccess:
+    """The adapters for one way to brokers."""
+
+    control_of: Callable[[Broker], Control]
+    probe_of: ProbeOf
+    load_probe_of: Callable[[Broker], LoadProbe]
+    listener_of: ListenerOf
+    lease_of: Callable[[Broker], Lease]
+    route: TaskRoute
+    inspections: Inspections
+    surveys: WorkerSurveys
+    limit_reader: LimitReader
+
+
+AccessTo = Callable[[Broker], BrokerAccess]
+
+
+@dataclass(frozen=True, slots=True)
+class AnyInspections:
+    """The ``Inspections`` port for any broker."""
+
+    access_to: AccessTo
+
+    def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
+        return self.access_to(broker).inspections.inspect(broker, nodes, timeout_s=timeout_s)
+
+    def stack(
+        self, broker: Broker, node: str, uuid: str, *, timeout_s: float
+    ) -> Sequence[StackFrame]:
+        return self.access_to(broker).inspections.stack(broker, node, uuid, timeout_s=timeout_s)
+
+    def reserved(
+        self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
+    ) -> Mapping[str, WorkerAnswer]:
+        ask = self.access_to(broker).inspections.reserved
+        return ask(broker, nodes, with_rate_limits=with_rate_limits, timeout_s=timeout_s)
+
+    def strays(
+        self, broker: Broker, search: StraySearch, *, timeout_s: float
+    ) -> Sequence[StrayQueue]:
+        return self.access_to(broker).inspections.strays(broker, search, timeout_s=timeout_s)
+
+    def backend_fault(self, url: str, *, timeout_s: float) -> str:
+        return backend_fault(url, timeout_s)
+
+
+@dataclass(frozen=True, slots=True)
+class AnySurveys:
+    """The ``WorkerSurveys`` port for any broker."""
+
+    access_to: AccessTo
+
+    def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        return self.access_to(broker).surveys.nodes(broker, wait_s=wait_s)
+
+    def profiles(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, WorkerProfile]:
+        return self.access_to(broker).surveys.profiles(broker, nodes, timeout_s=timeout_s)
+
+    def holdings(
+        self,
+        broker: Broker,
+        nodes: Sequence[str],
+        *,
+        plain: Set[str] = frozenset(),
+        timeout_s: float,
+    ) -> Mapping[str, Holdings]:
+        surveys = self.access_to(broker).surveys
+        return surveys.holdings(broker, nodes, plain=plain, timeout_s=timeout_s)
+
+    def outcomes(
+        self, broker: Broker, nodes: Sequence[str], since_s: float, *, timeout_s: float
+    ) -> Mapping[str, CancelOutcome]:
+        return self.access_to(broker).surveys.outcomes(broker, nodes, since_s, timeout_s=timeout_s)
+
+    def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:
+        return self.access_to(broker).surveys.rejected(broker, timeout_s=timeout_s)
+
+
+@dataclass(frozen=True, slots=True)
+class AnyLimitReader:
+    """The ``LimitReader`` port for any broker."""
+
+    access_to: AccessTo
+
+    def check(self, broker: Broker, app: str, limit: TaskLimit, *, timeout_s: float) -> None:
+        self.access_to(broker).limit_reader.check(broker, app, limit, timeout_s=timeout_s)
+
+    def usage(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
+    ) -> Sequence[LimitUsage]:
+        return self.access_to(broker).limit_reader.usage(broker, app, limits, timeout_s=timeout_s)
+
+    def lines(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
+    ) -> AbstractContextManager[Mapping[str, str]]:
+        return self.access_to(broker).limit_reader.lines(broker, app, limits, timeout_s=timeout_s)
