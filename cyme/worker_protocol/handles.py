@@ -2,7 +2,7 @@
 
 A journal is a file of JSON lines in the folder ``handles`` of the local channel. Its first line
 names the worker. Each later line has the ``number`` of a message and some of its fields, or only
-its number if the worker no longer has that message.
+its number if the worker no longer has that message. Or it has the worker's open ``polls``.
 
 The worker locks a file beside the journal before it starts its pool, whose processes inherit the
 lock. The kernel ends the lock with the last of them, so a free lock proves that all have ended.
@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
@@ -48,14 +48,19 @@ class Handle:
 
 @dataclass
 class Journal:
-    """What a journal records: the worker's node name, its machine's boot, and its messages."""
+    """What a journal records: the worker's node name, its machine's boot, and its messages.
+
+    Attributes:
+        polls: When the open poll of each queue ends, in seconds since 1970.
+    """
 
     hostname: str
     boot_id: str
     handles: list[Handle]
+    polls: dict[str, float] = field(default_factory=dict)
 
     def as_bytes(self) -> bytes:
-        head = line_of(hostname=self.hostname, boot_id=self.boot_id)
+        head = line_of(hostname=self.hostname, boot_id=self.boot_id, polls=self.polls)
         return b"".join([head, *(line_of(**asdict(each)) for each in self.handles)])
 
     @classmethod
@@ -65,8 +70,8 @@ class Journal:
         found: dict[int, dict[str, Any]] = {}
         with suppress(ValueError, KeyError, TypeError):
             for line in map(json.loads, data.splitlines()):
-                if not head:
-                    head = dict(line)
+                if "polls" in line:
+                    head.update(line)
                 elif len(line) == 1:
                     found.pop(line["number"], None)
                 else:
@@ -77,7 +82,9 @@ class Journal:
             for each in found.values()
             if names <= each.keys()
         ]
-        return cls(head.get("hostname", ""), head.get("boot_id", ""), handles)
+        return cls(
+            head.get("hostname", ""), head.get("boot_id", ""), handles, head.get("polls", {})
+        )
 
 
 def line_of(**values: object) -> bytes:

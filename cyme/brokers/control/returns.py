@@ -7,6 +7,7 @@ Laws:
 * A worker is dead only if the lock of its journal is free, or the machine has booted since. That
   also shows a death while the branch was away, of an earlier worker, or of a deleted instance.
 * A message whose timeout has ended is left alone, because another worker may have it.
+* A message appears only when the open polls of dead workers have ended, or one would take it.
 * A task that ran at ``DEATHS_MAX`` deaths, on any branches, waits for its visibility timeout.
 * A journal stays until SQS has answered for all its messages.
 """
@@ -21,6 +22,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from math import ceil
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
@@ -48,6 +50,8 @@ HANDLES_MAX: Final = 100
 RELEASE_S: Final = 20.0
 #: The timeout for the deaths that other branches have seen, in seconds.
 ASK_S: Final = 2.0
+#: SQS may answer a poll this many seconds after its end.
+LATE_S: Final = 0.5
 #: A journal is tried again after this many seconds.
 RETRY_S: Final = 3.0
 
@@ -66,28 +70,39 @@ class MessageReturns(PeriodicTask):
         )
         self._directory, self._relay, self._brokers = directory, relay, brokers
         self._pause_s = PERIOD_S
+        #: When the polls of dead workers end, by the folder of their journals and by queue.
+        self._polls: dict[tuple[Path, str], float] = {}
 
     def poll(self) -> None:
         paths, dead = in_thread(self._journals)
+        self._polls = {key: until for key, until in self._polls.items() if until > time.time()}
+        for path, journal in dead.items():
+            for queue, until in journal.polls.items():
+                key = path.parent, queue
+                self._polls[key] = max(until + LATE_S, self._polls.get(key, 0.0))
+        is_done = True
         if dead:
             brokers = {channel_name(each): each for each in self._brokers()[0].values()}
             done = for_all(
                 dead,
-                lambda path: self._return(path, brokers.get(path.parent.parent.name)),
+                lambda path: self._return(path, dead[path], brokers.get(path.parent.parent.name)),
                 timeout_s=10 * RELEASE_S,
             )
-            dead = [each for each in dead if not done.get(each)]
-        self._pause_s = RETRY_S if dead else PERIOD_S if paths else IDLE_PERIOD_S
+            is_done = all(map(done.get, dead))
+        self._pause_s = RETRY_S if not is_done else PERIOD_S if paths else IDLE_PERIOD_S
 
-    def _journals(self) -> tuple[list[Path], list[Path]]:
+    def _journals(self) -> tuple[list[Path], dict[Path, Journal]]:
         """Return all journals, and those of dead workers."""
         paths = list(self._directory.glob(f"*/{HANDLES}/[!.]*"))
-        return paths, list(filter(_has_ended, paths))
+        dead = {}
+        for path in filter(_has_ended, paths):
+            with suppress(OSError):
+                dead[path] = Journal.from_bytes(path.read_bytes())
+        return paths, dead
 
-    def _return(self, path: Path, broker: Broker | None) -> bool:
+    def _return(self, path: Path, journal: Journal, broker: Broker | None) -> bool:
         """Release the messages of a journal, and return whether it is done with."""
         try:
-            journal = in_thread(lambda: Journal.from_bytes(path.read_bytes()))
             if hidden := _still_hidden(journal.handles):
                 if broker is None:  # its application is not loaded yet, or its app is gone
                     return False
@@ -122,10 +137,19 @@ class MessageReturns(PeriodicTask):
         deaths: Counter[str],
     ) -> None:
         delayed = {it.receipt for it in handles if it.runs and deaths[_key(it)] >= DEATHS_MAX}
-        asked = [(it.queue, it.url, it.receipt) for it in handles if it.receipt not in delayed]
         at = time.time()  # before another worker can receive them
+        delays = {
+            queue: ceil(until - at)
+            for (of, queue), until in self._polls.items()
+            if of == path.parent
+        }
+        asked = [
+            (each.queue, each.url, each.receipt, max(0, delays.get(each.queue, 0)))
+            for each in handles
+            if each.receipt not in delayed
+        ]
         answers = self._relay.at_broker(broker, "release", asked, timeout_s=RELEASE_S)
-        refusals = {receipt: why for (_, _, receipt), why in zip(asked, answers, strict=False)}
+        refusals = {receipt: why for (_, _, receipt, _), why in zip(asked, answers, strict=False)}
         done = [each for each in handles if each.receipt in delayed or each.receipt in refusals]
         events = [
             {

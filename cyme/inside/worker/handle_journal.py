@@ -31,6 +31,7 @@ class HandleJournal:
         self._path = folder / f"{time.time_ns()}.{os.getpid()}"
         self._hostname = hostname
         self._handles: dict[int, Handle] = {}
+        self._polls: dict[str, float] = {}
         self._writing = native(_thread, "RLock")()  # a signal handler may settle a message
         self._file: int | None = None
         self._lines = 0
@@ -57,6 +58,16 @@ class HandleJournal:
         with self._writing:
             if self._handles.pop(handle.number, None):
                 self._append(line_of(number=handle.number))
+
+    def note_poll(self, queue: str, wait_s: float | None) -> None:
+        """Record that a poll begins, or with None that SQS has answered it."""
+        with self._writing:
+            before = self._polls.pop(queue, 0.0)
+            if wait_s is not None:
+                self._polls[queue] = max(before, time.time() + wait_s)
+            was_synced = self._is_synced
+            self._append(line_of(polls=self._polls))
+            self._is_synced = was_synced  # no poll outlasts a reboot
 
     def tend(self) -> None:
         """Keep the journal short, and make it outlast a power cut. One thread calls this."""
@@ -86,7 +97,7 @@ class HandleJournal:
         new = self._path.with_name(f".{self._path.name}.new")
         file = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         try:
-            _write(file, Journal(self._hostname, boot_id(), handles).as_bytes())
+            _write(file, Journal(self._hostname, boot_id(), handles, self._polls).as_bytes())
             new.replace(self._path)
         except OSError:
             os.close(file)

@@ -17,6 +17,9 @@ Why this is safe:
   ends. So the branch releases no message that waits for a backoff or belongs to another worker.
 * The branch releases only after the worker and its pool have ended, so no task runs beside its
   second delivery.
+* SQS may answer the open poll of a dead worker, and hide those messages again. So the journal has
+  the end of each poll, and a released message appears only then. A worker that has messages of a
+  queue polls it briefly, to keep that wait short.
 
 SQS hides a message for twelve hours at most. A call that keeps Python's global lock for half of the
 timeout also stops the thread. In both cases the task is delivered again, as with plain Celery.
@@ -56,6 +59,9 @@ EXTENSION_S_MIN = 10
 #: Extensions end this many seconds before Amazon's limit, which counts by Amazon's clock.
 MARGIN_S = 60
 
+#: The longest poll of a queue from which the worker has messages, in seconds.
+POLL_S = 4
+
 #: A queue's timeout is read again after this many seconds.
 TIMEOUT_KEPT_S = 60.0
 #: Amazon's default timeout in seconds, which is assumed for a queue that cannot be read.
@@ -78,6 +84,7 @@ def install(hooks: Hooks) -> None:
     extender = Extender(hooks.app, taken)
     receiving = _Receiving(hooks.worker, taken, extender.start)
     hooks.wrap(channel, "_get_async", receiving.on_poll)
+    hooks.wrap(channel, "_get_bulk", receiving.on_poll)
     hooks.wrap(channel, "_on_messages_ready", receiving.on_answer)
     hooks.wrap(channel, "_messages_to_python", receiving.on_blocking_answer)
     hooks.wrap(channel.QoS, "ack", taken.on_ack)
@@ -170,15 +177,25 @@ class TakenMessages(Gate):
 class _Receiving:
     """Notes all messages of an answer at once, because the first task may block the others."""
 
-    def __init__(self, worker: Any, taken: TakenMessages, on_taken: Callable[[], None]) -> None:
-        self._worker, self._taken, self._on_taken = worker, taken, on_taken
+    def __init__(self, worker: Any, taken: TakenMessages, on_poll: Callable[[], None]) -> None:
+        self._worker, self._taken, self._on_poll = worker, taken, on_poll
         self._numbers = count()
         self._answered_by: dict[str, float] = {}  # the end of the latest poll of each queue
         self._timeouts: dict[str, tuple[float, int | None]] = {}  # with when each was read
 
     def on_poll(self, original: Any, channel: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        if not self._is_for_tasks(channel):
+            return original(channel, queue, *args, **kwargs)
+        usual_s = channel.wait_time_seconds
+        if any(each.handle.queue == queue for each in self._taken.by_receipt.copy().values()):
+            channel.wait_time_seconds = min(usual_s, POLL_S)
         self._answered_by[queue] = time.monotonic() + channel.wait_time_seconds
-        return original(channel, queue, *args, **kwargs)
+        self._taken.journal.note_poll(queue, channel.wait_time_seconds)
+        self._on_poll()
+        try:
+            return original(channel, queue, *args, **kwargs)
+        finally:
+            channel.wait_time_seconds = usual_s
 
     def on_answer(self, original: Any, channel: Any, url: str, queue: str, answer: Any) -> Any:
         if answer and answer.get("Messages"):
@@ -193,10 +210,10 @@ class _Receiving:
 
     def _take(self, channel: Any, queue: str, url: str, messages: Any, at: float) -> Any:
         """Note the messages that SQS handed over by ``at``, and return those that may run."""
-        tasks = self._worker.consumer.task_consumer
-        is_consumed = tasks and tasks.channel is channel and queue in channel._active_queues  # noqa: SLF001 - nothing else shows it
+        is_consumed = self._is_for_tasks(channel) and queue in channel._active_queues  # noqa: SLF001 - nothing else shows it
         if not is_consumed or queue in channel._noack_queues:  # noqa: SLF001 - as above
             return messages
+        self._taken.journal.note_poll(queue, None)
         timeout_s = self._timeout_s(channel, queue, url)
         extension_s = max(EXTENSION_S_MIN, timeout_s or int(channel.visibility_timeout))
         hidden_at, hidden_s = at, DEFAULT_TIMEOUT_S if timeout_s is None else timeout_s
@@ -217,8 +234,12 @@ class _Receiving:
                 headers = channel._message_to_python(each, queue, url)["headers"]  # noqa: SLF001 - only decodes
                 handle.uuid, handle.name = str(headers["id"]), str(headers["task"])
             self._taken.add(Taken(handle, channel, extension_s, at, hidden_at, hidden_s))
-        self._on_taken()
         return messages
+
+    def _is_for_tasks(self, channel: Any) -> bool:
+        """Return whether a channel is Celery's own. A task may use SQS too."""
+        tasks = self._worker.consumer.task_consumer
+        return tasks is not None and tasks.channel is channel
 
     def _timeout_s(self, channel: Any, queue: str, url: str) -> int | None:
         """Return the visibility timeout of a queue; None if it cannot be read."""
@@ -232,7 +253,7 @@ class _Receiving:
 
 
 class Extender:
-    """The thread that extends visibility timeouts. It starts with the first message.
+    """The thread that extends visibility timeouts. It starts with the first poll.
 
     Attributes:
         is_denied: Whether SQS refused the last request to the application's user.

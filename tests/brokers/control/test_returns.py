@@ -27,6 +27,7 @@ class Ground:
         for each in FOLDERS:
             (self.channel / each).mkdir(parents=True)
         self.released, self.refused, self.elsewhere, self.is_reply_lost = [], {}, [], False
+        self.delays = {}
         self.poll = MessageReturns(directory, self, lambda: ({"": SQS}, None)).poll
 
     def branches(self, _broker):
@@ -45,11 +46,14 @@ class Ground:
     def change_visibility(self, _channel, _queue, _url, seconds):
         assert len(seconds) <= 10
         self.released += seconds
+        self.delays |= seconds
         return self.refused
 
-    def journal(self, *handles, boot=None):
+    def journal(self, *handles, boot=None, polls=None):
         path = self.channel / HANDLES / f"{time.time_ns()}.1"
-        path.write_bytes(Journal("w1@here", boot or boot_id(), list(handles)).as_bytes())
+        path.write_bytes(
+            Journal("w1@here", boot or boot_id(), list(handles), polls or {}).as_bytes()
+        )
         lock_of(path).touch()
         return path
 
@@ -111,6 +115,13 @@ def test_an_expired_or_refused_message_has_no_event_and_a_torn_line_does_no_harm
     ground.poll()
     assert ground.released == ["r2", "r3"]
     assert ([each["uuid"] for each in ground.events()], ground.is_clean()) == (["u3"], True)
+
+
+def test_a_message_appears_after_the_polls_of_all_dead_workers_of_its_queue(ground):
+    ground.journal(polls={"q": time.time() + 100, "other": time.time() + 900})
+    ground.journal(handle(1), polls={"q": time.time() + 4})
+    ground.poll()
+    assert 60 < ground.delays["r1"] <= 101
 
 
 def test_the_third_death_on_any_branch_delays_only_the_running_task(ground):

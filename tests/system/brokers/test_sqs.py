@@ -111,12 +111,14 @@ def test_a_worker_outlives_server_errors_and_is_silent_while_they_last():
 def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1", pool=pool)
+        pid = shop.branch.main_pid("shop", "w1")
         shop.front.faults, asked = {"ReceiveMessage": fault}, shop.front.count("ReceiveMessage")
         eventually(lambda: shop.front.count("ReceiveMessage") > asked, 30)
         time.sleep(3)  # for the requests of the other queue
         shop.front.faults = {}
         shop.python("mail.delay('after')")
         show("tasks run again", seconds_of(lambda: shop.ran("after", 200)))
+        assert pool != "prefork" or shop.branch.main_pid("shop", "w1") == pid
 
 
 @pytest.mark.parametrize(

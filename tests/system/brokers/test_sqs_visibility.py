@@ -4,9 +4,11 @@ import base64
 import json
 import os
 import signal
+from functools import partial
 
 import pytest
 
+from cyme.inside.worker.sqs_visibility import EXTENSION_S_MIN
 from tests.system.branches import lives
 from tests.system.brokers.sqs_front import DENIED
 from tests.system.brokers.sqs_shop import call, on_sqs, python_with
@@ -21,11 +23,11 @@ rare, soak = pytest.mark.rare, pytest.mark.soak
 SHORT_S, LONG_S = 6, 20
 
 
-def with_timeout(seconds):
+def with_timeout(seconds, **more):
     def options(port):
         attributes = {"VisibilityTimeout": str(seconds)}
         call(port, "CreateQueue", QueueName="celery", Attributes=attributes)
-        return {}
+        return more
 
     return options
 
@@ -47,7 +49,7 @@ def assert_hidden_until(shop, word):
 def releases(shop):
     batches = [body for action, body in shop.front.seen if action.endswith("VisibilityBatch")]
     entries = [each for body in batches for each in json.loads(body)["Entries"]]
-    return sum(each["VisibilityTimeout"] == 0 for each in entries)
+    return sum(each["VisibilityTimeout"] < EXTENSION_S_MIN for each in entries)
 
 
 @pytest.mark.parametrize(
@@ -97,6 +99,57 @@ def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
         shop.branches[1].start()
         eventually(lambda: releases(shop) == 3, 60)
         eventually(lambda: shop.runs()["long"] == 2, 60)
+
+
+@pytest.mark.parametrize(
+    "pool", [pytest.param("prefork", marks=rare), pytest.param("threads", marks=soak)]
+)
+def test_the_open_poll_of_a_killed_worker_does_not_take_its_task_again(pool):
+    with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 20}) as shop:
+        shop.start("w1", pool=pool)
+        shop.python("block.delay('long', 600)")
+        shop.ran("long")
+        asked = shop.front.count("ReceiveMessage")
+        eventually(lambda: shop.front.count("ReceiveMessage") > asked, 60)
+        os.kill(shop.branch.main_pid("shop", "w1"), signal.SIGKILL)
+        runs_again = partial(eventually, lambda: shop.runs()["long"] == 2, 60)
+        show("the task runs again", seconds_of(runs_again))
+
+
+@rare
+def test_a_solo_worker_does_not_run_what_returned_while_its_answer_lay_unread():
+    with on_sqs("task_acks_late=True", with_timeout(SHORT_S, wait_time_seconds=10)) as shop:
+        call(shop.port, "CreateQueue", QueueName="other")
+        shop.cyme("create queue other -a shop")
+        shop.start("w1", pool="solo", queues=["celery", "other"])
+        before = shop.front.count("ReceiveMessage")
+        eventually(lambda: shop.front.count("ReceiveMessage") > before + 1, 60)
+        shop.python(
+            "block.apply_async(('long', 25), queue='other')\n"
+            "while 'long' not in open(LEDGER).read(): time.sleep(0.05)\n"
+            "mail.delay('next')".replace("LEDGER", repr(str(shop.ledger)))
+        )
+        shop.start("w2", queues=["celery"])
+        shop.ran("next")
+        eventually(lambda: shop.front.count("DeleteMessage") == 2, 60)
+        shop.python("mail.apply_async(['last'], queue='other')")
+        shop.ran("last")
+        assert shop.runs()["next"] == 1
+
+
+@soak
+def test_a_countdown_runs_once_and_a_backoff_follows_an_extension():
+    def options(port):
+        with_timeout(SHORT_S)(port)
+        url = call(port, "GetQueueUrl", QueueName="celery")["QueueUrl"]
+        queue = {"url": url, "backoff_policy": {1: 900}, "backoff_tasks": ["weigh"]}
+        return {"predefined_queues": {"celery": queue}}
+
+    with on_sqs("task_acks_late=True, task_acks_on_failure_or_timeout=False", options) as shop:
+        shop.start("w1")
+        shop.python("weigh.apply_async(['x'], countdown=8); mail.apply_async(['y'], countdown=30)")
+        assert_hidden_until(shop, "y")
+        assert (shop.runs(), shop.front.count("ChangeMessageVisibility")) == ({"y": 1}, 1)
 
 
 @rare

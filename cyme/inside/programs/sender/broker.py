@@ -155,31 +155,31 @@ def _read_at_sqs(channel: Any, queue: str) -> _Reading:
     )
 
 
-def _release(app: Any, handles: list[list[str]], until: float) -> list[str]:
-    """Show hidden messages again, each named by its queue, that queue's URL and its receipt handle.
+def _release(app: Any, handles: list[list[Any]], until: float) -> list[str]:
+    """Show hidden messages again. Each is given as queue, URL, receipt handle and delay.
 
     Return why each was refused, as far as SQS has answered. A repeated request does not reach SQS,
     because another worker may have the message by then.
     """
-    by_queue: dict[tuple[str, str], list[str]] = {}
-    for queue, url, receipt in handles:
+    by_queue: dict[tuple[str, str, int], list[str]] = {}
+    for queue, url, receipt, delay_s in handles:
         if receipt not in _released:
-            by_queue.setdefault((queue, url), []).append(receipt)
-    for (queue, url), receipts in by_queue.items():
+            by_queue.setdefault((queue, url, delay_s), []).append(receipt)
+    for (queue, url, delay_s), receipts in by_queue.items():
         _readings.pop(queue, None)
         while receipts and time.monotonic() < until:
-            _release_batch(_channel(app, "read"), queue, url, receipts[:BATCH_MAX])
+            _release_batch(_channel(app, "read"), queue, url, receipts[:BATCH_MAX], delay_s)
             del receipts[:BATCH_MAX]
-    answered = takewhile(_released.__contains__, (receipt for _, _, receipt in handles))
+    answered = takewhile(_released.__contains__, (receipt for _, _, receipt, _ in handles))
     answers = [_released[each] for each in answered]
     for receipt in list(_released)[:-RELEASED_MAX]:
         del _released[receipt]
     return answers
 
 
-def _release_batch(channel: Any, queue: str, url: str, receipts: list[str]) -> None:
+def _release_batch(channel: Any, queue: str, url: str, receipts: list[str], delay_s: int) -> None:
     try:
-        refused = change_visibility(channel, queue, url, dict.fromkeys(receipts, 0))
+        refused = change_visibility(channel, queue, url, dict.fromkeys(receipts, delay_s))
     except Exception as exc:
         if not (sqs_errors.is_refused(exc) or sqs_errors.is_missing(exc)):
             raise
