@@ -46,6 +46,10 @@ def assert_hidden_until(shop, word):
     eventually(is_done, 120)
 
 
+def polls(shop):
+    return sum(action == "ReceiveMessage" and "/celery" in body for action, body in shop.front.seen)
+
+
 def releases(shop):
     batches = [body for action, body in shop.front.seen if action.endswith("VisibilityBatch")]
     entries = [each for body in batches for each in json.loads(body)["Entries"]]
@@ -101,19 +105,31 @@ def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
         eventually(lambda: shop.runs()["long"] == 2, 60)
 
 
-@pytest.mark.parametrize(
-    "pool", [pytest.param("prefork", marks=rare), pytest.param("threads", marks=soak)]
-)
-def test_the_open_poll_of_a_killed_worker_does_not_take_its_task_again(pool):
-    with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 20}) as shop:
+@soak
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+def test_the_task_of_a_killed_worker_runs_again_within_ten_seconds(pool):
+    with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 10}, timer_factor=1) as shop:
         shop.start("w1", pool=pool)
         shop.python("block.delay('long', 600)")
         shop.ran("long")
-        asked = shop.front.count("ReceiveMessage")
-        eventually(lambda: shop.front.count("ReceiveMessage") > asked, 60)
         os.kill(shop.branch.main_pid("shop", "w1"), signal.SIGKILL)
         runs_again = partial(eventually, lambda: shop.runs()["long"] == 2, 60)
-        show("the task runs again", seconds_of(runs_again))
+        show("the task runs again", took_s := seconds_of(runs_again))
+        assert took_s < 10
+
+
+@rare
+def test_the_open_poll_of_a_killed_worker_does_not_take_its_task_again():
+    with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 20}) as shop:
+        shop.start("w1", stop_timeout=1)
+        shop.python("block.delay('long', 600)")
+        shop.ran("long")
+        eventually(lambda: polls(shop) > 1, 60)
+        os.kill(shop.branch.main_pid("shop", "w1"), signal.SIGSTOP)  # it returns nothing itself
+        shop.branch.put("/shop/instances/w1/", is_enabled=False)
+        eventually(lambda: releases(shop), 60)
+        shop.start("w2")
+        eventually(lambda: shop.runs()["long"] == 2, 40)
 
 
 @rare
