@@ -50,7 +50,7 @@ BROKERS_MAX: Final = 64
 BYTES_MAX: Final = 250_000
 
 #: Bytes of a row without its texts.
-_ROW_BYTES: Final = 175
+_ROW_BYTES: Final = 187
 
 STOP_S: Final = 2.0
 
