@@ -38,6 +38,8 @@ class BrokerKind:
     has_queue_timeouts: bool = False
     #: Workers list their messages in sessions, and a branch returns those of a dead worker.
     has_sessions: bool = False
+    #: A taken, delayed or rejected message stays in its queue, outside the depth, and returns.
+    hides_messages: bool = False
     has_identity: bool = False  # Cyme can find out whether two host names lead to it
     has_nodes: bool = False  # its other host names may work while one is down
     has_leases: bool = False  # so that only one branch sends the runs of schedules
@@ -50,6 +52,26 @@ class BrokerKind:
         if self.is_relayed and self.has_limits:
             return NotSupported(f"{feature} need a broker that the branch opens, not {self.name}.")
         return NotSupported(f"{feature} need RabbitMQ, Redis or Valkey; the broker is {self.name}.")
+
+    @property
+    def needs_local_channel(self) -> bool:
+        """Whether its workers need a private directory of their branch, and a Cyme that has one."""
+        return self.is_relayed
+
+    @property
+    def has_remote_control(self) -> bool:
+        """Whether any branch can ask any worker through it, even one that Cyme did not start."""
+        return not self.is_relayed
+
+    @property
+    def carries_events(self) -> bool:
+        """Whether events pass through it. Otherwise they wait in files for the event leader."""
+        return not self.is_relayed
+
+    @property
+    def is_per_app(self) -> bool:
+        """Whether each app reaches it by its own code, so that equal URLs may be two brokers."""
+        return self.is_relayed
 
     @property
     def has_schedules(self) -> bool:
@@ -95,7 +117,11 @@ REDIS = BrokerKind(
     stores_results=True,
 )
 SQS = BrokerKind(
-    name="Amazon SQS", is_relayed=True, visibility_timeout_s=1800.0, has_queue_timeouts=True
+    name="Amazon SQS",
+    is_relayed=True,
+    visibility_timeout_s=1800.0,
+    has_queue_timeouts=True,
+    hides_messages=True,
 )
 
 #: Schemes whose remote control works, with their drivers. A branch that has the driver opens such a

@@ -125,8 +125,8 @@ class BrokerQueuePoller(PeriodicTask):
                 yield replace(row, app=app, age_s=age_s)
 
     def _unseen(self, name: str, why: str) -> QueueVitals:
-        url, is_relayed = self.broker.masked_url, self.broker.kind.is_relayed
-        return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_relayed)
+        url, is_per_app = self.broker.masked_url, self.broker.kind.is_per_app
+        return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_per_app)
 
     def ask(
         self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float
@@ -222,6 +222,7 @@ class BrokerQueuePoller(PeriodicTask):
                 row,
                 depth=observed.depth,
                 reserved=held,
+                hidden=observed.hidden,
                 is_growing=known.history.is_growing(),
                 consumers=len(ours.nodes) if counted is None else counted,
                 oldest_s=known.history.age_s(now) if sent_at is None else max(0.0, wall - sent_at),

@@ -24,6 +24,8 @@ NEEDED = sorted({name for each in ALL for _, name in needed_names(each)})
 PRIVATE = re.compile(r"_[a-z]\w*[a-z]")
 #: Those of named tuples are documented.
 OF_PYTHON = {"_asdict", "_fields", "_replace"}
+#: Kombu itself does not work without this name of redis-py.
+OF_REDIS = {"_sock"}
 
 APPLICATION = """
 import time
@@ -65,7 +67,7 @@ def foreign_private_names(tree):
                 pass
             case ast.Attribute(attr=name) | ast.Constant(value=str(name)):
                 names.add(name)
-    return set(filter(PRIVATE.fullmatch, names)) - OF_PYTHON
+    return set(filter(PRIVATE.fullmatch, names)) - OF_PYTHON - OF_REDIS
 
 
 def test_the_branch_knows_the_name_of_every_addition():

@@ -25,11 +25,9 @@ from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, 
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
-    ask_by_relay,
     complete_replies,
     questions,
 )
-from cyme.brokers.relay import Relay
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -45,10 +43,8 @@ _PROFILE = ("active_queues", "registered", "stats", "active")
 class CelerySurveys:
     """The ``WorkerSurveys`` port."""
 
-    def __init__(
-        self, branch_id: str, serialize: Serialize = by_stock_serializer, relay: Relay | None = None
-    ) -> None:
-        self._serialize, self._relay = serialize, relay
+    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
+        self._serialize = serialize
         self._name = f"cyme-{branch_id}-survey"
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -107,10 +103,10 @@ class CelerySurveys:
             if _is_result(answer)
         }
 
+    def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:  # noqa: ARG002 - the port
+        return set()  # these brokers drop a rejected message
+
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
-        if self._relay is not None and broker.kind.is_relayed:
-            ask_by_relay(self._relay, broker, commands, timeout_s)
-            return
         serialize = serializer_for(broker, self._serialize)
         connection = connection_to(broker, self._name)
         mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize)

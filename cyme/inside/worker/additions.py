@@ -35,6 +35,7 @@ from cyme.inside.worker import (
     revokes,
     scheduled_runs,
     slots,
+    sqs_visibility,
     stacks,
     task_logs,
 )
@@ -64,6 +65,7 @@ class Addition(NamedTuple):
 _REQUEST = "celery.worker.request"
 _CONSUMER = "celery.worker.consumer.consumer"
 _REDIS = "kombu.transport.redis"
+_SQS = "kombu.transport.SQS"
 
 _ON_MESSAGE = {_CONSUMER: "create_task_handler"}
 _ON_EVENT = {_REQUEST: "send_event"}
@@ -162,7 +164,8 @@ ALL = (
         reliable_fetch.install,
         (
             *(_RAW_MESSAGE, _JOBS, _ON_MESSAGE),
-            {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _sock _active_queues"},
+            {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _active_queues"},
+            {_REDIS: "async_pool conn_or_acquire", _REQUEST: "_already_cancelled"},
             {_REDIS: "_chan_to_sock _fd_to_chan _on_connection_disconnect _delivered"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),
@@ -174,6 +177,14 @@ ALL = (
         (
             {_REDIS: "_create_client _pool async_pool conn_or_acquire"},
             {"celery.worker.pidbox": "_node_shutdown"},
+        ),
+    ),
+    Addition(
+        "sqs-visibility",
+        sqs_visibility.install,
+        (
+            {_SQS: "_get_async _on_messages_ready _message_to_python _messages_to_python _restore"},
+            {_SQS: "_active_queues _get_bulk _new_queue _noack_queues _predefined_queue_clients"},
         ),
     ),
 )

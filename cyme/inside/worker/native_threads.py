@@ -1,17 +1,18 @@
-"""Starts threads that run even while a task blocks all greenlets."""
+"""Threads and locks of the operating system, also where gevent or eventlet has replaced them.
+
+Such a thread goes on while a task blocks all greenlets.
+"""
 
 from __future__ import annotations
 
-import _thread
 import sys
-from collections.abc import Callable
+from types import ModuleType
+from typing import Any
 
 
-def start_native_thread(run: Callable[[], None]) -> None:
-    """Start a thread that does not delay the worker's end. It gets its own hub of greenlets."""
-    start = _thread.start_new_thread
-    if monkey := sys.modules.get("gevent.monkey"):
-        start = monkey.get_original("_thread", "start_new_thread")
-    if (patcher := sys.modules.get("eventlet.patcher")) and patcher.is_monkey_patched("thread"):
-        start = patcher.original("_thread").start_new_thread
-    start(run, ())
+def native(module: ModuleType, name: str) -> Any:
+    """Return a function or class of the standard library as it was before any patch."""
+    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    if gevent is not None and gevent.is_module_patched(module.__name__):
+        return gevent.get_original(module.__name__, name)
+    return getattr(eventlet.original(module.__name__) if eventlet else module, name)

@@ -8,11 +8,12 @@ It connects for each round, because small hosted plans allow few connections.
 
 from __future__ import annotations
 
+import _thread
 import time
 from typing import Any
 
 from cyme.inside.worker.fetching.messages import Messages
-from cyme.inside.worker.native_threads import start_native_thread
+from cyme.inside.worker.native_threads import native
 from cyme.worker_protocol.sessions.returns import SILENT
 from cyme.worker_protocol.sessions.store import Observer, SessionStore
 
@@ -37,7 +38,7 @@ class Keeper:
                 pool.connection_kwargs[name] = ANSWER_S
         is_running, self._target = self._target is not None, (SessionStore(channel, pool), pool)
         if not is_running:
-            start_native_thread(self._run)
+            native(_thread, "start_new_thread")(self._run, ())
 
     def _run(self) -> None:
         pause_s = PERIOD_S
