@@ -25,6 +25,7 @@ from gevent.util import wrap_errors
 from cyme.application.locations import targets_of
 from cyme.errors import UnusableBroker, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter.children import output_file
 from cyme.interpreter.programs import Interpreter
 from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource, application_of
@@ -186,7 +187,7 @@ class ApplicationLoader:
     def _kept(self, source: ApplicationSource) -> Application | None:
         try:
             answers = ast.literal_eval(self._file(source, ".said").read_text("utf-8"))
-            if "beat_periods_s" not in answers:
+            if "soft_shutdown_s" not in answers:
                 self._incomplete.add(source)
             return application_of(answers)
         except FileNotFoundError:
@@ -249,10 +250,7 @@ def _run_reader(interpreter: Interpreter, source: ApplicationSource) -> tuple[st
     """
     began = time.monotonic()
     # Use files, because pipes stay open as long as any child of the program lives.
-    with (
-        os.fdopen(os.memfd_create("answer"), "rb") as answer,
-        os.fdopen(os.memfd_create("output"), "rb") as output,
-    ):
+    with output_file() as answer, output_file() as output:
         reader = interpreter.start(
             source.python,
             ["--program", _READER, f"{LOAD_TIMEOUT_S}", source.celery_app, *source.arguments],

@@ -288,7 +288,12 @@ class _BranchConnection(HTTPConnection):
 
     def _response(self, sock: socket.socket, **options: Any) -> HTTPResponse:
         self.answer = _AnswerBytes(self, sock)
-        return HTTPResponse(self.answer, **options)  # type: ignore[arg-type] # it acts as a socket
+        return _Response(self.answer, **options)  # type: ignore[arg-type] # it acts as a socket
+
+
+class _Response(HTTPResponse):
+    def flush(self) -> None:
+        """Do nothing. The collector may have closed the file, which Python 3.13 would report."""
 
 
 class _AnswerBytes(io.RawIOBase):

@@ -13,10 +13,13 @@ import signal
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from tempfile import TemporaryFile
+from typing import Any, BinaryIO
 
 import gevent
 from gevent.event import AsyncResult
+
+from cyme.interpreter.libc_spawn import spawn_in_session
 
 _SHELL = "/bin/sh"
 _GO_AND_BECOME = 'cd -- "$0" && exec "$@"'
@@ -81,18 +84,23 @@ def spawn(
         else (os.POSIX_SPAWN_DUP2, fd, number)
         for number, fd in enumerate((input_fd, output_fd, error_fd))
     ]
-    pid = os.posix_spawn(
-        _SHELL,
-        [_SHELL, "-c", _GO_AND_BECOME, cwd, *command],
-        dict(env),
-        file_actions=[
-            *standard_files,
-            *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable_files()),
-        ],
-        setsid=True,
-        setsigdef=_RESTORED_SIGNALS,
-    )
+    actions = [*standard_files, *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable_files())]
+    words = [_SHELL, "-c", _GO_AND_BECOME, cwd, *command]
+    try:
+        pid = os.posix_spawn(
+            _SHELL, words, dict(env), file_actions=actions, setsid=True, setsigdef=_RESTORED_SIGNALS
+        )
+    except NotImplementedError:
+        pid = spawn_in_session(words, env, actions, _RESTORED_SIGNALS)
     return Child(pid)
+
+
+def output_file() -> BinaryIO:
+    """Return a file without a name for a child's output; in memory, if this Python can do that."""
+    try:
+        return os.fdopen(os.memfd_create("output"), "rb")
+    except (AttributeError, OSError):  # some builds of Python and some sandboxes lack it
+        return TemporaryFile()
 
 
 def _inheritable_files() -> list[int]:

@@ -121,6 +121,7 @@ class Application:
     targets: Targets = field(default=(), repr=False, compare=False)  # when it was loaded
     #: The tasks that only one entry of its ``beat_schedule`` sends.
     single_beat_tasks: tuple[str, ...] = field(default=(), compare=False)
+    soft_shutdown_s: float = 0.0  # how long its tasks may go on after QUIT
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -180,6 +181,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         autoscale=tuple(data.get("autoscale") or ()),
         beat_periods_s=tuple(sorted(data.get("beat_periods_s", {}).items())),
         single_beat_tasks=tuple(data.get("single_beat_tasks", ())),
+        soft_shutdown_s=max(0.0, data.get("soft_shutdown_s") or 0.0),
         own_strategies=tuple(data.get("own_strategies", ())),
         missing_additions=tuple(sorted(data.get("missing_additions", {}).items())),
         accepts_pickle=data.get("accepts_pickle", False),

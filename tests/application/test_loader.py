@@ -285,7 +285,7 @@ def test_is_known_after_a_restart_without_being_loaded(project):
 def test_the_answers_that_an_earlier_version_kept_are_known_and_not_current(project):
     application = applications(project).load(source(project))
     (kept,) = (project / "kept").glob("*.said")
-    kept.write_text(kept.read_text().replace("'beat_periods_s'", "'unknown'"))
+    kept.write_text(kept.read_text().replace("'soft_shutdown_s'", "'unknown'"))
     upgraded = applications(project)
     assert upgraded.known(source(project)) == application
     upgraded.load(source(project))
@@ -421,3 +421,38 @@ def test_reports_its_own_packages_and_the_arguments_of_its_tasks(project, tmp_pa
     assert [name for name, _ in application.packages] == ["plugin", "prices", "shop"]
     arguments = dict(application.arguments)
     assert (arguments["bill"], arguments["pay"], "any" in arguments) == ("tenant year", "", False)
+
+
+AWKWARD = """
+import enum, pathlib
+from celery import Task
+
+class Names(str, enum.Enum):
+    SHIP = "ship"
+
+class Computed(Task):
+    queue = property(lambda self: 1 / 0)
+
+def ship(): pass
+app.task(ship, name=Names.SHIP, base=Computed)
+app.tasks["pay"].run.__signature__ = property()
+app.conf.task_queues.append(Queue(Names.SHIP))
+app.conf.beat_schedule = ["not a map"]
+app.conf.timezone = "Nowhere/Land"
+app.conf.broker_transport_options["visibility_timeout"] = float("inf")
+app.conf.broker_use_ssl = {"ssl_ca_certs": pathlib.Path("certs/ca.pem")}
+app.conf.worker_soft_shutdown_timeout = 25
+"""
+
+
+def test_details_that_cannot_be_read_do_not_fail_the_load(project):
+    (project / "shop.py").write_text(SHOP + AWKWARD)
+    application = applications(project).load(source(project))
+    assert (application.tasks, application.declares("ship")) == (("pay", "ship"), True)
+    assert application.broker_options.ssl == "{'ssl_ca_certs': 'certs/ca.pem'}"
+    assert ("visibility_timeout" in application.left_out, application.soft_shutdown_s) == (True, 25)
+
+
+def test_loads_on_a_python_without_files_in_memory(project, monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    assert applications(project).load(source(project)).tasks == ("pay",)

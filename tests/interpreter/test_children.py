@@ -6,6 +6,7 @@ import signal
 import sys
 
 import gevent
+import pytest
 
 from cyme.interpreter.children import spawn
 from tests.waiting import eventually
@@ -21,6 +22,15 @@ print(json.dumps({
     "files": sorted(int(fd) for fd in os.listdir("/dev/fd") if os.path.exists(f"/dev/fd/{fd}")),
 }))
 """
+
+
+@pytest.fixture(autouse=True, params=["python", "libc"])
+def _spawned_by(request, monkeypatch):
+    def without_setsid(*_, **__):
+        raise NotImplementedError("posix_spawn: setsid unavailable on this platform")
+
+    if request.param == "libc":
+        monkeypatch.setattr(os, "posix_spawn", without_setsid)
 
 
 def start(tmp_path, code, *arguments, cwd=None):

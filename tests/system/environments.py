@@ -51,13 +51,13 @@ def environment(name, python, packages):
     return _kept(name, Path(python).resolve(), make, packages)
 
 
-def conda_environment(program, packages):
+def conda_environment(program, packages, version="3.12"):
     """Return the interpreter of an environment of conda or mamba with some packages."""
 
     def make(place):
-        _run(program, "create", "-qy", "-p", place, "-c", "conda-forge", "python=3.12", "pip")
+        _run(program, "create", "-qy", "-p", place, "-c", "conda-forge", f"python={version}", "pip")
 
-    return _kept("conda", program, make, packages)
+    return _kept(f"conda-{version}", program, make, packages)
 
 
 def _kept(name, maker, make, packages):

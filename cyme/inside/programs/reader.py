@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import faulthandler
 import importlib
-import inspect
+import math
 import operator
 import os
 import sys
 import traceback
+from collections.abc import Callable
+from pathlib import PurePath
 from typing import Any
 
 from cyme.inside.celery_command import is_set
@@ -23,6 +25,7 @@ from cyme.inside.programs.loaded_files import LoadedFiles, own_packages
 from cyme.inside.programs.zone_names import name_of_zone
 from cyme.inside.strategies import has_own_strategy
 from cyme.worker_protocol.additions import ADDITIONS
+from cyme.worker_protocol.signatures import signature_of
 
 #: The placeholder for the name in the declaration of a missing queue.
 ANY_QUEUE = "<queue>"
@@ -51,19 +54,34 @@ class NoLiteral(ValueError):
     """A value cannot be written as a Python literal."""
 
 
-def plain(value: Any) -> Any:
-    """Return a value in a form that has a literal; enum members become plain values."""
+def refuse(value: Any) -> Any:
+    raise NoLiteral(type(value).__name__)
+
+
+def plain(value: Any, default: Callable[[Any], Any] = refuse) -> Any:
+    """Return a value in a form that has a literal; ``default`` converts what has none."""
     if value is None or isinstance(value, bool):
         return value
-    kinds: tuple[type[Any], ...] = (int, float, str, bytes)
+    if isinstance(value, (str, PurePath)):
+        return str.__str__(os.fspath(value))  # str() would return the name of an enum's member
+    kinds: tuple[type[Any], ...] = (int, float, bytes)
     for kind in kinds:
-        if isinstance(value, kind):
+        if isinstance(value, kind) and (kind is not float or math.isfinite(value)):
             return kind(value)
     if isinstance(value, dict):
-        return {plain(key): plain(each) for key, each in value.items()}
+        return {plain(key, default): plain(each, default) for key, each in value.items()}
     if isinstance(value, (list, tuple, set, frozenset)):
-        return [plain(each) for each in value]
-    raise NoLiteral(type(value).__name__)
+        return [plain(each, default) for each in value]
+    return default(value)
+
+
+def detail(read: Callable[[Any], Any], of: Any, unknown: Any) -> Any:
+    """Read what no worker needs for its start, so that a fault in it does not fail the load."""
+    try:
+        return read(of)
+    except Exception:  # noqa: BLE001 - the application's objects may raise anything
+        traceback.print_exc()
+        return unknown
 
 
 def literal_entries(mapping: Any) -> tuple[dict[Any, Any], list[str]]:
@@ -167,7 +185,7 @@ def queues_of(app: Any, options: dict[str, Any]) -> dict[str, Any]:
     queues.deselect(options.get("exclude_queues"))
     consumed = [declaration(queue)["name"] for queue in queues.consume_from.values()]
     if queues.create_missing:
-        for name in sorted(destinations(app)):
+        for name in sorted(detail(destinations, app, ())):
             queues[name]  # declares it, as the first task that is sent there does
     declared = [declaration(queue) for queue in dict(queues).values()]
     missing = None
@@ -178,8 +196,8 @@ def queues_of(app: Any, options: dict[str, Any]) -> dict[str, Any]:
 
 def number(value: Any, kind: type[Any] = int) -> Any:
     try:
-        return None if value is None else kind(value)
-    except (TypeError, ValueError):
+        return None if value is None else plain(kind(value))
+    except (TypeError, ValueError, OverflowError):
         return None
 
 
@@ -231,8 +249,8 @@ def task_arguments(app: Any) -> dict[str, str]:
     found = {}
     for name, task in app.tasks.items():
         try:
-            parameters = inspect.signature(task.run).parameters
-        except (TypeError, ValueError):  # it is not written in Python
+            parameters = signature_of(task.run).parameters
+        except Exception:  # noqa: BLE001, S112 - it is not written in Python, or hides its signature
             continue
         if all(each.kind is not each.VAR_KEYWORD for each in parameters.values()):
             found[name] = " ".join(parameters)
@@ -300,7 +318,7 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "login_method": conf.broker_login_method,
         "left_out": left_out,
         "serializer": conf.task_serializer,
-        "accepts": sorted(str(each) for each in conf.accept_content),
+        "accepts": sorted(str(plain(each, str)) for each in conf.accept_content),
         "accepts_pickle": accepts_pickle(app),
         "control_exchange": conf.control_exchange,
         "event_exchange": conf.event_exchange,
@@ -308,8 +326,9 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "concurrency": concurrency_of(loaded),
         "prefetch_multiplier": number(in_force(loaded, "prefetch_multiplier")),
         "process_start_timeout_s": number(conf.worker_proc_alive_timeout, float),
+        "soft_shutdown_s": number(conf.get("worker_soft_shutdown_timeout"), float),
         "result_backend": conf.result_backend if isinstance(conf.result_backend, str) else None,
-        "timezone": name_of_zone(app.timezone),
+        "timezone": detail(lambda each: name_of_zone(each.timezone), app, ""),
         "acks_late": bool(conf.task_acks_late),
         "is_direct": bool(conf.worker_direct),
         "said": [
@@ -318,10 +337,10 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         ],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
-        "beat_periods_s": beat_periods_s(app),
-        "single_beat_tasks": single_beat_tasks(app),
+        "beat_periods_s": detail(beat_periods_s, app, {}),
+        "single_beat_tasks": detail(single_beat_tasks, app, []),
         "arguments": task_arguments(app),
-        "packages": own_packages({str(task.__module__) for task in app.tasks.values()}),
+        "packages": detail(own_packages, {str(each.__module__) for each in app.tasks.values()}, []),
         "own_strategies": sorted(
             name for name, task in app.tasks.items() if has_own_strategy(task)
         ),
@@ -408,7 +427,7 @@ def main(timeout_s: str, *question: str) -> None:
     faulthandler.dump_traceback_later(float(timeout_s), exit=True)
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as output:
         os.dup2(2, 1)
-        output.write(repr(answer(*question)))
+        output.write(repr(plain(answer(*question), str)))
     sys.stdout.flush()
     sys.stderr.flush()
     # Do not wait for threads that the application started.

@@ -31,7 +31,7 @@ from gevent.pool import Group
 from cyme.application.environment import MARKER, command_line
 from cyme.errors import WorkerStartFailed
 from cyme.inside.programs.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
-from cyme.interpreter.children import Child, inherit_orphans
+from cyme.interpreter.children import Child, inherit_orphans, output_file
 from cyme.interpreter.programs import Interpreter, Program
 from cyme.models.workers import CodeVersion, Launch
 from cyme.text.masking import masked_text, secrets_of
@@ -155,7 +155,7 @@ class _Server:
     ) -> Iterator[tuple[Program, socket.socket, int]]:
         python, _, *arguments = self._shared.command
         ours, theirs = socket.socketpair()
-        with ours, theirs, os.fdopen(os.memfd_create("output")) as output:
+        with ours, theirs, output_file() as output:
             child = interpreter.start(
                 python,
                 [FLAG.ljust(TITLE_BYTES_MAX), *arguments],

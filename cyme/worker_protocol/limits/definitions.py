@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import json
 import logging
 import time
@@ -12,6 +11,8 @@ from functools import lru_cache
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any, NamedTuple
+
+from cyme.worker_protocol.signatures import signature_of
 
 logger = logging.getLogger(__name__)
 
@@ -154,13 +155,11 @@ def key_of(
     return digest(limit.name, str(value))
 
 
-@lru_cache(maxsize=256)
-def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
-    return inspect.signature(function)
+_signature_of = lru_cache(maxsize=256)(signature_of)
 
 
 def takes_argument(function: Callable[..., Any], name: str) -> bool:
-    parameters = inspect.signature(function).parameters
+    parameters = signature_of(function).parameters
     return name in parameters or any(each.kind is each.VAR_KEYWORD for each in parameters.values())
 
 

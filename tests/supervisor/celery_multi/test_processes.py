@@ -168,12 +168,14 @@ def refused(pid, flags=0):
     raise OSError(errno.ENOSYS, "Function not implemented")
 
 
-@pytest.mark.parametrize("opens", [os.pidfd_open, refused, None], ids=["pidfd", "kernel", "python"])
+@pytest.mark.parametrize(
+    "opens", [getattr(os, "pidfd_open", None), refused, None], ids=["pidfd", "kernel", "python"]
+)
 def test_signals_only_the_process_that_is_meant(processes, children, opens, monkeypatch):
     if opens is None:
-        monkeypatch.delattr(os, "pidfd_open")
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
     else:
-        monkeypatch.setattr(os, "pidfd_open", opens)
+        monkeypatch.setattr(os, "pidfd_open", opens, raising=False)
     child = children.start()
     process = processes.identify(child.pid)
     assert not processes.send(replace(process, started=process.started + 1), signal.SIGKILL)

@@ -28,6 +28,9 @@ SHOP = """
 import os, shutil, sys
 from celery import Celery
 
+if sys.version_info < (3, 14):  # later versions evaluate annotations only on request
+    ONLY_FOR_THE_TYPE_CHECKER = int
+
 app = Celery("shop")
 app.config_from_object({"CELERY_TASK_TIME_LIMIT": 60}, namespace="CELERY")
 app.conf.task_default_queue = os.environ["SHOP"]
@@ -38,7 +41,7 @@ def where():
     return [sys.prefix, shutil.which("python"), app.conf.task_time_limit]
 
 @app.task(name="once")
-def fail_once():
+def fail_once(amount: ONLY_FOR_THE_TYPE_CHECKER = None):
     if not os.path.exists("failed"):
         open("failed", "w").close()
         raise ValueError("the first time")
@@ -123,6 +126,24 @@ def test_an_application_runs_in_an_environment_of_conda(branch, tmp_path_factory
 )
 def test_a_branch_runs_on(version, start_branch, monkeypatch):
     python = environment(f"branch-{dotted(version)}", interpreters()[version], DEPENDENCIES)
+    run_branch(python, start_branch, monkeypatch)
+
+
+@pytest.mark.soak
+@pytest.mark.redis
+@pytest.mark.skipif(CONDA is None, reason="this machine has neither conda nor mamba")
+def test_a_branch_and_an_application_run_on_a_portable_build(
+    start_branch, monkeypatch, tmp_path_factory, redis_url
+):
+    """conda-forge builds Python without memfd_create, pidfd_open and posix_spawn's setsid."""
+    python = conda_environment(CONDA, DEPENDENCIES, "3.14")
+    run_branch(python, start_branch, monkeypatch)
+    branch = start_branch(python=str(python))
+    monkeypatch.delenv("PYTHONPATH")
+    run_application(branch, python, tmp_path_factory.mktemp("portable"), redis_url)
+
+
+def run_branch(python, start_branch, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     branch = start_branch(python=str(python))
     branch.put("/foo/instances/w1/")
