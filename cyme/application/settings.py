@@ -102,6 +102,14 @@ def settings_in_use(
     return [SettingInUse(name=name, value=values[name], origin=origin(name)) for name in values]
 
 
+def soft_shutdown_s(spec: WorkerSpec, application: Application | None) -> float:
+    """Return how long a worker lets its tasks go on after QUIT."""
+    if application is not None:  # it was loaded with the settings in ``extra_config``
+        return application.soft_shutdown_s
+    given = dict(settings_in(spec.extra_config or "")).get("worker_soft_shutdown_timeout", "null")
+    return 0.0 if _text(given) == "null" else float(_text(given))
+
+
 def doubts(app: App, application: Application, default_broker: Broker) -> Sequence[str]:
     """Return warnings for a user who expects an application to run unchanged."""
     found = []

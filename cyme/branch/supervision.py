@@ -188,6 +188,7 @@ def _stop_workers(supervisor: Supervisor, settings: Settings) -> None:
     limit_s = inf
     if settings.stop_timeout_s is not None:
         limit_s = settings.stop_timeout_s + settings.kill_timeout_s + PART_STOP_TIMEOUT_S
+        limit_s += supervisor.soft_shutdown_s()
     deadline = time.monotonic() + limit_s
     while not supervisor.stop_workers(min(WAITING_LOG_PERIOD_S, deadline - time.monotonic())):
         left = listed(supervisor.running())

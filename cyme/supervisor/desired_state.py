@@ -18,6 +18,7 @@ from cyme.application.launch import (
     source_of,
 )
 from cyme.application.released import as_named, digest_with_code, released_app, wanted_spec
+from cyme.application.settings import soft_shutdown_s
 from cyme.errors import InvalidRequest
 from cyme.models.policies import value_of
 from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release
@@ -93,6 +94,7 @@ def follow_record(
         runs_greenlets=pool.runs_greenlets,
         restarts_asked=managed.desired.restarts_asked,
         stop_timeout_s=spec.stop_timeout,
+        soft_shutdown_s=soft_shutdown_s(spec, application),
         max_memory_bytes=spec.max_memory,
         may_overlap=strategy.order is RestartOrder.START_FIRST,
         is_exclusive=strategy.is_exclusive,

@@ -457,5 +457,9 @@ class Supervisor:
             or each.is_busy
         )
 
+    def soft_shutdown_s(self) -> float:
+        """Return the longest time for which a worker of this branch may go on after QUIT."""
+        return max((each.desired.soft_shutdown_s for each in self._managed.values()), default=0.0)
+
     def _of(self, *managed_as: ManagedAs) -> Iterable[ManagedInstance]:
         return (each for each in self._managed.values() if each.managed_as in managed_as)

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from cyme.application.settings import Origin, doubts, left_to_do, settings_in_use
+from cyme.application.settings import Origin, doubts, left_to_do, settings_in_use, soft_shutdown_s
 from cyme.models.application import Application
-from cyme.models.records import Broker, BrokerOptions
+from cyme.models.records import Broker, BrokerOptions, WorkerSpec
 from tests.rules import records
 
 DEFAULT = Broker("redis://127.0.0.1:7000/0")
@@ -127,3 +127,10 @@ def test_one_process_in_place_of_all_cores_is_named_until_somebody_chooses():
     assert not to_do(Application(), {"min_concurrency": 4})
     assert not to_do(Application(pool="solo"))
     assert not to_do(Application(autoscale=(4, 1)))
+
+
+def test_a_soft_shutdown_is_set_by_the_application_or_in_cyme():
+    assert soft_shutdown_s(WorkerSpec(), Application(soft_shutdown_s=25.0)) == 25
+    for given, seconds in (("30", 30), ("none", 0)):
+        spec = WorkerSpec(extra_config=f"worker_soft_shutdown_timeout={given}")
+        assert soft_shutdown_s(spec, None) == seconds

@@ -79,6 +79,7 @@ class DesiredState:
     runs_greenlets: bool = False
     restarts_asked: int = 0  # how often a restart was asked for
     stop_timeout_s: float | None = None  # as in ``Policy``, from its instance or app
+    soft_shutdown_s: float = 0.0  # how long Celery lets its tasks go on after QUIT
     max_memory_bytes: int | None = None  # for all processes of its worker together
     may_overlap: bool = True  # whether its next worker may start while the last finishes its tasks
     is_exclusive: bool = False  # whether it also waits for a worker on another branch

@@ -4,7 +4,8 @@ Laws:
 
 * A stop begins gracefully, with TERM. Running tasks may take as long as they need, unless a limit
   is set for this stop, the instance, its app or the branch.
-* After the limit, QUIT drops the tasks. After another deadline, KILL ends every process.
+* After the limit, QUIT drops the tasks, once the application's soft shutdown has had its time.
+  After another deadline, KILL ends every process.
 * The supervisor does not wait for a worker that cannot finish: one that is paused, or one that is
   idle without tasks and still does not end.
 * During a restart, the successor starts as soon as the old worker has released its queues and its
@@ -163,8 +164,12 @@ def _next(case: Situation, stop: Stop, process_status: ProcessStatus | None) -> 
     else:
         return stop, ""
     signal = "QUIT" if stop.signal == "TERM" and not is_paused else "KILL"
-    dropped = ", which drops its running tasks" if signal == "QUIT" else ""
-    firmer = replace(stop, signal=signal, deadline=case.now + case.policy.kill_timeout_s)
+    dropped, soft_s = "", 0.0
+    if signal == "QUIT":
+        soft_s = case.desired.soft_shutdown_s
+        after = f" after its soft shutdown of {soft_s:g} s" if soft_s else ""
+        dropped = f", which drops its running tasks{after}"
+    firmer = replace(stop, signal=signal, deadline=case.now + soft_s + case.policy.kill_timeout_s)
     return firmer, f"{why}: {signal}{dropped}"
 
 

@@ -72,6 +72,13 @@ def test_stops_gracefully_then_by_force_then_kills():
     assert (walk.state, walk.reason) == (InstanceState.STOPPED, "it is not enabled")
 
 
+def test_a_soft_shutdown_has_its_time_before_the_kill():
+    walk = stopping_for(replace(UNWANTED, soft_shutdown_s=25.0), policy=POLICY)
+    assert walk.see(sees(), at=60) == (Signal("QUIT"),)
+    assert walk.reason.endswith("drops its running tasks after its soft shutdown of 25 s")
+    assert (walk.see(sees(), at=94), walk.see(sees(), at=95)) == ((), (Signal("KILL"),))
+
+
 def test_a_deleted_instance_is_discarded_whether_it_ran_or_not():
     assert stopping_for(REMOVED).see(sees(KILLED)) == (KillLeftovers(), Discard())
     walk = Walk(REMOVED)
