@@ -20,7 +20,7 @@ from functools import lru_cache
 from hashlib import sha256
 
 from cyme.brokers.keys import channel_name
-from cyme.brokers.urls import result_url, settled, worker_settings
+from cyme.brokers.urls import in_directory, result_url, settled, worker_settings
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application, ApplicationSource, FindApplication, no_application
 from cyme.models.names import direct_queue, node_name
@@ -182,7 +182,7 @@ def _broker_of(
     else:
         broker = own.broker or application.broker or default_broker
         options = application.broker_options
-    return replace(broker, options=options) if broker is not None else None
+    return broker and in_directory(replace(broker, options=options), own.workdir)
 
 
 @lru_cache(maxsize=1024)
@@ -190,8 +190,11 @@ def _options_in(extra_config: str) -> BrokerOptions:
     """Return the broker options in the ``extra_config`` of Cyme's own application."""
     settings = dict(settings_in(extra_config))
     transport = settings.get("broker_transport_options", "(json){}").removeprefix("(json)")
-    exchange = settings.get("event_exchange", PLAIN.event_exchange).removeprefix("(string)")
-    return BrokerOptions(transport=repr(json.loads(transport)), event_exchange=exchange)
+    control = settings.get("control_exchange", PLAIN.control_exchange).removeprefix("(string)")
+    events = settings.get("event_exchange", PLAIN.event_exchange).removeprefix("(string)")
+    return BrokerOptions(
+        transport=repr(json.loads(transport)), control_exchange=control, event_exchange=events
+    )
 
 
 def settings_in(extra_config: str) -> Sequence[tuple[str, str]]:

@@ -3,6 +3,9 @@
 ``?ssl_ca_certs=...`` and the like work for Redis alone. For AMQP they belong in ``broker_use_ssl``,
 under other names. ``?master_name=...`` of a Sentinel belongs in ``broker_transport_options``. A
 connection fails if the URL keeps them.
+
+The paths of TLS files are relative to the application's directory. A worker runs there, so it gets
+them unchanged. A branch makes them absolute when it connects.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
 from shlex import join
+from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 from cyme.models.broker import RABBITMQ
@@ -20,6 +24,8 @@ from cyme.models.records import Broker
 
 _TLS_PREFIX = "ssl_"
 _MASTER_NAME = "master_name"
+#: The TLS options of py-amqp and redis-py that name files, without that prefix.
+_FILES = frozenset({"ca_certs", "ca_path", "cafile", "capath", "certfile", "keyfile"})
 _LOOPBACK = frozenset({"", "localhost", "127.0.0.1", "::1"})
 
 #: The ``ssl`` module's numbers for the names that Celery and redis-py accept.
@@ -55,6 +61,45 @@ def settled(broker: Broker) -> Broker:
     if transport:
         options = replace(options, transport=repr({**literal_eval(options.transport), **transport}))
     return replace(broker, url=";".join(urls), options=options)
+
+
+@lru_cache(maxsize=1024)
+def in_directory(broker: Broker, directory: str | None) -> Broker:
+    """Return the broker with its application's directory, if it has a relative path."""
+    placed = replace(broker, options=replace(broker.options, directory=directory or ""))
+    return broker if with_absolute_paths(placed) == placed else placed
+
+
+@lru_cache(maxsize=1024)
+def with_absolute_paths(broker: Broker) -> Broker:
+    """Return the broker as a process in any directory can connect to it."""
+    options, directory = broker.options, broker.options.directory
+    if not directory:
+        return broker
+    ssl, transport = (
+        repr(_absolute(literal_eval(each), directory)) for each in (options.ssl, options.transport)
+    )
+    return Broker(
+        absolute_url(broker.url, directory), replace(options, ssl=ssl, transport=transport)
+    )
+
+
+def absolute_url(urls: str, directory: str) -> str:
+    """Return a URL, or a list of them, with absolute paths of TLS files."""
+    found = []
+    for url in urls.split(";"):
+        address, _, query = url.partition("?")
+        given = dict(parse_qsl(query, keep_blank_values=True))
+        absolute = _absolute(given, directory)
+        found.append(url if absolute == given else f"{address}?{urlencode(absolute)}")
+    return ";".join(found)
+
+
+def _absolute(value: Any, directory: str, name: object = "") -> Any:
+    if isinstance(value, dict):
+        return {key: _absolute(each, directory, key) for key, each in value.items()}
+    is_path = isinstance(value, str) and str(name).removeprefix(_TLS_PREFIX) in _FILES
+    return f"{directory}/{value}" if is_path and value[:1] not in ("", "/") else value
 
 
 def worker_settings(broker: Broker) -> Mapping[str, str]:

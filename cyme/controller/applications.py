@@ -18,7 +18,7 @@ from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
 from cyme.application.released import as_deployed, wanted_spec
 from cyme.application.settings import SettingInUse, doubts, left_to_do, settings_in_use
-from cyme.brokers.urls import settled
+from cyme.brokers.urls import absolute_url, settled
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
     CymeError,
@@ -336,11 +336,12 @@ class Applications(UseCases):
 
     def results_of(self, app: App) -> str | None:
         """Return the result backend of an app; None if results go back to the sender."""
-        return result_backend_of(
+        url = result_backend_of(
             replace(app.spec, broker=self._find.broker_of(app)),
             self._default_broker,
             self._default_result_backend,
         )
+        return absolute_url(url, app.spec.workdir) if url and app.spec.workdir else url
 
 
 def _still_loading(spec: WorkerSpec) -> str:

@@ -28,6 +28,7 @@ class BrokerKind:
     logs_missing_queues: bool = False
     has_queue_arguments: bool = False  # such as ``x-max-length`` and ``x-message-ttl``
     has_queue_order: bool = False  # workers follow ``queue_order_strategy``
+    has_key_prefix: bool = False  # ``global_keyprefix`` separates applications
     enforces_prefetch: bool = False  # elsewhere a worker keeps to its prefetch count by itself
     #: It closes the channel of a worker that does not acknowledge a task in time.
     has_consumer_timeout: bool = False
@@ -84,6 +85,7 @@ RABBITMQ = BrokerKind(
 REDIS = BrokerKind(
     name="Redis",
     shows_messages=True,
+    has_key_prefix=True,
     has_queue_order=True,
     visibility_timeout_s=3600.0,
     has_identity=True,
@@ -157,6 +159,8 @@ class BrokerOptions:
     has_credential_provider: bool = False  # among the transport options
     #: The app of a relayed broker. Its credentials may lead to other queues than another app's.
     app: str = ""
+    #: The application's directory, if the URL or these options name files relative to it.
+    directory: str = ""
 
 
 PLAIN = BrokerOptions()
@@ -202,6 +206,11 @@ class Broker:
     def kind(self) -> BrokerKind:
         has_provider = self.options.has_credential_provider or "credential_provider=" in self.url
         return _kind_of(self.scheme, has_provider=has_provider)
+
+    @property
+    def tls_scheme(self) -> str | None:
+        """The scheme of this kind of broker over TLS; None if its URLs have none."""
+        return {RABBITMQ: "amqps", REDIS: "rediss"}.get(self.kind)
 
     @property
     def ranks_queues(self) -> bool:

@@ -354,4 +354,5 @@ class Collecting(PeriodicTask):
 
 def _login_of(broker: Broker) -> tuple[object, ...]:
     """Return the settings that all URLs of a list share. Each URL has its own credentials."""
-    return broker.scheme, broker.options.ssl, broker.options.login_method
+    options = broker.options
+    return broker.scheme, options.ssl, options.login_method, options.directory

@@ -4,7 +4,13 @@ from ast import literal_eval
 
 import pytest
 
-from cyme.brokers.urls import result_url, settled, worker_settings
+from cyme.brokers.urls import (
+    in_directory,
+    result_url,
+    settled,
+    with_absolute_paths,
+    worker_settings,
+)
 from cyme.models.broker import RABBITMQ, REDIS, SQS, BrokerKind
 from cyme.models.records import Broker, BrokerOptions
 
@@ -114,3 +120,31 @@ def test_a_redis_that_only_the_application_can_open_keeps_its_address_and_its_li
     assert (broker.port, kind.is_relayed, kind.has_schedules) == (6379, True, True)
     assert "that the branch opens, not Redis with" in kind.refusal("Searches in queues").detail
     assert set(SQS.restrictions) - set(kind.restrictions) == {"limits are refused"}
+
+
+def test_relative_tls_files_are_in_the_applications_directory():
+    options = BrokerOptions(
+        ssl="{'ca_certs': 'ca.pem', 'keyfile': '/etc/key.pem', 'certfile': None}",
+        transport="{'sentinel_kwargs': {'ssl_certfile': 'certs/own.pem'}, 'sep': ':'}",
+    )
+    given = Broker("rediss://a/0?ssl_ca_certs=ca.pem;rediss://b/0", options)
+    placed = in_directory(given, "/srv/shop")
+    assert (placed.url, placed.options.ssl) == (given.url, options.ssl), "as its workers get them"
+    found = with_absolute_paths(placed)
+    assert found.url == "rediss://a/0?ssl_ca_certs=%2Fsrv%2Fshop%2Fca.pem;rediss://b/0"
+    assert literal_eval(found.options.ssl) == {
+        "ca_certs": "/srv/shop/ca.pem",
+        "keyfile": "/etc/key.pem",
+        "certfile": None,
+    }
+    assert "'/srv/shop/certs/own.pem'" in found.options.transport
+
+
+def test_a_broker_without_relative_files_is_the_same_in_every_directory():
+    broker = Broker("amqps://h?ssl_ca_certs=/ca.pem")
+    assert in_directory(broker, "/srv/shop") == in_directory(broker, None) == broker
+
+
+def test_each_kind_has_its_scheme_for_tls():
+    urls = ("amqp://h", "redis://h", "sqs://")
+    assert [Broker(each).tls_scheme for each in urls] == ["amqps", "rediss", None]

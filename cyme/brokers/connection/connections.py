@@ -24,7 +24,7 @@ from kombu.transport import virtual
 
 from cyme.brokers.connection.calls import is_login_refused, unavailable
 from cyme.brokers.connection.redis_channels import for_hosted_servers
-from cyme.brokers.urls import settled
+from cyme.brokers.urls import settled, with_absolute_paths
 from cyme.latest import Latest
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.records import Broker
@@ -92,7 +92,7 @@ def connection_to(
         acknowledges: Whether the caller consumes messages that must be redelivered if it loses
             them.
     """
-    given_url, broker = broker.url, settled(broker)
+    given_url, broker = broker.url, settled(with_absolute_paths(broker))
     hosts = broker.url.count(";") + 1
     options = dict(literal_eval(broker.options.transport) or {})
     if broker.kind is RABBITMQ:

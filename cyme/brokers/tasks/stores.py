@@ -17,7 +17,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from cyme.brokers.connection.calls import unavailable
-from cyme.brokers.urls import result_url, settled
+from cyme.brokers.urls import result_url, settled, with_absolute_paths
 from cyme.errors import BrokerUnavailable, NotSupported
 from cyme.greenlets.late_import import late_import
 from cyme.models.application import ApplicationSource
@@ -60,7 +60,7 @@ class RedisStore:
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
         if self._backend is None:
-            self._backend = _backend_at(self._server)
+            self._backend = _backend_at(with_absolute_paths(self._server))
         found: dict[str, bytes] = {}
         for start in range(0, len(task_ids), KEYS_MAX):
             some = task_ids[start : start + KEYS_MAX]
