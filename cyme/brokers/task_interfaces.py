@@ -39,11 +39,13 @@ class FailedTask:
         id: The task's id.
         failed_at: When it failed, seconds since 1970 UTC by the clock of its worker.
         message: The message as the broker stores it.
+        queue: Where it failed, if a pass may also yield its failures in other queues; else empty.
     """
 
     id: str
     failed_at: float
     message: object = field(repr=False)
+    queue: str = ""
 
 
 class FailedTasks(Protocol):
@@ -192,6 +194,16 @@ class TaskGateway(Protocol):
 
         Raises:
             NotSupported: The application accepts no custom serializer, or the serializer fails.
+            BrokerUnavailable: It cannot be loaded.
+        """
+
+    def decode_by_application(
+        self, code: AppCode, message: Serialized, *, timeout_s: float
+    ) -> object:
+        """Read a message that an application accepts, in the interpreter that serializes for it.
+
+        Raises:
+            NotSupported: The application does not accept the message, or cannot read it.
             BrokerUnavailable: It cannot be loaded.
         """
 

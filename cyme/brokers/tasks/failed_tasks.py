@@ -2,7 +2,8 @@
 
 ``cyme.inside.worker.failed_tasks`` keeps them. Laws:
 
-* a message goes to its original exchange and routing key, with its body unchanged;
+* a message goes only to the queue where it failed, with its body unchanged. If its worker has not
+  noted that queue, it goes to its original exchange and routing key;
 * a sent message is no longer kept; unsent messages stay where they were, in their order;
 * a message that the broker may already have accepted is not sent again.
 """

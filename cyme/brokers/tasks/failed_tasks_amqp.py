@@ -21,7 +21,7 @@ from kombu.utils.json import loads
 
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
-from cyme.brokers.tasks.messages import renewed
+from cyme.brokers.tasks.messages import readdressed
 from cyme.models.tasks import KeptDetails
 from cyme.worker_protocol.failed_tasks import COUNT_MAX, QUEUE
 from cyme.worker_protocol.rabbitmq import is_absent
@@ -44,6 +44,13 @@ class _Kept(NamedTuple):
     tag: int
     sent: dict[str, Any]
     body: bytes
+
+
+def _one_of_queues(sent: dict[str, Any]) -> str:
+    """Return a message's queue, unless it came by the default exchange or its own route."""
+    queue: str = sent.get("queue", "")
+    is_own = sent["exchange"] == sent["routing_key"] == queue
+    return "" if is_own or not sent["exchange"] else queue
 
 
 class FailedTaskQueue:
@@ -80,7 +87,9 @@ class FailedTaskQueue:
                 try:
                     sent, _, body = message.body.partition(b"\n")
                     kept = _Kept(message.delivery_tag, loads(sent), body)
-                    task = FailedTask(kept.sent["id"], kept.sent["at"], kept)
+                    task = FailedTask(
+                        kept.sent["id"], kept.sent["at"], kept, _one_of_queues(kept.sent)
+                    )
                 except (ValueError, KeyError, TypeError):
                     continue  # not a message that a worker kept
                 yield task
@@ -116,10 +125,10 @@ class FailedTaskQueue:
     def send(self, task: FailedTask) -> None:
         kept = cast(_Kept, task.message)
         sent = kept.sent
-        if not self._exists(sent["exchange"]):
+        exchange, routing_key, headers = readdressed(sent, time.time())
+        if not self._exists(exchange):
             self.refused.add(task.id)
             return
-        headers = renewed(sent["headers"], time.time())
         properties = {name: each for name, each in sent["properties"].items() if name != _NOT_OURS}
         if headers.get("expires") is None:
             properties.pop("expiration", None)
@@ -134,10 +143,7 @@ class FailedTaskQueue:
         self._count += 1
         self._unconfirmed[self._count] = task
         self._sending.basic_publish(
-            renewed_message,
-            exchange=sent["exchange"],
-            routing_key=sent["routing_key"],
-            mandatory=True,
+            renewed_message, exchange=exchange, routing_key=routing_key, mandatory=True
         )
         while len(self._unconfirmed) >= UNCONFIRMED_MAX:
             self._connection.drain_events()

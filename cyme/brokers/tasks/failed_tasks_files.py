@@ -14,7 +14,7 @@ import gevent
 from cyme.brokers.relay import Relay
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
-from cyme.brokers.tasks.messages import renewed
+from cyme.brokers.tasks.messages import readdressed
 from cyme.brokers.tasks.relayed_sender import RelayedSender
 from cyme.errors import BrokerRefused, BrokerUnavailable, NotSupported
 from cyme.greenlets.gather import for_all
@@ -58,21 +58,32 @@ class FailedTaskFiles:
             yield FailedTask(uuid, int(files[-1][0].partition(".")[0]) / 1e9, None)
 
     def details(self, task: FailedTask) -> KeptDetails:
-        about, body = self._kept(task)
+        about, body = self._kept(*self._files[task.id][-1])
         return kept_details(about, about["headers"], about, body) if about else KeptDetails()
 
     def send(self, task: FailedTask) -> None:
-        about, body = self._kept(task)
-        if not about:
-            return  # it was dropped for newer tasks
+        """Send the latest message of a task to each queue where the task has failed."""
+        by_queue: dict[str, list[tuple[str, BranchId]]] = {}
+        latest = {}
+        for file in self._files[task.id]:
+            about, body = self._kept(*file)
+            if about:  # else it was dropped for newer tasks
+                by_queue.setdefault(about.get("queue", ""), []).append(file)
+                latest[about.get("queue", "")] = about, body
+        for queue, files in by_queue.items():
+            if self._send(task, *latest[queue]):
+                self._remove(files)
+
+    def _send(self, task: FailedTask, about: dict[str, Any], body: bytes) -> bool:
+        exchange, routing_key, headers = readdressed(about, time.time())
         properties = about["properties"]
         message = PreparedTask(
-            exchange=about["exchange"],
+            exchange=exchange,
             exchange_type="direct",
-            routing_key=about["routing_key"],
+            routing_key=routing_key,
             content_type=about["content_type"],
             content_encoding=about["content_encoding"],
-            headers=renewed(about["headers"], time.time()),
+            headers=headers,
             properties={name: properties[name] for name in properties.keys() - _FLEETING},
             priority=properties.get("priority"),
             body=body,
@@ -87,11 +98,13 @@ class FailedTaskFiles:
         else:
             self.sent.add(task.id)
         self.unsure -= {task.id}
-        if task.id in self.sent:
-            self.drop(task)
+        return task.id not in self.refused
 
     def drop(self, task: FailedTask) -> None:
-        for name, branch in self._files[task.id]:
+        self._remove(self._files[task.id])
+
+    def _remove(self, files: list[tuple[str, BranchId]]) -> None:
+        for name, branch in files:
             self._relay.remove(self._broker, branch, FAILED, [name])
 
     def wait(self, duration_s: float) -> None:
@@ -100,8 +113,7 @@ class FailedTaskFiles:
     def settle(self) -> None:
         """Do nothing: the broker has already answered each step."""
 
-    def _kept(self, task: FailedTask) -> tuple[dict[str, Any], bytes]:
-        name, branch = self._files[task.id][-1]
+    def _kept(self, name: str, branch: BranchId) -> tuple[dict[str, Any], bytes]:
         data = self._relay.read(self._broker, branch, FAILED, [name]).get(name, b"")
         line, _, body = data.partition(b"\n")
         try:

@@ -78,13 +78,11 @@ class FailedTaskHash:
         properties = message["properties"]
         properties["delivery_tag"] = self._channel._next_delivery_tag()  # noqa: SLF001 - as kombu
         way = properties["delivery_info"]
-        keys = lists_for(
-            self._channel,
-            message,
-            way["exchange"] or "",
-            way["routing_key"],
-            kept["exchange_type"],
-        )
+        routes = [(way["exchange"] or "", way["routing_key"])]
+        if kept.get("queue"):
+            routes = [("", each) for each in sorted({kept["queue"], *kept["other_queues"]})]
+        kind = kept["exchange_type"]
+        keys = [key for each in routes for key in lists_for(self._channel, message, *each, kind)]
         if not keys:
             self.refused.add(task.id)
         elif self._move(task.id, keys, dumps(message)):

@@ -14,9 +14,10 @@ def kept_details(
 ) -> KeptDetails:
     """Return the details; workers of release 0.1 noted neither their name nor the chord."""
     is_in_chord = about.get("is_in_chord")
+    by_default_exchange = "" if route.get("exchange") else route.get("routing_key") or ""
     return KeptDetails(
         name=str(headers.get("shadow") or headers.get("task") or ""),
-        queue="" if route.get("exchange") else str(route.get("routing_key") or ""),
+        queue=str(about.get("queue") or by_default_exchange),
         group=str(headers.get("group") or ""),
         worker=str(about.get("worker") or ""),
         is_in_chord=_names_chord(body) if is_in_chord is None else bool(is_in_chord),

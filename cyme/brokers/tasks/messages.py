@@ -15,6 +15,7 @@ from cyme.brokers.moments import moment_of
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.tasks import SENT_AT_HEADER, SendOptions, TaskRequest, WebhookRequest
 from cyme.text.urls import masked
+from cyme.worker_protocol.failed_tasks import ROUTE_HEADER
 
 TASK = "cyme.tasks.webhook"
 FANOUT = "fanout"
@@ -78,6 +79,17 @@ def addressed(
         content_type=body.content_type,
         content_encoding=body.content_encoding,
     )
+
+
+def readdressed(kept: Mapping[str, Any], now: float) -> tuple[str, str, dict[str, Any]]:
+    """Return the exchange, routing key and headers that bring a kept message to its queue alone."""
+    headers, route = renewed(kept["headers"], now), (kept["exchange"], kept["routing_key"])
+    if not kept.get("queue"):
+        return *route, headers
+    headers.pop("CC", None)  # RabbitMQ would route by these keys too
+    if kept["exchange"]:
+        headers[ROUTE_HEADER] = list(route)
+    return "", kept["queue"], headers
 
 
 def renewed(headers: Mapping[str, Any], now: float) -> dict[str, Any]:

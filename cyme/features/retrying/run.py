@@ -2,8 +2,8 @@
 
 Laws:
 
-* A task is sent once. If the broker may have received it, it is not sent again, even if the broker
-  failed before it confirmed.
+* A task is sent once to each queue where it failed. If the broker may have received it, it is not
+  sent again, even if the broker failed before it confirmed.
 * A task that fails again meanwhile is kept as if it had not been retried.
 * The retry waits at most ``AWAY_S_MAX`` seconds for an unreachable broker.
 """
@@ -118,6 +118,8 @@ class RetryRun:
         self._moved_at: float | None = None
         #: The failure time of each task that has been handled, by id.
         self._seen: dict[str, float] = {}
+        #: The queues that a task was sent to, if it may have failed in further ones.
+        self._queues: dict[str, set[str]] = {}
         self._sent: set[str] = set()
         self._pass: FailedTasks | None = None
         self.succeeded: set[str] = set()
@@ -191,7 +193,7 @@ class RetryRun:
         for task in self._with_unreported(kept):
             self._deal_with(task, kept)
             self._moved_at = self.clock.monotonic()
-            if self.unreported is None and len(self._seen) == len(self.wanted):
+            if self.unreported is None and len(self._seen) == len(self.wanted) and not self._queues:
                 return True
             if self._moved_at >= ends_at:
                 return False
@@ -219,20 +221,27 @@ class RetryRun:
             if not self.are_chords_open and kept.details(task).is_in_chord:
                 self.in_chord.add(task.id)
             if self.rate:
-                self._wait_for_turn(kept)
-                self.on_sent(task.id, True)  # before the send, as a worker may be quick
-                kept.send(task)
+                self._send(task, kept)
         # The task that polls a chord is kept although it has succeeded.
         elif self.has_succeeded(task.id) and kept.details(task).name != UNLOCK_TASK:
             self.succeeded.add(task.id)
             if self.rate:
                 kept.drop(task)
 
+    def _send(self, task: FailedTask, kept: FailedTasks) -> None:
+        if task.queue:
+            self._queues.setdefault(task.id, set()).add(task.queue)
+        self._wait_for_turn(kept)
+        self.on_sent(task.id, True)  # before the send, as a worker may be quick
+        kept.send(task)
+
     def _meet_again(self, task: FailedTask, kept: FailedTasks) -> None:
         """Drop a message that was already sent. Keep a message from a newer failure."""
         is_sent = task.id in self._sent or task.id in kept.sent
         if is_sent and task.failed_at == self._seen[task.id]:
             kept.drop(task)
+        elif task.queue and task.queue not in self._queues.get(task.id, {task.queue}):
+            self._send(task, kept)
 
     def _wait_for_turn(self, kept: FailedTasks) -> None:
         now = self.clock.monotonic()

@@ -110,7 +110,14 @@ ALL = (
             {"celery.events.dispatcher": "buffer_group buffer_limit on_send_buffered"},
         ),
     ),
-    Addition("failed-tasks", failed_tasks.install, (_ON_EVENT, _RAW_MESSAGE)),
+    Addition(
+        "failed-tasks",
+        failed_tasks.install,
+        (
+            *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE),
+            {"kombu.transport.virtual.base": "_deliver"},
+        ),
+    ),
     Addition(
         "handover",
         handover.install,

@@ -22,7 +22,7 @@ def note_queues(hooks: Hooks) -> None:
     """Keep the queue of each message from Redis, which has no consumer tags. Kombu drops it."""
 
     def deliver(original: Any, transport: Any, raw: Any, queue: str) -> Any:
-        if isinstance(raw, dict):
+        if isinstance(raw, dict) and getattr(raw, "queue", None) != queue:
             raw = _Delivered(raw)
             raw.queue = queue
         return original(transport, raw, queue)

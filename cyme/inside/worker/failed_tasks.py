@@ -4,6 +4,7 @@ Laws:
 
 * an error here is logged once, and does not affect the task;
 * the body is kept byte for byte, and only the ids of its workflow are read from it;
+* a message is kept with its queue, because its exchange may also lead to queues where it succeeded;
 * the broker keeps the messages within ``COUNT_MAX``, ``BYTES_MAX`` and ``AGE_S_MAX``: the oldest
   are dropped.
 
@@ -21,19 +22,23 @@ from __future__ import annotations
 import logging
 import os
 import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any
 from urllib.parse import quote
 
 from celery import bootsteps, current_task
 from celery.backends.base import Backend
 from celery.exceptions import Reject
-from kombu.utils.json import dumps
+from kombu.utils.json import dumps, loads
 
+from cyme.inside.worker.deliveries import note_queues, queue_of
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.spool import Spool
 from cyme.inside.worker.workflows import outline_of
 from cyme.worker_protocol import local_channel
-from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE
+from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE, ROUTE_HEADER
 from cyme.worker_protocol.rabbitmq import body_sent
 from cyme.worker_protocol.redis import evaluate
 from cyme.worker_protocol.workflows import UNLOCK_TASK
@@ -58,6 +63,9 @@ SPOOLED_BYTES_MAX = 192 * 1024
 #: its broker each time.
 REST_S = 5.0
 
+#: Workers of several queues may store the same message at once. Each tries this often.
+STORE_TRIES = 10
+
 QUEUE_ARGUMENTS = {
     "x-queue-type": "classic",
     "x-max-length": COUNT_MAX,
@@ -66,7 +74,10 @@ QUEUE_ARGUMENTS = {
 }
 
 #: The hash's field with the empty name has the total size of the others; no task has an empty id.
+#: The script replaces only the entry in its last argument, and returns any other that it finds.
 KEEP_SCRIPT = """
+local earlier = redis.call('HGET', KEYS[1], ARGV[1])
+if earlier and earlier ~= ARGV[7] then return earlier end
 local bytes = tonumber(redis.call('HGET', KEYS[1], '') or 0)
 bytes = bytes + #ARGV[2] - redis.call('HSTRLEN', KEYS[1], ARGV[1])
 redis.call('HSET', KEYS[1], ARGV[1], ARGV[2])
@@ -107,12 +118,24 @@ def install(hooks: Hooks) -> None:
         if request.type == UNLOCK_TASK and CHORD_FAILED in str(fields.get("result")):
             keeper.keep(request)
 
+    note_queues(hooks)
+    hooks.on_message(_restore_route)
     hooks.wrap(Backend, "chord_error_from_stack", _fail_chord)
     hooks.wrap(type(hooks.app.tasks[UNLOCK_TASK]), "run", _unlock)
     hooks.on_event(["task-succeeded"], on_success)
     hooks.add_step("consumer", KeepFailedTasks, keeper=keeper)
     hooks.on_failure(on_failure)
     hooks.on_event(["task-failed"], on_final_failure)
+
+
+def _restore_route(consumer: Any, message: Any) -> bool:
+    """Show a task that was sent again the exchange and routing key of its first delivery."""
+    if message.headers and ROUTE_HEADER in message.headers:
+        with suppress(TypeError, ValueError):  # no branch wrote it
+            exchange, routing_key = message.headers.pop(ROUTE_HEADER)
+            queue_of(consumer, message)  # the route may be what shows it
+            message.delivery_info.update(exchange=exchange, routing_key=routing_key)
+    return False
 
 
 def _is_wanted(app: Any) -> bool:
@@ -128,7 +151,7 @@ class KeepFailedTasks(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def start(self, consumer: Any) -> None:
         """Prepare to keep messages now, because the connection may be in use later."""
-        self.keeper.connect(consumer.event_dispatcher)
+        self.keeper.connect(consumer.event_dispatcher, partial(queue_of, consumer))
         consumer.failed_task_keeper = self.keeper
 
 
@@ -139,6 +162,7 @@ class FailedTaskKeeper:
         self._app = app
         self._has_warned = False
         self._eventer: Any = None
+        self._queue_of: Callable[[Any], str] = lambda _: ""
         self._channel: Any = None
         self._is_blocked = False
         self._rests_until = 0.0
@@ -146,9 +170,9 @@ class FailedTaskKeeper:
         if local_channel.VARIABLE in os.environ:
             self._spool = Spool(local_channel.FAILED, files_max=FILES_MAX, bytes_max=BYTES_MAX)
 
-    def connect(self, eventer: Any) -> None:
+    def connect(self, eventer: Any, queue_of: Callable[[Any], str]) -> None:
         """Prepare a new connection; never raises."""
-        self._eventer, self._channel = eventer, None
+        self._eventer, self._queue_of, self._channel = eventer, queue_of, None
         connection = getattr(eventer, "connection", None)
         if connection is None or connection.transport.driver_type != "amqp":
             return
@@ -198,6 +222,7 @@ class FailedTaskKeeper:
         about = {
             "id": task_id,
             "worker": getattr(self._eventer, "hostname", None),
+            "queue": self._queue_of(message),
             **_workflow_of(message),
         }
         if self._spool:
@@ -238,9 +263,14 @@ class FailedTaskKeeper:
 
     def _store(self, about: dict[str, Any], message: Any, exchange: str, channel: Any) -> None:
         raw = message._raw  # noqa: SLF001 - as kombu keeps what is not acknowledged
-        kept = dumps({**about, "message": raw, "exchange_type": self._exchange_type(exchange)})
-        limits = (COUNT_MAX, BYTES_MAX, AGE_S_MAX)
-        evaluate(channel, KEEP_SCRIPT, (MESSAGES, MOMENTS), about["id"], kept, time.time(), *limits)
+        kept = {**about, "message": raw, "exchange_type": self._exchange_type(exchange)}
+        keys, limits, earlier = (MESSAGES, MOMENTS), (COUNT_MAX, BYTES_MAX, AGE_S_MAX), b""
+        for _ in range(STORE_TRIES):
+            entry = dumps({**kept, "other_queues": _queues_in(earlier, raw)})
+            arguments = (about["id"], entry, time.time(), *limits, earlier)
+            earlier = evaluate(channel, KEEP_SCRIPT, keys, *arguments)
+            if earlier is None:
+                return
 
     def _exchange_type(self, name: str) -> str:
         queues = self._app.amqp.queues.consume_from.values()
@@ -251,6 +281,17 @@ class FailedTaskKeeper:
         if not self._has_warned:
             self._has_warned = True
             logger.warning("%s; this is logged only once", what, exc_info=exc_info)
+
+
+def _queues_in(entry: bytes, raw: dict[str, Any]) -> list[str]:
+    """Return the queues of an entry on Redis, if it is about a copy of the same message."""
+    kept = loads(entry) if entry else None
+    if (
+        not kept
+        or kept["message"]["properties"]["delivery_tag"] != raw["properties"]["delivery_tag"]
+    ):
+        return []
+    return sorted({kept.get("queue", ""), *kept.get("other_queues", ())} - {""})
 
 
 def _described(about: dict[str, Any], message: Any, body: bytes) -> bytes:

@@ -34,7 +34,9 @@ class Shop:
         self.app.conf.broker_transport_options = CONFIRMED
         self.connection = kombu.Connection(url, transport_options=CONFIRMED)
         self.worker = FailedTaskKeeper(self.app)
-        self.worker.connect(SimpleNamespace(connection=self.connection, mutex=Lock()))
+        self.failed_in = self.queue
+        eventer = SimpleNamespace(connection=self.connection, mutex=Lock())
+        self.worker.connect(eventer, lambda _: self.failed_in)
         self.taken = []
 
     def fail(self, *args, is_expired=False, **options):
@@ -136,6 +138,13 @@ def test_what_no_worker_has_kept_is_passed_over(shop):
         for body in (b"", b"{}\nx", b"null\n"):
             channel.basic_publish(channel.prepare_message(body), exchange="", routing_key=QUEUE)
     assert shop.kept() == [uuid]
+
+
+def test_a_message_whose_queue_is_not_known_takes_its_first_route(shop):
+    shop.failed_in = ""
+    uuid = shop.fail(exchange=shop.queue, routing_key=shop.queue)
+    assert shop.send(uuid).sent == {uuid}
+    assert shop.take().delivery_info["exchange"] == shop.taken[0].delivery_info["exchange"]
 
 
 def test_what_no_queue_takes_stays(shop):
