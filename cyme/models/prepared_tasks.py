@@ -258,6 +258,7 @@ class BeatSchedule:
     version: str  # changes with the entries, as far as is detectable without reading them
     entries: tuple[BeatEntry, ...] | None  # None if the caller already knew this version
     refusal: str = ""  # why only the application's own beat can send the entries
+    stopping: tuple[str, ...] = ()  # the hooks into beat that do not run without it
 
 
 def beat_schedule_of(data: Mapping[str, Any]) -> BeatSchedule:
@@ -268,6 +269,7 @@ def beat_schedule_of(data: Mapping[str, Any]) -> BeatSchedule:
         version=data["version"],
         entries=None if entries is None else tuple(BeatEntry(**each) for each in entries),
         refusal=data.get("refusal", ""),
+        stopping=tuple(data.get("stopping", ())),
     )
 
 

@@ -142,6 +142,8 @@ def take_over(session: Session, app_name: str, dry_run: bool) -> int:
     refused = sum(each["done"] == "refused" for each in taken)
     if refused:
         session.info(f"Cyme cannot send {counted(refused, 'periodic task')}.")
+    if hooks := [each["entry"] for each in taken if each["done"] == "stops"]:
+        session.warn(f"Without beat, these hooks no longer run: {', '.join(hooks)}.")
     if dry_run and taken:
         session.info("This was a dry run: nothing was changed.")
     return 1 if refused else 0

@@ -213,6 +213,8 @@ class DevLoop:
         for each in taken:
             if each["done"] == "refused" and each["entry"] != _CLEANUP:
                 self.transcript.note(f"{each['entry']} is not sent: {each['why']}", Paint.BUSY)
+            elif each["done"] == "stops":
+                self.transcript.note(f"{each['entry']} runs only in beat", Paint.BUSY)
         return ""
 
     def _put_instance(self, parameters: Mapping[str, object]) -> None:

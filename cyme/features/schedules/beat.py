@@ -54,7 +54,7 @@ class TakenOver:
 
     entry: str  # the entry's name in the application
     name: str
-    done: str  # ``created``, ``changed``, ``deleted``, ``kept`` or ``refused``
+    done: str  # ``created``, ``changed``, ``deleted``, ``kept``, ``refused``; ``stops`` for a hook
     why: str = ""  # why it is refused, or why the application sends each run itself
     #: The due time of the last run that beat missed, which Cyme sends now; None if there is none.
     missed: float | None = None
@@ -176,7 +176,11 @@ class BeatSchedules(UseCases):
         taken = self._write(app, beat, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
         if not dry_run:  # a dry run wrote nothing, so the entries must be read again
             self._read[app.name] = loaded, beat.version
-        return taken
+        why = "this hook runs only in beat, and Cyme does not call it"
+        return [
+            *taken,
+            *(TakenOver(entry=it, name="", done="stops", why=why) for it in beat.stopping),
+        ]
 
     def _write(
         self, app: App, beat: BeatSchedule, *, dry_run: bool, caller: Caller, timeout_s: float

@@ -51,6 +51,14 @@ def test_runs_go_on_from_where_beat_has_stopped(house):
     assert (new.done, new.missed, schedule(house, "new").since) == ("created", None, house.now)
 
 
+def test_hooks_that_stop_with_beat_are_named(house):
+    house.tasks.beat = replace(beat_with(entry()), stopping=("shop.live (receives beat_init)",))
+    assert [(each.entry, each.done) for each in take_over(house)] == [
+        ("nightly", "created"),
+        ("shop.live (receives beat_init)", "stops"),
+    ]
+
+
 def test_what_cyme_cannot_send_is_named_and_what_users_made_stays(house):
     house.operator.schedules.put("shop", "mine", {"task": "shop.report", "every_s": 5.0})
     house.tasks.beat = beat_with(BeatEntry(name="odd", why="it runs once"), entry("mine"))

@@ -20,7 +20,9 @@ const DONE = {
   deleted: ["deleted", "warn"],
   kept: ["unchanged", "idle"],
   refused: ["refused", "bad"],
+  stops: ["stops", "warn"],
 };
+const TAKEN = ["created", "changed", "kept"];
 
 export async function takeOver({ api, live }, { app = "" } = {}) {
   await live.ready;
@@ -57,7 +59,7 @@ export async function takeOver({ api, live }, { app = "" } = {}) {
         label: "Take over",
         kind: "primary",
         run: async () => {
-          const taken = (await ask()).filter((entry) => !["refused", "deleted"].includes(entry.done)).length;
+          const taken = (await ask()).filter((entry) => TAKEN.includes(entry.done)).length;
           toast(
             `${plural(taken, "schedule")} of ${choice.value()} ${taken === 1 ? "follows" : "follow"} the application`,
           );
@@ -88,7 +90,7 @@ function entryList(entries) {
 }
 
 function noteOn({ entry, name, done, why, missed }) {
-  if (done === "refused") return why;
+  if (done === "refused" || done === "stops") return why;
   return [
     name !== entry && `Its name in Cyme is ${name}.`,
     missed && `The run of ${dayIn(missed)} was missed, and is sent.`,

@@ -20,6 +20,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
+from cyme.inside.programs.sender.beat_hooks import beat_hooks
 from cyme.inside.programs.sender.hooks import backend_class, is_stock
 from cyme.inside.programs.sender.recording import TaskCall, written_down
 from cyme.inside.programs.sender.results import plain
@@ -40,18 +41,23 @@ class Entry(NamedTuple):
     fields: dict[str, Any]  # further fields of ``BeatEntry``
 
 
-def entries_of(app: Any, *, declares: bool, besides: Collection[str] = ()) -> list[dict[str, Any]]:
-    """Return the entries of ``beat_schedule``, and the one that beat adds."""
+def configured_entries(app: Any) -> dict[Any, Any]:
+    """Return ``beat_schedule`` with the entry that beat adds."""
     from celery.schedules import crontab
 
     configured = dict(app.conf.beat_schedule)
     if app.conf.result_expires and not backend_class(app).supports_autoexpire:
         cleanup = {"schedule": crontab("0", "4", "*"), "options": {"expires": 12 * 3600}}
         configured.setdefault(_CLEANUP, {"task": _CLEANUP, **cleanup})
+    return configured
+
+
+def entries_of(app: Any, *, declares: bool, besides: Collection[str] = ()) -> list[dict[str, Any]]:
+    """Describe the configured entries."""
     last_runs = _last_runs(app)
     return [
         described(app, str(name), partial(_entry, app, name, fields, last_runs), declares=declares)
-        for name, fields in configured.items()
+        for name, fields in configured_entries(app).items()
         if name not in besides
     ]
 
@@ -105,7 +111,9 @@ def described(app: Any, name: str, read: Callable[[], Entry], *, declares: bool)
     try:
         call, schedule, plan, fields = read()
         times, timing = _times_of(schedule, app)
-        message = written_down(app, call, {**plan, **timing}, declares=declares)
+        message = written_down(
+            app, call, {**plan, **timing}, declares=declares, further=beat_hooks()
+        )
         queue, priority = call.options.get("queue"), call.options.get("priority")
         return {
             "name": name,

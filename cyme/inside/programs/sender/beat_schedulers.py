@@ -10,6 +10,7 @@ from typing import Any
 
 from cyme.inside.celery_command import is_set
 from cyme.inside.programs.sender.beat import entries_of
+from cyme.inside.programs.sender.beat_hooks import KNOWN_PACKAGES, stopping_hooks
 from cyme.inside.programs.sender.django_beat import has_tables, read_tables
 
 #: Schedulers that read only ``beat_schedule``, and those that read Django's tables.
@@ -19,9 +20,6 @@ _DJANGO = frozenset({"django", "django_celery_beat.schedulers.DatabaseScheduler"
 _REDBEAT = "redbeat."
 _VARIABLE = "CELERY_BEAT_SCHEDULER"
 
-
-#: Cyme sends entries as the schedulers of these packages do.
-_KNOWN_PACKAGES = frozenset({"celery", "django_celery_beat", "redbeat"})
 #: With these methods, a scheduler or its class of entries decides whether and how a run is sent.
 #: Many schedulers extend ``tick`` only to write a liveness file, so it does not count.
 _SENDING = ("apply_entry", "apply_async", "send_task", "is_due", "reserve")
@@ -45,7 +43,7 @@ def beat_schedule(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> di
         scheduler = _REDBEAT
     if scheduler not in _PLAIN | _DJANGO and found["entries"] is not None:
         found["entries"].append({"name": "beat_scheduler", "why": _warning(scheduler)})
-    return found
+    return {**found, "stopping": stopping_hooks(classes)}
 
 
 def _named(app: Any) -> Any:
@@ -79,7 +77,7 @@ def _own_sending(classes: tuple[type[Any], ...]) -> str:
     own = [
         each
         for each in (*classes, *getattr(entry, "__mro__", ()))
-        if each.__module__.partition(".")[0] not in _KNOWN_PACKAGES
+        if each.__module__.partition(".")[0] not in KNOWN_PACKAGES
     ]
     return ", ".join(name for name in _SENDING if any(name in vars(each) for each in own))
 

@@ -134,6 +134,19 @@ def _entry(row: Any) -> Entry:
     return Entry(call, row.schedule, plan, fields)
 
 
+def schedule_of_row(name: str) -> Any:
+    """Return the schedule of a row as beat has it; None if the row cannot be read now."""
+    from django.db import Error
+    from django_celery_beat.models import PeriodicTask
+
+    try:
+        row = PeriodicTask.objects.filter(name=name).first()
+        schedule = row and row.schedule
+    except Error:  # the run is sent all the same
+        return None
+    return schedule
+
+
 def _column(row: Any, name: str, kind: type[Any]) -> Any:
     """Return a column of JSON as a list or a dict; beat takes any empty value for an empty one."""
     try:

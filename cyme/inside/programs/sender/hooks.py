@@ -59,10 +59,11 @@ def backend_class(app: Any) -> Any:
 
 def is_stock(owner: Any, method: str) -> bool:
     """Return whether a method is Celery's own, and neither overridden nor wrapped."""
-    return _package_of(getattr_static(owner, method)) in _STOCK
+    return package_of(getattr_static(owner, method)) in _STOCK
 
 
-def _package_of(function: Any) -> str:
+def package_of(function: Any) -> str:
+    """Return the package that has a function's code; empty for any other callable."""
     # A wrapper copies ``__module__`` from the function that it wraps, but has its own globals.
     module = function.__globals__.get("__name__", "") if type(function) is FunctionType else ""
     return str(module).partition(".")[0]
@@ -81,7 +82,7 @@ def _of_task(task: Any) -> Iterator[Hook]:
             yield Hook(
                 f"{owner} overrides apply_async",
                 is_optional=True,
-                may_change_arguments=_package_of(method) not in _LOCKING,
+                may_change_arguments=package_of(method) not in _LOCKING,
                 may_lock=True,
             )
     for method in ("shadow_name", "_get_exec_options"):
@@ -102,7 +103,7 @@ def _of_app(app: Any) -> Iterator[Hook]:
         yield Hook("a library wraps Producer.publish", is_optional=True)
     if not is_stock(backend_class(app), "on_task_call"):
         yield Hook("the result backend overrides on_task_call", is_optional=True)
-    if type(app.amqp) is not AMQP or _package_of(app.amqp.send_task_message) not in _STOCK:
+    if type(app.amqp) is not AMQP or package_of(app.amqp.send_task_message) not in _STOCK:
         yield Hook("the application builds its own messages (app.amqp)")
     if app.conf.task_protocol == 1:
         yield Hook("task_protocol 1 has the task's id in the body")
@@ -113,7 +114,7 @@ def _of_signals(name: str) -> Iterator[Hook]:
 
     for signal in _SIGNALS:
         for receiver in getattr(signals, signal)._live_receivers(name):  # noqa: SLF001 - nothing public lists them
-            if _package_of(receiver) not in _STOCK:
+            if package_of(receiver) not in _STOCK:
                 yield Hook(f"{_name_of(receiver)} receives {signal}", is_optional=True)
 
 
@@ -135,7 +136,7 @@ def _of_serializer(app: Any, task: Any, options: dict[str, Any]) -> Iterator[Hoo
     name = options.get("serializer") or own or app.conf.task_serializer
     codec = registry._encoders.get(name)  # noqa: SLF001 - nothing public returns an encoder
     # It may sign, encrypt, or store the arguments elsewhere.
-    if codec is not None and (name == "auth" or _package_of(codec.encoder) not in _STOCK):
+    if codec is not None and (name == "auth" or package_of(codec.encoder) not in _STOCK):
         yield Hook(f"the serializer {name} is the application's own")
 
 

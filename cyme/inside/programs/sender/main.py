@@ -19,6 +19,8 @@ These requests change nothing:
     ``{"late": [name]}``: the tasks that are acknowledged only when they are done.
 ``{"serialize": body as JSON}``
     ``{"body": ..., "type": ..., "encoding": ...}`` by the application's serializer, or ``why`` not.
+``{"decode": [body in Base64, content type, encoding]}``
+    ``{"body": ...}`` by a serializer that the application accepts, or ``why`` not.
 ``{"beat": {"known": version, "is_new": ..., "is_dry_run": true}}``
     ``{"source": ..., "version": ..., "entries": [{...}]}``: the entries of Celery's beat. They are
     null where their version is known and the code is not new, or where ``refusal`` is the reason.
@@ -68,7 +70,7 @@ from cyme.inside.programs.sender.sending import (
     sent,
     watch_publishing,
 )
-from cyme.inside.programs.sender.serializing import serialized
+from cyme.inside.programs.sender.serializing import decoded, serialized
 
 #: The program exits after this many seconds without a request.
 IDLE_S = 60.0
@@ -93,6 +95,7 @@ ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
     "ids": results,
     "names": late,
     "serialize": serialized,
+    "decode": decoded,
     "send": sent,
     "run": run_sent,
     "prepare": lambda app, requests: {"prepared": [prepared(app, each) for each in requests]},

@@ -50,7 +50,7 @@ class _Published(BaseException):
 
 
 def written_down(
-    app: Any, call: TaskCall, plan: dict[str, Any], *, declares: bool
+    app: Any, call: TaskCall, plan: dict[str, Any], *, declares: bool, further: Sequence[Hook] = ()
 ) -> dict[str, Any]:
     """Return the message of a call, with its plan. The body is null if a hook must build it.
 
@@ -60,7 +60,7 @@ def written_down(
     """
     from celery.beat import BeatLazyFunc
 
-    hooks = hooks_of(app, call.task, call.options)
+    hooks = [*hooks_of(app, call.task, call.options), *further]
     if any(isinstance(each, BeatLazyFunc) for each in [*call.args, *call.kwargs.values()]):
         hooks.append(_LAZY)
     message = None

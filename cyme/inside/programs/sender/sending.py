@@ -24,7 +24,9 @@ from datetime import datetime, timezone
 from difflib import get_close_matches
 from typing import Any
 
-from cyme.inside.programs.sender.beat import as_from_beat
+from cyme.inside.programs.sender.beat import as_from_beat, configured_entries
+from cyme.inside.programs.sender.beat_hooks import beat_hooks, send_as_beat
+from cyme.inside.programs.sender.django_beat import has_tables, schedule_of_row
 from cyme.inside.programs.sender.recording import TaskCall, written_down
 
 #: Exceptions by which celery-once and celery-singleton report that the task waits already.
@@ -69,7 +71,8 @@ def run_sent(app: Any, run: dict[str, Any]) -> dict[str, Any]:
             return {"refused": "name", "why": "the application has no such task or entry"}
         headers = {**(call.options.get("headers") or {}), **json.loads(run["headers"])}
         options = {**call.options, **_call_of(request).options, "headers": headers}
-        return _sent(app, call._replace(options=options), request["id"])
+        entry = _beat_entry(app, run, call) if beat_hooks() else None
+        return _sent(app, call._replace(options=options), request["id"], entry)
     except Exception as exc:  # noqa: BLE001 - the application's code may raise anything
         return {"failed": last_line(exc)}
 
@@ -96,6 +99,19 @@ def _call_of_run(app: Any, run: dict[str, Any]) -> TaskCall | None:
         {name: value_of(each) for name, each in (entry.get("kwargs") or {}).items()},
         entry.get("options") or {},
     )
+
+
+def _beat_entry(app: Any, run: dict[str, Any], call: TaskCall) -> tuple[str, Any] | None:
+    """Return the name and the schedule that beat has for a run; None if beat has no such entry."""
+    if not (run["entry"] or run["options"]):
+        return None
+    row = call.options["headers"].get("periodic_task_name")
+    if row and not run["entry"] and has_tables():
+        schedule = schedule_of_row(row)
+        return None if schedule is None else (row, schedule)
+    name = run["entry"] or call.task  # the entry that beat adds has the name of its task
+    fields = configured_entries(app).get(name)
+    return None if fields is None else (name, fields["schedule"])
 
 
 def _call_of(request: dict[str, Any]) -> TaskCall:
@@ -131,13 +147,17 @@ def _declare_broadcasts(app: Any) -> None:
                     exchange(producer.channel).declare()
 
 
-def _sent(app: Any, call: TaskCall, task_id: str) -> dict[str, Any]:
+def _sent(
+    app: Any, call: TaskCall, task_id: str, entry: tuple[str, Any] | None = None
+) -> dict[str, Any]:
     options = {**call.options, "task_id": task_id}
     task, result, error = app.tasks.get(call.task), None, None
     _published.clear()
     try:
         _declare_broadcasts(app)
-        if task is None:
+        if entry is not None:
+            result = send_as_beat(app, call._replace(options=options), *entry)
+        elif task is None:
             result = app.send_task(call.task, call.args, call.kwargs, **options)
         else:
             result = task.apply_async(call.args, call.kwargs, **options)

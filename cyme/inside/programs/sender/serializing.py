@@ -1,11 +1,11 @@
-"""Serializes a message of Cyme with a serializer that the application has registered with kombu."""
+"""Writes and reads messages with the serializers that the application has registered with kombu."""
 
 # ruff: noqa: PLC0415 - Celery may be missing
 
 from __future__ import annotations
 
 import json
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from typing import Any
 
 
@@ -29,3 +29,16 @@ def serialized(app: Any, body: str) -> dict[str, Any]:
         return {"why": f"its serializer {usable[0]} raised {exc}"}
     raw = data if isinstance(data, bytes) else data.encode(encoding or "utf-8")
     return {"body": b64encode(raw).decode(), "type": content_type, "encoding": encoding}
+
+
+def decoded(app: Any, message: list[str]) -> dict[str, Any]:
+    """Return the body of a message in a format that the application accepts; or why not."""
+    from kombu.exceptions import ContentDisallowed, DecodeError
+    from kombu.serialization import loads, prepare_accept_content
+
+    body, content_type, encoding = message
+    accepted = prepare_accept_content(app.conf.accept_content)
+    try:
+        return {"body": loads(b64decode(body), content_type, encoding, accept=accepted)}
+    except (ContentDisallowed, DecodeError) as exc:
+        return {"why": str(exc)}
