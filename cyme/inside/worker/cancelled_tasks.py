@@ -165,7 +165,9 @@ class Cancellations(Gate):
         ids = set(task_id)
         self._ids.sent.update(ids)
         if len(ids) <= STORED_AT_ONCE_MAX:
-            original(panel, task_id)
+            # A task that a strategy has taken will run, so its result must not be REVOKED.
+            taken = {each[0] for each in self.held.of_strategies.ids()}
+            original(panel, [each for each in task_id if each not in taken])
 
         def named(requests: Iterable[Any]) -> list[Any]:
             return [each for each in requests if not ids.isdisjoint(_ids_of(each.message))]

@@ -40,6 +40,8 @@ class GatedPool:
     worker: Any
     is_green: bool
     uses_semaphore: bool
+    #: Called with the pool's result for each job that is no request.
+    on_strategy_job: Callable[[Any], None] | None = None
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -69,7 +71,10 @@ class GatedPool:
         apply = super().apply_async  # type: ignore[misc]
         request = getattr(options.get("accept_callback"), "__self__", None)
         if not isinstance(request, Request):  # a task's own Strategy may submit anything
-            return apply(target, *args, **options)
+            result = apply(target, *args, **options)
+            if self.on_strategy_job is not None:
+                self.on_strategy_job(result)
+            return result
         job = _Job(self.gates, request)
         if self._queues_tasks:
             options["accept_callback"] = partial(job.accept, options["accept_callback"])

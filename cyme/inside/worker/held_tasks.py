@@ -45,8 +45,8 @@ class HeldRequests:
         self._requests = WeakSet(self.running())
 
     def _on_received(self, request: Any, **_: object) -> None:
-        self._requests.add(request)
-        self.of_strategies.discard(request.id)
+        if not self.of_strategies.keeps(request.id):
+            self._requests.add(request)
 
     def waits(self, request: Any) -> bool:
         """Return whether a request waits for a slot, a rate limit or its ETA."""

@@ -21,6 +21,7 @@ from collections import deque
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
+from weakref import WeakSet
 
 from celery import bootsteps
 from celery.concurrency import get_implementation
@@ -202,20 +203,27 @@ class ProcessScaling:
     """A mixin for Celery's ``Autoscaler``, which grows a pool of processes for every ready task."""
 
     worker: Any
+    pool: Any
     processes: int
     max_concurrency: int
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        #: What a task's own Strategy has given to the pool, such as a batch. The pool drops a job
+        #: when it has ended.
+        self._strategy_jobs: WeakSet[Any] = WeakSet()
         if self.worker.use_eventloop:  # otherwise a thread scales every second
             # Celery calls this when a task is ready to run.
             self._submit, self.worker.process_task = self.worker.process_task, self._scale_for
+            self.pool.on_strategy_job = self._scale_for_job
 
     @property
     def qty(self) -> int:
         count = len(state.reserved_requests)
         if count >= self.max_concurrency:  # Celery asks twice for each message
             return count
+        if self._strategy_jobs:
+            count += sum(not each.ready() for each in self._strategy_jobs)
         # Up to Celery 5.5 a reconnect removes the running tasks from the reserved ones.
         return count + sum(each not in state.reserved_requests for each in state.active_requests)
 
@@ -225,6 +233,11 @@ class ProcessScaling:
         if self.worker.use_eventloop and self.processes < self.max_concurrency:
             self.maybe_scale()  # type: ignore[attr-defined]
         return limits
+
+    def _scale_for_job(self, job: Any) -> None:
+        if hasattr(job, "ready"):  # a pool of processes returns such a result
+            self._strategy_jobs.add(job)
+            self.maybe_scale()  # type: ignore[attr-defined]
 
     def _scale_for(self, request: Any) -> Any:
         # Celery scales when a message arrives, but not when a countdown or a rate limit ends.

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from traceback import walk_stack
 from typing import Any, NamedTuple
 from weakref import ref
 
 #: The worker remembers this many of them.
 COUNT_MAX = 10_000
+
+_DEFAULT_STRATEGY = "celery.worker.strategy"
 
 
 class _Handed(NamedTuple):
@@ -24,9 +27,17 @@ class StrategyTasks:
         if len(self._by_id) > COUNT_MAX:
             del self._by_id[next(iter(self._by_id))]
 
-    def discard(self, uuid: str) -> None:
-        """Note that a strategy has passed a message on to Celery's own, which makes a request."""
-        self._by_id.pop(uuid, None)
+    def keeps(self, uuid: str) -> bool:
+        """Return whether a strategy keeps a task, while ``task_received`` is sent for it.
+
+        A strategy may pass its messages on to Celery's own, which then sends the signal. Others,
+        as that of celery-batches, send it themselves. Only the caller tells them apart.
+        """
+        if uuid in self._by_id and any(
+            frame.f_globals.get("__name__") == _DEFAULT_STRATEGY for frame, _ in walk_stack(None)
+        ):
+            del self._by_id[uuid]
+        return uuid in self._by_id
 
     def ids(self) -> list[tuple[str, ...]]:
         return [each.ids for each in self._by_id.values()]

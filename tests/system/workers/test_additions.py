@@ -17,10 +17,26 @@ from celery.worker.autoscale import Autoscaler
 class Collecting(Task):
     def Strategy(self, task, app, consumer):
         taken = []
-        return lambda message, *_: (taken.append(message), note("taken", message.payload[0][0]))
+        def take(message, *_):
+            from celery import signals, worker
+            taken.append(worker.request.Request(message, app=app, task=task))
+            signals.task_received.send(sender=consumer, request=taken[-1])  # as celery-batches
+            note("taken", message.payload[0][0])
+        return take
 
 @app.task(name="post.bundle", base=Collecting)
 def bundle(label):
+    pass
+
+def run_batch(label):
+    sort(label)
+
+class Batching(Task):
+    def Strategy(self, task, app, consumer):
+        return lambda message, *_: consumer.pool.apply_async(run_batch, tuple(message.payload[0]))
+
+@app.task(name="post.batch", base=Batching)
+def batch(label):
     pass
 
 class Generous(Autoscaler):
@@ -90,6 +106,18 @@ def test_a_task_with_its_own_strategy_is_cancelled_or_named(open_post):
     refusal = "Not cancelled: 1 task on w1@branch1. The task's own Strategy had taken the message"
     assert refusal in post.cyme("cancel -a post --name post.bundle --yes", code=Exit.PARTLY)
     assert f"may still run. {refusal}" in post.cyme(f"cancel {taken}", code=Exit.PARTLY)
+    assert post.app.AsyncResult(taken).state == "PENDING"
+
+
+@pytest.mark.rare
+def test_the_pool_grows_for_the_jobs_of_a_strategy(open_post):
+    post = open_post(
+        code=OWN_PARTS.replace("post:Generous", "celery.worker.autoscale:Autoscaler"),
+        max_concurrency=3,
+    )
+    for label in "abc":
+        post.send("batch", label)
+    eventually(lambda: len(post.runs("sort")) == 3, 25)
 
 
 @pytest.mark.rare
