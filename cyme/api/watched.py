@@ -1,6 +1,6 @@
 """Refuses the requests that would harm the workers of ``cyme watch``, or would not reach them.
 
-The watched app has the workers' queues, and neither their code nor their declarations. An instance
+The watched app has the workers' queues, and need not have their code or declarations. An instance
 of it would discard their tasks. A schedule or a queued URL would declare a queue in the wrong way.
 """
 
@@ -42,7 +42,7 @@ class WatchedAppGuard:
             )
         if noun == "queue" or not (req.method in _HARMLESS or noun in {"", "queues", "tasks"}):
             raise Conflict(
-                f"Cyme only watches {listed(self._watching.nodes()) or 'the workers'}, and does "
-                f"not have their code. So the app {app!r} cannot run instances, schedules or "
-                "shared limits. Create an app with celery_app for that, or use 'cyme adopt'."
+                f"Cyme only watches {listed(self._watching.nodes()) or 'the workers'}. So the app "
+                f"{app!r} cannot run instances, schedules or shared limits. "
+                "Create an app with celery_app for that, or use 'cyme adopt'."
             )

@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from cyme.application.loader import ApplicationLoader
 from cyme.branch import logs
 from cyme.branch.cleanup import Cleanup
 from cyme.branch.default_broker import DefaultBroker, choose
 from cyme.branch.directory import (
+    APPLICATIONS_DIR,
     BACKUPS_DIR,
     DETACHED_LOG_FILE,
     TOKENS_FILE,
@@ -21,6 +23,7 @@ from cyme.branch.registry import ADMIN_TOKEN_FILE, running
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.system_clock import SystemClock
 from cyme.branch.tokens import TokenFile
+from cyme.branch.watched import broker_of_application
 from cyme.errors import DuplicateBranch
 from cyme.events.log import Journal
 from cyme.events.writer import EventWriter, FileEventLog
@@ -77,12 +80,16 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     records = RecordStore(database, clock, branch_id)
     lifetimes.step("reading the records", records.load)
     lifetimes.run(Cleanup(records, clock))
-    default = choose(loaded, records, clock, lifetimes)
+    interpreter = Interpreter(directory, worker_environment())
+    lifetimes.at_end(partial(interpreter.stop, PART_STOP_TIMEOUT_S))
+    if settings.watch_app:
+        loader = ApplicationLoader(directory / APPLICATIONS_DIR, interpreter)
+        default = broker_of_application(settings, loader, lifetimes)
+    else:
+        default = choose(loaded, records, clock, lifetimes)
     journal = Journal(clock, branch_id)
     event_writer = EventWriter(journal, FileEventLog(directory), clock)
     lifetimes.run(event_writer, "reading past events")
-    interpreter = Interpreter(directory, worker_environment())
-    lifetimes.at_end(partial(interpreter.stop, PART_STOP_TIMEOUT_S))
     return Base(
         settings=settings,
         lifetimes=lifetimes,

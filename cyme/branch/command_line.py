@@ -20,7 +20,7 @@ from cyme.errors import (
     StartupError,
     StorageUnavailable,
 )
-from cyme.settings import read_settings, worker_environment
+from cyme.settings import Loaded, read_settings, worker_environment
 
 PROGRAM = "cyme-branch"
 
@@ -125,8 +125,7 @@ def _show_version(ctx: click.Context, _option: click.Parameter, wanted: bool) ->
 )
 def _run(ready_fd: int | None, **given: Any) -> int:
     loaded = read_settings(*split(given))
-    if loaded.settings.watch and loaded.settings.broker is None:
-        raise SettingsError(f"{loaded.sources['watch']}: name the workers' broker in CYME_BROKER.")
+    _check_watching(loaded)
     if loaded.settings.detach and ready_fd is None:
         return daemon.detach(sys.argv[1:])
     for warning in loaded.warnings:
@@ -145,3 +144,21 @@ def _run(ready_fd: int | None, **given: Any) -> int:
             (loaded.settings.workdir or Path()) / path, worker_environment()
         ).apply
     return serve(loaded, ready_fd=ready_fd, apply=apply)
+
+
+def _check_watching(loaded: Loaded) -> None:
+    """Refuse the options of ``--watch`` where they would have no effect."""
+    settings, sources = loaded.settings, loaded.sources
+    named = ("watch_key_prefix", "watch_control_exchange", "watch_event_exchange")
+    for name in (each for each in ("watch_app", "watch_python", *named) if getattr(settings, each)):
+        if not settings.watch:
+            raise SettingsError(f"{sources[name]}: it needs --watch.")
+        if settings.watch_app and name in named:
+            raise SettingsError(f"{sources[name]}: the application's own setting applies.")
+    if settings.watch_python and not settings.watch_app:
+        raise SettingsError(f"{sources['watch_python']}: it needs --watch-app.")
+    if settings.watch and not (settings.broker or settings.watch_app):
+        raise SettingsError(
+            f"{sources['watch']}: name the workers' broker in CYME_BROKER, or their application "
+            "in --watch-app."
+        )

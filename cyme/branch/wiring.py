@@ -41,8 +41,9 @@ from cyme.branch.directory import (
 )
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
-from cyme.branch.worker_lines import WorkerLines
-from cyme.brokers.connection.serializers import Serialized
+from cyme.branch.watched import check_watchable, watched_parameters
+from cyme.branch.worker_lines import WorkerLines, secrets_in_records
+from cyme.brokers.connection.serializers import Decode, Serialized
 from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -61,7 +62,6 @@ from cyme.brokers.relay import Relay
 from cyme.brokers.schedules.interfaces import Lease
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
-from cyme.errors import SettingsError
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.foreign_workers import LocalForeignWorkers
 from cyme.features.alerts.duty import AlertMonitor
@@ -169,11 +169,13 @@ def start_branch(
         end_title="leaving the cluster",
     )
     if loaded.settings.log_workers:  # it starts before the workers, so it stops after them
-        lifetimes.run(WorkerLines(base.directory / WORKERS_DIR, sys.stdout.fileno()))
+        secrets_of = partial(secrets_in_records, base.records)
+        lifetimes.run(WorkerLines(base.directory / WORKERS_DIR, sys.stdout.fileno(), secrets_of))
     parts = _make_parts(base, cluster, secret)
-    silent = lifetimes.step(
-        "checking the broker", partial(why_silent, parts.brokers, base.default.broker, base.clock)
-    )
+    silent = ""
+    if not loaded.settings.watch_app:  # whose broker may need the application's options
+        ask = partial(why_silent, parts.brokers, base.default.broker, base.clock)
+        silent = lifetimes.step("checking the broker", ask)
     lifetimes.step("finding other branches", cluster.wait_joined)
     _begin_watching(base, parts, cluster)
     parts.service.draining.resume()
@@ -192,11 +194,8 @@ def start_branch(
 
 
 def _check_watched(settings: Settings) -> None:
-    if settings.watch and settings.broker and (kind := Broker(settings.broker).kind).is_relayed:
-        raise SettingsError(
-            f"Workers on {kind.name} cannot be watched, because only their own branch could reach "
-            "them. Let Cyme start them: 'cyme import' translates their configuration."
-        )
+    if settings.watch and settings.broker:
+        check_watchable(Broker(settings.broker))
 
 
 def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Parts:
@@ -205,6 +204,9 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
 
     def serialize(body: object, broker: Broker) -> Serialized:
         return service.own_serializers.serialize(body, broker)  # it is made below
+
+    def decoder_of(broker: Broker) -> Decode | None:
+        return service.own_serializers.decoder_of(broker)
 
     def probe_of(broker: Broker) -> QueueProbe:
         return (
@@ -224,7 +226,13 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     gateway = CeleryTaskGateway(branch_id, base.database, clock, base.interpreter, serialize, relay)
     base.lifetimes.run(gateway)
     brokers = Brokers(
-        partial(CeleryControl, branch_id=branch_id, serialize=serialize, relay=relay),
+        partial(
+            CeleryControl,
+            branch_id=branch_id,
+            serialize=serialize,
+            relay=relay,
+            decoder_of=decoder_of,
+        ),
         clock,
         base.journal,
         interval_s=settings.sup_interval_s,
@@ -252,6 +260,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         ledgers=lambda: service.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
         inspections=inspections,
         watched=lambda key: service.unmanaged_workers.watched_on(key),  # noqa: PLW0108 - as above
+        is_backed_off=lambda it: service.unmanaged_workers.is_backed_off(it),  # noqa: PLW0108 - as above
     )
     alert_targets = AlertTargets(
         base.directory / ALERT_TARGETS_FILE,
@@ -283,6 +292,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         default_broker=default_broker,
         default_result_backend=base.default.result_backend,
         watched_app=WATCHED_APP if settings.watch else None,
+        watched_parameters=watched_parameters(settings) if settings.watch else None,
         load=lambda: os.getloadavg()[0],
         hub_lag_s=lambda: cluster.driver.node.lag_s,
         memory_bytes=lambda: int(psutil.Process().memory_info().rss),
@@ -301,7 +311,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         task_history=history,
         inspections=inspections,
         load_probe_of=partial(CeleryLoadProbe, branch_id, serialize, probe_of, relay=relay),
-        surveys=CelerySurveys(branch_id, serialize, relay),
+        surveys=CelerySurveys(branch_id, serialize, relay, decoder_of),
         foreign_workers=LocalForeignWorkers(),
         adoption_file=adoptions,
         browser=KombuBrowser(branch_id),
@@ -394,8 +404,9 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     run(PeriodicTask(applications.learn, period_s=LEARN_S, what="fetching application settings"))
     run(PeriodicTask(unmanaged.refresh, period_s=UNMANAGED_S, what="looking for unmanaged workers"))
     if base.settings.watch:
-        step = service.watching.step
-        run(PeriodicTask(step, period_s=watching.PERIOD_S, is_due=True, what="watching workers"))
+        keep, step = service.watching.keep_app, service.watching.step
+        run(PeriodicTask(keep, period_s=watching.PERIOD_S, is_due=True, what="keeping its app"))
+        run(PeriodicTask(step, period_s=service.watching.pause_s, what="watching workers"))
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))

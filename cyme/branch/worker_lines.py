@@ -7,6 +7,7 @@ branch, and the copy catches up later.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,26 +16,42 @@ from typing import Final
 import gevent
 from gevent.lock import BoundedSemaphore
 
+from cyme.application.launch import explicit_spec
+from cyme.application.released import wanted_spec
 from cyme.branch.logs import without_secrets
 from cyme.errors import InvalidRequest
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
+from cyme.latest import Latest
 from cyme.models.worker_log import LogPosition
+from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.log_rotation import LogLimits, tend
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
+from cyme.text.masking import masked_text
 
 PERIOD_S: Final = 0.5
+#: This many present and earlier secrets of each instance are masked.
+SECRETS_MAX: Final = 1024
 
 _LOST: Final = "(some lines were rotated away before they were copied)"
 
 
 class WorkerLines(PeriodicTask):
-    """Writes each new line of the logs in a directory, after the name of its instance."""
+    """Writes each new line of the logs in a directory, after the name of its instance.
 
-    def __init__(self, directory: Path, descriptor: int) -> None:
+    Args:
+        secrets_of: Returns the secret values that an instance has now.
+    """
+
+    def __init__(
+        self, directory: Path, descriptor: int, secrets_of: Callable[[str], Collection[str]]
+    ) -> None:
         super().__init__(self._round, period_s=self._pause_s, what="copying the logs of workers")
         self._directory = directory
         self._descriptor = descriptor
+        self._secrets_of = secrets_of
+        #: A worker still has its secrets after its instance was changed or deleted.
+        self._secrets: dict[str, Latest[str, None]] = {}
         self._files = WorkerLogFiles(directory)
         self._positions: dict[str, LogPosition | None] = {}
         self._copying = BoundedSemaphore(1)
@@ -71,11 +88,18 @@ class WorkerLines(PeriodicTask):
     def _copy(self) -> bool:
         """Copy one piece of each log, so that none starves; return whether more is waiting."""
         self._positions = {name: self._positions.get(name) for name in self._names()}
+        self._secrets = {name: self._known_secrets(name) for name in self._positions}
         is_behind = False
         for name in self._positions:
             with suppress(InvalidRequest):  # no instance can have this name, as with lost+found
                 is_behind |= self._copy_piece(name)
         return is_behind
+
+    def _known_secrets(self, name: str) -> Latest[str, None]:
+        known = self._secrets.get(name) or Latest[str, None](SECRETS_MAX)
+        for secret in self._secrets_of(name):
+            known[secret] = None
+        return known
 
     def _copy_piece(self, name: str) -> bool:
         position = self._positions[name]
@@ -86,7 +110,8 @@ class WorkerLines(PeriodicTask):
         else:
             piece = self._files.read(name, position, whole=False)
         self._positions[name] = piece.position
-        lines = [*([_LOST] if piece.lost else []), *piece.text.decode().splitlines()]
+        masked = masked_text(piece.text.decode(), self._secrets[name])
+        lines = [*([_LOST] if piece.lost else []), *masked.splitlines()]
         text = "".join(f"{name} | {without_secrets(line)}\n" for line in lines)
         in_thread(partial(_write, self._descriptor, text.encode()))
         return bool(piece.read_bytes and piece.left_bytes)
@@ -96,6 +121,16 @@ class WorkerLines(PeriodicTask):
             return sorted(each.name for each in self._directory.iterdir())
         except OSError:  # no worker has run yet
             return []
+
+
+def secrets_in_records(records: RecordStore, name: str) -> Collection[str]:
+    """Return the secrets of an instance, also those from before a release in progress."""
+    instance = records.instance(name)
+    if instance is None:
+        return ()
+    app = records.app(instance.app)
+    running = wanted_spec(records, instance, app)
+    return running.secrets | explicit_spec(instance, app).secrets
 
 
 def _write(descriptor: int, data: bytes) -> None:

@@ -9,7 +9,7 @@ from typing import Protocol
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 
 
 class WorkerSurveys(Protocol):
@@ -20,6 +20,12 @@ class WorkerSurveys(Protocol):
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         """Return the names of all workers that answer a ping; takes the whole of ``wait_s``."""
+
+    def enable_events(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        """Do as ``nodes`` with the one command that changes workers: switch their events on."""
+
+    def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
+        """Return where else on the server workers listen, or did; empty if it does not show it."""
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float

@@ -1,7 +1,8 @@
 """Serializes Cyme's messages for workers that accept only their application's custom serializer.
 
 Remote control and queued URLs then go through the application's interpreter, which stays loaded for
-that. Nothing is deserialized there: Cyme's workers answer, and send events, in JSON.
+that. Cyme's workers answer, and send events, in JSON. Only the replies of watched workers are read
+there too, and only by the application that ``cyme watch -A`` names.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from cyme.application.launch import broker_of, source_of
-from cyme.brokers.connection.serializers import Serialized, by_stock_serializer
+from cyme.brokers.connection.serializers import Decode, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import OWN_PYTHON, Applications
@@ -31,6 +32,7 @@ WAIT_S: Final = 15.0
 class OwnSerializers(UseCases):
     _applications: Applications
     _gateway: TaskGateway
+    _watched_app: str | None = None
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -66,10 +68,39 @@ class OwnSerializers(UseCases):
             why = exc.detail
         raise BrokerUnavailable(f"The app {app.name!r} accepts only its own serializer. {why}")
 
+    def decoder_of(self, broker: Broker) -> Decode | None:
+        """Return what reads the replies of watched workers. Implements ``DecoderOf``.
+
+        It loads their application first, which must not count as the time of a worker.
+        """
+        app = self._records.app(self._watched_app or "")
+        if (
+            app is None
+            or broker.options.serializer == "json"
+            or broker != self._find.broker_of(app)
+        ):
+            return None
+
+        def decode(message: Serialized) -> object:
+            try:
+                return ask(message)
+            except CymeError as exc:
+                raise ValueError(exc.detail) from exc
+
+        def ask(message: Serialized) -> object:
+            call = partial(self._gateway.decode_by_application, self._code_of(app, None), message)
+            done = self._calls.make(lambda: [call(timeout_s=LOAD_S)], WAIT_S)
+            if done is None:
+                raise BrokerUnavailable(f"The application of {app.name!r} is still loading.")
+            return done[0]
+
+        ask(Serialized(b"", "application/data", "binary"))  # kombu passes this type through
+        return decode
+
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:
         """Return the app, or instance, whose application has the options of a broker."""
         default, lookup, found = self._default_broker, self._records.application, None
-        options = replace(broker.options, app="")
+        options = replace(broker.options, app="", directory="")
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
                 application = lookup(instance, app)
@@ -83,11 +114,14 @@ class OwnSerializers(UseCases):
     def serialize_here(
         self, app: App, instance: str | None, body: str, *, timeout_s: float
     ) -> Serialized:
+        code = self._code_of(app, instance)
+        return self._gateway.serialize_by_application(code, body, timeout_s=timeout_s)
+
+    def _code_of(self, app: App, instance: str | None) -> AppCode:
         record = None if instance is None else self._records.instance(instance)
         spec = self._applications.spec_in_use(record, app)
         source, application = source_of(spec, OWN_PYTHON), self._records.application(record, app)
         if source is None:
             raise NotFound(f"The app {app.name!r} has no application.")
         name = app.name if instance is None else f"{app.name}/{instance}"
-        code = AppCode(name, source, hash(application and application.files))
-        return self._gateway.serialize_by_application(code, body, timeout_s=timeout_s)
+        return AppCode(name, source, hash(application and application.files))

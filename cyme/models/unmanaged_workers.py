@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from cyme.models.inspection import HeldTask
 from cyme.models.task_events import REFUSALS
@@ -114,3 +114,10 @@ class UnmanagedWorker:
             ),
         )
         return tuple(each for each in sentences if isinstance(each, str))
+
+
+class MailboxName(NamedTuple):
+    """The settings that decide where workers listen for commands."""
+
+    key_prefix: str
+    exchange: str

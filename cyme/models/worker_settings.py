@@ -107,7 +107,7 @@ _ADMIN: dict[OptionKind, str] = {
     OptionKind.BOOLEAN: "beat_enable_remote_control worker_pool_restarts",
     OptionKind.TEXT: """
         beat_schedule_filename beat_scheduler broker_failover_strategy broker_login_method
-        worker_agent worker_autoscaler worker_consumer worker_timer
+        control_exchange worker_agent worker_autoscaler worker_consumer worker_timer
     """,
 }
 
@@ -128,7 +128,6 @@ _INSTEAD = {
     "use a broker whose URL begins with amqps:// or rediss:// instead": "broker_use_ssl",
     "Cyme sets it for every instance": "worker_state_db",
     "Cyme manages its workers by remote control": "worker_enable_remote_control",
-    "Cyme needs this exchange to manage its workers": "control_exchange",
     "every instance has its direct queue, dq.<name>, already": "worker_direct",
     "declare the queues in the app instead": "task_queues",
     "use --include in the parameter arguments instead": "imports include",
@@ -153,6 +152,7 @@ def _table() -> dict[str, Option]:
 SETTINGS = _table()
 
 _SECRET = re.compile(r"passw|secret|token|credential|_key\b|_key_|_url\b|auth|username|dsn")
+_KEY_PREFIX = re.compile(r'"global_keyprefix": "[^"]*"')
 _CAST = re.compile(r"\((?:string|int|float|bool|json|dict|list|tuple|any)\)")
 _TYPES = {OptionKind.INTEGER: "int", OptionKind.NUMBER: "float"}
 _NOTHING = frozenset({"none", "null"})
@@ -222,8 +222,8 @@ def _checked_json(name: str, value: str) -> str:
     except (ValueError, RecursionError) as exc:
         raise _fault(f"{name} takes a JSON value in quotes, not {value!r}") from exc
     text = json.dumps(decoded)
-    # Routes name tasks, queues and routing keys, which may contain words such as "token".
-    if name != "task_routes" and _SECRET.search(text.lower()):
+    # Routes and key prefixes are names, which may contain words such as "token".
+    if name != "task_routes" and _SECRET.search(_KEY_PREFIX.sub("", text).lower()):
         raise _fault(
             f"the value of {name} seems to contain a secret, and every user of the machine can "
             "read a command line: set it in the application (celery_app)"

@@ -76,6 +76,7 @@ class QueueMonitor(PeriodicTask):
         ledgers: Returns the ledgers of task events, by the keys of their brokers.
         inspections: Asks workers for their reserved tasks; without it, only events count.
         watched: Returns the queues of each watched worker on the broker of a key.
+        is_backed_off: Returns whether a worker on a broker may log an error for each command.
     """
 
     probe_of: ProbeOf
@@ -87,6 +88,7 @@ class QueueMonitor(PeriodicTask):
     ledgers: Callable[[], Mapping[str, TaskLedger]] = dict
     inspections: Inspections | None = None
     watched: Callable[[str], Mapping[str, frozenset[str]]] = lambda _key: {}
+    is_backed_off: Callable[[Broker], bool] = lambda _broker: False
 
     def __post_init__(self) -> None:
         super().__init__(
@@ -139,7 +141,11 @@ class QueueMonitor(PeriodicTask):
             self.probe_of(broker),
             clock=self.clock,
             consumption=lambda queues: self._consumption(key, queues),
-            reserved=lambda queues: counter.count(self._by_node(key, queues), self._ledger(key)),
+            reserved=lambda queues: counter.count(
+                self._by_node(key, queues),
+                self._ledger(key),
+                may_ask=not self.is_backed_off(broker),
+            ),
         )
 
     def _ledger(self, key: str) -> TaskLedger:

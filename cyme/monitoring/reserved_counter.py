@@ -34,9 +34,11 @@ class ReservedCounter:
         self._clock = clock
         self._silent_until: dict[str, float] = {}
 
-    def count(self, workers: Mapping[str, frozenset[str]], ledger: TaskLedger) -> Counter[str]:
+    def count(
+        self, workers: Mapping[str, frozenset[str]], ledger: TaskLedger, *, may_ask: bool = True
+    ) -> Counter[str]:
         """Return the reserved tasks by queue; ``workers`` has the queues of each node."""
-        answers = self._ask(workers, ledger)
+        answers = self._ask(workers, ledger) if may_ask else {}
         seen = workers_seen(ledger.recents.held(), self._clock.wall())
         counts: Counter[str] = Counter()
         for node, queues in workers.items():

@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Final
+
+from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.keys import broker_key, shares_queues
 from cyme.brokers.surveys import WorkerSurveys
@@ -26,19 +28,19 @@ from cyme.monitoring.task_stats import HeardWorker, TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
-from cyme.timers import timer_s
+from cyme.reports.watch_coverage import WatchCoverage
 
 logger = logging.getLogger(__name__)
 
 #: Timeouts for workers to answer the ping and to describe themselves, in seconds.
 PING_S: Final = 0.6
 PROFILE_S: Final = 1.0
+#: The first timeout for a watched worker that has never answered.
+FIRST_PING_S: Final = 1.5
 TIMEOUT_S: Final = 6.0
 
 #: A broker is surveyed in the background this often, and sooner when events name a new worker.
 SURVEY_S: Final = 60.0
-#: The same for watched workers, whose queues decide what counts as unconsumed.
-WATCHED_SURVEY_S: Final = timer_s(15.0)
 
 AT_A_TIME: Final = 16
 WORKERS_MAX: Final = 200
@@ -70,6 +72,31 @@ class UnmanagedWorkers(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._latest: dict[Broker, _Survey] = {}
+        self._coverage = WatchCoverage()
+        self._watching = BoundedSemaphore()  # one survey of the watched workers at a time
+
+    @property
+    def watched_broker(self) -> Broker:
+        """The broker of the watched workers, with the options of their app."""
+        app = self._records.app(self._watched_app or "")
+        return self._default_broker if app is None else self._find.broker_of(app)
+
+    def may_broadcast(self) -> bool:
+        """Return whether watched workers are there, and all of them seem to read commands."""
+        return not (self._coverage.is_empty or self._coverage.is_in_doubt)
+
+    def is_backed_off(self, broker: Broker) -> bool:
+        """Return whether a watched worker on a broker may be unable to read commands."""
+        return self._coverage.is_in_doubt and self.is_watched(broker)
+
+    def blind_spots(self) -> Sequence[str]:
+        """Return what Cyme cannot see of the watched workers, and why."""
+        app = self._records.app(self._watched_app or "")
+        if app is None:
+            return ()
+        has_application = app.spec.celery_app is not None
+        has_queues = bool(self._records.queues_of(app.name))
+        return [*self._coverage.blind_spots(has_application=has_application, has_queues=has_queues)]
 
     def list(self, *, timeout_s: float = TIMEOUT_S) -> Sequence[UnmanagedWorker]:
         """Survey all brokers now, and return their unmanaged workers by name."""
@@ -94,7 +121,7 @@ class UnmanagedWorkers(UseCases):
     def is_watched(self, broker: Broker) -> bool:
         """Return whether the unmanaged workers on a broker count as ordinary ones."""
         return self._watched_app is not None and shares_queues(
-            broker, self._default_broker, self._records.namespace_of
+            broker, self.watched_broker, self._records.namespace_of
         )
 
     def is_watched_app(self, app: str) -> bool:
@@ -102,7 +129,7 @@ class UnmanagedWorkers(UseCases):
 
     def watched_on(self, key: str) -> Mapping[str, frozenset[str]]:
         """Return the queues of each watched worker on the broker of a key, without waiting."""
-        namespace_of, broker = self._records.namespace_of, self._default_broker
+        namespace_of, broker = self._records.namespace_of, self.watched_broker
         if self._watched_app is None or namespace_of(key) != namespace_of(broker_key(broker)):
             return {}
         return {each.node: frozenset(each.queues) for each in self.known_here(broker)}
@@ -142,7 +169,10 @@ class UnmanagedWorkers(UseCases):
 
     def _is_due(self, plan: BrokerPlan) -> bool:
         survey = self._latest.get(plan.broker)
-        period_s = WATCHED_SURVEY_S if self.is_watched(plan.broker) else SURVEY_S
+        period_s = SURVEY_S
+        if self._is_of_watched(plan):
+            self._coverage.forget_others(self._up(plan))
+            period_s = self._coverage.pause_s
         if (
             survey is None
             or survey.is_expired
@@ -157,15 +187,45 @@ class UnmanagedWorkers(UseCases):
 
     def survey(self, plan: BrokerPlan) -> None:
         """Survey the workers on a broker now. An unreachable broker yields no answers."""
-        began_at = self._clock.wall()
-        nodes = {node for node, each in self._heard(plan).items() if each.is_up}
+        if not self._is_of_watched(plan):
+            self._survey(plan, self._ask_unmanaged)
+            return
+        before = self._latest.get(plan.broker)
+        with self._watching:
+            has_waited = self._latest.get(plan.broker) is not before
+            if self._is_due(plan) or not (has_waited or self._coverage.is_in_doubt):
+                self._survey(plan, self._ask_watched)
+
+    def _ask_unmanaged(self, broker: Broker, heard: Set[str]) -> Mapping[str, WorkerProfile]:
+        answered = self._surveys.nodes(broker, wait_s=PING_S)
+        return self._profiles(broker, heard | answered)
+
+    def _ask_watched(self, broker: Broker, heard: Set[str]) -> Mapping[str, WorkerProfile]:
+        """Ask with as few commands as possible, because a worker may log an error for each."""
+        coverage, began_at = self._coverage, self._clock.monotonic()
+        known = set(filter(coverage.has_answered, heard)) - coverage.deaf.keys()
+        found = self._surveys.enable_events(
+            broker, wait_s=FIRST_PING_S if heard - known else PING_S
+        )
+        profiles = self._profiles(broker, known | found)
+        answered = {node for node in found if not self.is_managed(node)} | profiles.keys()
+        coverage.note(began_at, heard, answered, profiles)
+        if coverage.is_empty or coverage.deaf:
+            coverage.mailboxes = self._surveys.other_mailboxes(broker)
+        return profiles
+
+    def _profiles(self, broker: Broker, nodes: Set[str]) -> Mapping[str, WorkerProfile]:
+        asked = sorted(node for node in nodes if not self.is_managed(node))[:WORKERS_MAX]
+        return self._surveys.profiles(broker, asked, timeout_s=PROFILE_S) if asked else {}
+
+    def _survey(
+        self, plan: BrokerPlan, ask: Callable[[Broker, Set[str]], Mapping[str, WorkerProfile]]
+    ) -> None:
+        began_at, nodes = self._clock.wall(), self._up(plan)
         profiles: Mapping[str, WorkerProfile] = {}
         try:
-            answered = self._surveys.nodes(plan.broker, wait_s=PING_S)
-            nodes |= {node for node in answered if not self.is_managed(node)}
-            if nodes:
-                asked = sorted(nodes)[:WORKERS_MAX]
-                profiles = self._surveys.profiles(plan.broker, asked, timeout_s=PROFILE_S)
+            profiles = ask(plan.broker, nodes)
+            nodes |= profiles.keys()
         except CymeError as exc:
             logger.debug("cannot list the workers on a broker: %s", exc.detail)
         silent = {}
@@ -211,6 +271,8 @@ class UnmanagedWorkers(UseCases):
         last_queues = survey.silent.get(node, ()) if state is Presence.SILENT else ()
         profile = answer or WorkerProfile(queues=last_queues)
         is_watched = self.is_watched(plan.broker)
+        if self.is_backed_off(plan.broker) and self._clock.wall() - survey.at > TIMEOUT_S:
+            profile = replace(profile, running=None)  # those tasks may have ended long ago
         running = sorted(profile.running or (), key=lambda task: task.began_at or 0.0)
         shared = tuple(queue for queue in profile.queues if queue in plan.queues)
         apps = sorted({app for queue in shared for app in plan.queues[queue]})
@@ -242,6 +304,12 @@ class UnmanagedWorkers(UseCases):
             load=heard.load if heard is not None and heard.is_up else (),
         )
 
+    def _is_of_watched(self, plan: BrokerPlan) -> bool:
+        return self._watched_app is not None and plan.is_of(self.watched_broker)
+
+    def _up(self, plan: BrokerPlan) -> set[str]:
+        return {node for node, each in self._heard(plan).items() if each.is_up}
+
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
         workers = self._ledger(plan).workers(self._clock.wall())
         return {each.node: each for each in workers if not self.is_managed(each.node)}
@@ -250,8 +318,10 @@ class UnmanagedWorkers(UseCases):
         return self._telemetry.collecting.ledgers().get(broker_key(plan.broker)) or TaskLedger()
 
     def _plans(self) -> Sequence[BrokerPlan]:
-        plans, default = broker_plans(self._records, self._default_broker), self._default_broker
-        if self._watched_app is None or any(plan.is_of(default) for plan in plans):
+        plans, default = broker_plans(self._records, self._default_broker), self.watched_broker
+        # Without its app, the watched broker lacks the options that its workers understand.
+        has_app = self._records.app(self._watched_app or "") is not None
+        if not has_app or any(plan.is_of(default) for plan in plans):
             return plans
         return [*plans, BrokerPlan(default, self._records.namespace_of)]  # it has no queue yet
 

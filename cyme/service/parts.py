@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from cyme.application.known import KnownApplications
@@ -43,6 +43,8 @@ class Parts:
     takes: Callable[[BranchInfo], bool] = lambda info: info.is_alive  # may get instances
     #: The app of the unmanaged workers on the default broker; None unless they are watched.
     watched_app: str | None = None
+    #: What the options of ``--watch`` set in that app; by default only the default broker.
+    watched_parameters: Mapping[str, object] | None = None
 
     supervisor: Supervision
     known_applications: KnownApplications

@@ -159,7 +159,9 @@ class Service:
         self.moves = Moves(context, branches, supervisor)
         self.draining = Draining(context, branches, self.moves, background, supervisor)
         self.leftovers = Leftovers(context, self.apps, self.queues, background)
-        self.own_serializers = OwnSerializers(context, applications, parts.gateway)
+        self.own_serializers = OwnSerializers(
+            context, applications, parts.gateway, parts.watched_app
+        )
         self.relay = BrokerRelay(
             context, applications, parts.gateway, parts.channels, parts.machine
         )
@@ -242,7 +244,13 @@ class Service:
             context, applications, instances, self.scaling, brokers, parts.load_probe_of, new_facts
         )
         self.watching = Watching(
-            context, self.apps, self.queues, unmanaged, brokers, parts.watched_app
+            context,
+            self.apps,
+            self.queues,
+            unmanaged,
+            brokers,
+            parts.watched_app,
+            parts.watched_parameters,
         )
         self.watched_workers = WatchedWorkers(context, unmanaged, brokers)
         self.twins = Twins(context, applications, parts.machine, parts.surveys)
@@ -332,6 +340,7 @@ class Service:
             self.running_tasks,
             self.schedule_runs,
             reports,
+            self.unmanaged_workers,
         )
         self.alerting = Alerting(context, parts.alert_targets)
         self.mutes = Mutes(context, parts.mutes)

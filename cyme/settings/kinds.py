@@ -172,6 +172,13 @@ def name(text: str) -> str:
         ) from exc
 
 
+@kind("TEXT")
+def words(text: str) -> str:
+    if not text or not text.isprintable():
+        raise ValueError("it is empty, or has a character that cannot be printed")
+    return text
+
+
 @kind("LEVEL")
 def level(text: str) -> str:
     # Some non-ASCII letters become ASCII in upper case.

@@ -145,6 +145,23 @@ class Settings:
         "Monitor the workers on --broker that Cyme did not start, as 'cyme watch' does. The branch "
         "switches their task events on, and lists their queues and tasks in the app 'watched'.",
     )
+    watch_app: str | None = setting(
+        kinds.words,
+        "The Celery application of the watched workers, as for celery -A, in the working "
+        "directory. Its settings then apply, and --broker is optional.",
+    )
+    watch_python: Path | None = setting(
+        kinds.path, "The interpreter of --watch-app.", default_text="that of Cyme"
+    )
+    watch_key_prefix: str | None = setting(
+        kinds.words, "The global_keyprefix of the watched workers on Redis, without --watch-app."
+    )
+    watch_control_exchange: str | None = setting(
+        kinds.words, "Their control_exchange, without --watch-app.", default_text="celery"
+    )
+    watch_event_exchange: str | None = setting(
+        kinds.words, "Their event_exchange, without --watch-app.", default_text="celeryev"
+    )
     broker_idle_s: float | None = setting(
         kinds.seconds_or_off,
         "Stop the embedded broker when it has been unused and empty for this many seconds. It is "

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from cyme.errors import CymeError
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 
 
 class FakeSurveys:
@@ -22,6 +22,7 @@ class FakeSurveys:
         held: The tasks of the workers that list them, by node name.
         cancel_outcomes: Their answers after a cancel; by default no task had begun.
         pings: How often all workers were pinged.
+        mailboxes: Where else workers listen.
     """
 
     def __init__(self) -> None:
@@ -29,10 +30,17 @@ class FakeSurveys:
         self.held: dict[str, Holdings] = {}
         self.cancel_outcomes: dict[str, CancelOutcome] = {}
         self.pings = 0
+        self.mailboxes: list[MailboxName] = []
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         self.pings += 1
         return frozenset(self.workers)
+
+    def enable_events(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        return self.nodes(broker, wait_s=wait_s)
+
+    def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
+        return self.mailboxes
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float

@@ -197,6 +197,13 @@ class FakeTaskGateway:
         self._raise_failure()
         return Serialized(body.encode(), f"application/x-{code.app}", "utf-8")
 
+    def decode_by_application(
+        self, code: AppCode, message: Serialized, *, timeout_s: float
+    ) -> object:
+        """Return the body as a text."""
+        self._raise_failure()
+        return message.body.decode()
+
     def at_broker(
         self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
     ) -> Mapping[str, object]:

@@ -2,10 +2,12 @@
 
 import os
 from dataclasses import replace
+from urllib.parse import parse_qsl
 
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.features.watching.duty import PERIOD_S
 from cyme.models.inspection import HeldTask
 from cyme.models.task_events import WorkerEvent
 from cyme.models.unmanaged_workers import WorkerProfile
@@ -55,11 +57,65 @@ def test_a_missing_or_wrong_broker_is_refused(cli, started, words):
     assert ("broker" in error, "hidden" in error, started) == (True, False, [])
 
 
+def test_an_application_names_its_own_broker(cli, started, monkeypatch):
+    monkeypatch.setenv("CYME_BROKER", "redis://127.0.0.1:1/0")
+    cli("watch -A shop")
+    cli("watch -A post")
+    (_, shop), (_, post) = started
+    assert (shop["CYME_WATCH_APP"], "CYME_BROKER" in shop) == ("shop", False)
+    assert shop["CYME_INSTANCE_DIR"] != post["CYME_INSTANCE_DIR"]
+
+
+def test_options_describe_workers_without_their_application(cli, started, tmp_path, monkeypatch):
+    (tmp_path / "ca.pem").touch()
+    monkeypatch.chdir(tmp_path)
+    cli("watch rediss://127.0.0.1:1/0 --tls-ca ca.pem --key-prefix shop: --event-exchange shopev")
+    cli("watch rediss://127.0.0.1:1/0")
+    (_, given), (_, plain) = started
+    query = dict(parse_qsl(given["CYME_BROKER"].partition("?")[2]))
+    assert query == {"ssl_cert_reqs": "required", "ssl_ca_certs": str(tmp_path / "ca.pem")}
+    assert (given["CYME_WATCH_KEY_PREFIX"], given["CYME_WATCH_EVENT_EXCHANGE"]) == (
+        "shop:",
+        "shopev",
+    )
+    assert given["CYME_INSTANCE_DIR"] != plain["CYME_INSTANCE_DIR"]
+
+
+@pytest.mark.parametrize(
+    ("words", "fault"),
+    [
+        ("-A shop --key-prefix shop:", "cannot be combined with -A"),
+        ("redis://127.0.0.1:1 --python python3", "Give -A too"),
+        ("amqp://127.0.0.1:1 --key-prefix shop:", "does not apply to RabbitMQ"),
+        (f"redis://127.0.0.1:1 --tls-ca {__file__}", "as with rediss://"),
+    ],
+    ids=["application", "python", "prefix", "tls"],
+)
+def test_an_option_without_effect_is_refused(cli, started, words, fault):
+    assert (fault in cli(f"watch {words}", code=Exit.USAGE).err, started) == (True, [])
+
+
+def test_a_worker_that_does_not_answer_gets_few_commands_and_is_named(watching, url, cli):
+    service, surveys = watching.service, watching.surveys
+    service.telemetry.collecting.judge()
+    watching.controls.calls.clear()
+    before = surveys.pings
+    for _ in range(12):
+        watching.clock.advance(PERIOD_S)
+        beat = WorkerEvent("own@box", watching.clock.wall(), online=True)
+        watching.listeners.deliver(service.parts.default_broker, beat)
+        service.watching.step()
+        service.unmanaged_workers.list()
+    assert (surveys.pings - before, watching.controls.calls) == (2, [])
+    output = cli("why", code=Exit.UNREACHABLE).out
+    assert ("own@box" in output, "Nothing is stuck" in output) == (True, False)
+
+
 def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):
     watching.surveys.workers.clear()
     watching.clock.advance(60.0)
     watching.service.watching.step()
-    assert watching.controls.calls == [("enable_events", "{}")] * 2
+    assert watching.controls.calls == [("enable_events", "{}")], "only while a worker is there"
     assert watching.service.queues.names("watched") == ["orders"]
     assert watching.service.unmanaged_workers.list() == []
 

@@ -105,6 +105,7 @@ def idle_parts(**given):
     idle = {
         "default_result_backend": None,
         "watched_app": None,
+        "watched_parameters": None,
         "takes": lambda info: info.is_alive,
         "known_applications": NoApplications(),
         "machine": FakeMachine(),

@@ -1,7 +1,7 @@
 """Serializes messages to workers as their application accepts them.
 
-Nothing here deserializes: a branch never unpickles what comes from a broker. A serializer of the
-application's own runs in its interpreter (``cyme.controller.own_serializers``).
+A branch reads only JSON and MessagePack, and never unpickles what comes from a broker. Any other
+serializer runs in the application's interpreter (``cyme.controller.own_serializers``).
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import msgspec
+from kombu.utils.json import loads
 
 from cyme.errors import NotSupported
 from cyme.models.records import Broker
@@ -36,6 +37,26 @@ class Serialized:
 #: Serializes a body for the workers of a broker. It raises the errors of ``by_stock_serializer``,
 #: or ``BrokerUnavailable`` if their application must serialize the body and cannot.
 Serialize = Callable[[object, Broker], Serialized]
+
+
+#: Reads a worker's reply, or raises ``ValueError``.
+Decode = Callable[[Serialized], object]
+#: Returns how the application of a broker's workers reads their replies; None if a branch does.
+DecoderOf = Callable[[Broker], Decode | None]
+
+
+def no_decoder(_broker: Broker) -> None:
+    """A ``DecoderOf`` that knows no application."""
+
+
+def read(message: Serialized) -> object:
+    """Read MessagePack, or JSON under any content type, as many serializers of projects write."""
+    try:
+        if message.content_type == _FORMS["msgpack"][0]:
+            return msgspec.msgpack.decode(message.body)
+        return loads(message.body)
+    except (TypeError, RecursionError) as exc:
+        raise ValueError(str(exc)) from exc
 
 
 def _as_yaml(body: object) -> bytes:

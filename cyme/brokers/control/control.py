@@ -27,7 +27,13 @@ from cyme.brokers.connection.declarations import (
     declared,
     is_broadcast,
 )
-from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
+from cyme.brokers.connection.serializers import (
+    DecoderOf,
+    Serialize,
+    by_stock_serializer,
+    no_decoder,
+    serializer_for,
+)
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
@@ -63,10 +69,11 @@ class CeleryControl:
         wait_s: float = TIMEOUT_S,
         serialize: Serialize = by_stock_serializer,
         relay: Relay | None = None,
+        decoder_of: DecoderOf = no_decoder,
     ) -> None:
         self._broker = broker
         self._relay = relay if broker.kind.is_relayed else None
-        self._serialize = serialize
+        self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}"
         self._timeout_s = wait_s
         self._calls = BrokerCalls(broker, lambda: self._drop(DROP_S), wait_s)
@@ -197,11 +204,14 @@ class CeleryControl:
         except NotSupported as exc:
             # The workers are unreachable, as in an outage, and the reason is shown.
             raise BrokerUnavailable(exc.detail) from exc
+        decode = self._decoder_of(self._broker)
 
         def connect() -> None:
             if self._line is None:
                 connection = connection_to(self._broker, self._name)
-                self._line = Mailbox(connection, self._broker.options, self._address, serialize)
+                self._line = Mailbox(
+                    connection, self._broker.options, self._address, serialize, decode
+                )
                 self._line.open()
 
         def ask(deadline: float) -> None:

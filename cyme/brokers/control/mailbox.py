@@ -2,8 +2,8 @@
 
 The messages are those of ``celery.app.control``: ``kombu.pidbox`` decides where they go. Laws:
 
-* questions go to the application's control exchange in a format that it accepts; workers answer
-  in JSON (``cyme.inside.worker.control``);
+* questions go to the application's control exchange in a format that it accepts; Cyme's workers
+  answer in JSON (``cyme.inside.worker.control``), and others with their ``task_serializer``;
 * answers are sent to our queue by its name, over the default exchange. A binding would be read by
   the application's programs too, and break them where it is written with another separator.
 """
@@ -24,7 +24,7 @@ from cyme.brokers.answers import QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.redis_channels import ListReader
-from cyme.brokers.connection.serializers import Serialized, written
+from cyme.brokers.connection.serializers import Decode, Serialized, read, written
 from cyme.brokers.relay import Relay
 from cyme.models.records import Broker, BrokerOptions
 from cyme.worker_protocol.commands import ANSWER_IN
@@ -100,6 +100,7 @@ class Mailbox:
         connection: To the broker; not open yet.
         name: Makes the name of the reply queue unique.
         serialize: Serializes a question; by default in a stock format that the options accept.
+        decode: Reads a reply that is not JSON; by default as far as a branch can.
     """
 
     def __init__(
@@ -108,8 +109,10 @@ class Mailbox:
         options: BrokerOptions,
         name: str,
         serialize: Callable[[object], Serialized] | None = None,
+        decode: Decode | None = None,
     ) -> None:
         self.connection = connection
+        self._decode = decode or read
         self._serialize = serialize or partial(written, accepts=options.accepts)
         self._workers = Exchange(
             f"{options.control_exchange}.pidbox",
@@ -145,9 +148,7 @@ class Mailbox:
             [self._replies],
             no_ack=True,
             auto_declare=False,
-            accept=["json"],
-            callbacks=[self._take],
-            on_decode_error=_illegible,
+            on_message=self._take,
         )
         self._consumer.consume()
         if self.connection.transport.driver_type == "redis":
@@ -169,9 +170,9 @@ class Mailbox:
         Raises:
             TimeoutError: The broker did not return the echo.
         """
-        read = self.connection.drain_events
+        receive = self.connection.drain_events
         if self._list is not None:
-            read = self._list.read
+            receive = self._list.read
             self._list.catch_up()
         echo = PendingCommand("echo", {}, frozenset({"echo"}))
         asked = {uuid4().hex: pending for pending in (*commands, echo)}
@@ -186,7 +187,7 @@ class Mailbox:
             left_s = (timeout_s if echo.is_answered else wait_s) - waited_s
             began = time.monotonic()
             try:
-                read(timeout=max(min(left_s, STEP_S), LAST_POLL_S))
+                receive(timeout=max(min(left_s, STEP_S), LAST_POLL_S))
             except TimeoutError:
                 # The wait may have ended late, with the reply already there.
                 if left_s <= 0:
@@ -232,12 +233,21 @@ class Mailbox:
             content_encoding=message.content_encoding,
         )
 
-    def _take(self, body: object, message: Message) -> None:
+    def _take(self, message: Message) -> None:
         pending = self._asked.get(message.headers.get("ticket", ""))
-        if pending is not None and isinstance(body, dict):
+        if pending is not None and isinstance(body := self._body_of(message), dict):
             nodes = body.keys() if pending.collects_all else body.keys() & pending.nodes
             pending.answers |= {node: body[node] for node in nodes}
 
-
-def _illegible(message: Message, exc: Exception) -> None:
-    logger.warning("a worker answers in %s, which is not accepted: %s", message.content_type, exc)
+    def _body_of(self, message: Message) -> object:
+        data = (
+            message.body.encode() if isinstance(message.body, str) else bytes(message.body or b"")
+        )
+        decode = read if message.content_type == "application/json" else self._decode
+        try:
+            return decode(Serialized(data, message.content_type, message.content_encoding))
+        except ValueError as exc:
+            logger.warning(
+                "a worker answers in %s, which cannot be read: %s", message.content_type, exc
+            )
+            return None

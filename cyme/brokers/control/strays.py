@@ -26,6 +26,7 @@ from cyme.brokers.connection.redis_lists import oldest_messages
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
+from cyme.models.unmanaged_workers import MailboxName
 
 #: Limits on the Redis databases searched, the keys scanned in the broker's own database, and the
 #: lists read.
@@ -112,6 +113,22 @@ def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[Str
                 yield found
     if search.queues:
         yield from _in_databases(channel, client, search.queues, f"{prefix}{binding}")
+
+
+def other_mailboxes(channel: Any, broker: Broker) -> list[MailboxName]:
+    """Return under which other prefixes and exchanges workers have listened on a Redis."""
+    client: Any = redis.Redis(connection_pool=channel.pool)
+    cursor, keys = 0, list[bytes]()
+    with suppress(redis.ResponseError):  # this user may not ask
+        for _ in range(_SCANS_MAX):
+            cursor, found = client.scan(cursor, "*_kombu.binding.*.pidbox", count=_KEYS_AT_ONCE)
+            keys += found
+            if not cursor:
+                break
+    parts = (each.decode(errors="replace").partition("_kombu.binding.") for each in keys)
+    names = {MailboxName(prefix, rest.removesuffix(".pidbox")) for prefix, _, rest in parts}
+    own = MailboxName(channel.global_keyprefix or "", broker.options.control_exchange)
+    return sorted(each for each in names - {own} if not each.exchange.startswith("reply."))
 
 
 def _of_other_priority(channel: Any, key: str, search: StraySearch) -> str | None:

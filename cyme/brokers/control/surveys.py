@@ -20,8 +20,14 @@ from cyme.brokers.answers import (
     tasks_begun,
 )
 from cyme.brokers.connection.calls import HANG_S, answering
-from cyme.brokers.connection.connections import LEAVE_S, connection_to
-from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
+from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
+from cyme.brokers.connection.serializers import (
+    DecoderOf,
+    Serialize,
+    by_stock_serializer,
+    no_decoder,
+    serializer_for,
+)
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
@@ -29,11 +35,13 @@ from cyme.brokers.control.mailbox import (
     complete_replies,
     questions,
 )
+from cyme.brokers.control.strays import other_mailboxes
 from cyme.brokers.relay import Relay
+from cyme.models.broker import REDIS
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.
@@ -46,15 +54,31 @@ class CelerySurveys:
     """The ``WorkerSurveys`` port."""
 
     def __init__(
-        self, branch_id: str, serialize: Serialize = by_stock_serializer, relay: Relay | None = None
+        self,
+        branch_id: str,
+        serialize: Serialize = by_stock_serializer,
+        relay: Relay | None = None,
+        decoder_of: DecoderOf = no_decoder,
     ) -> None:
-        self._serialize, self._relay = serialize, relay
+        self._serialize, self._relay, self._decoder_of = serialize, relay, decoder_of
         self._name = f"cyme-{branch_id}-survey"
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
-        ping = PendingCommand("ping", {}, frozenset(), is_for_all=True, collects_all=True)
-        self._ask(broker, [ping], wait_s)
-        return frozenset(ping.answers)
+        return self._ask_all(broker, "ping", wait_s)
+
+    def enable_events(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        return self._ask_all(broker, "enable_events", wait_s)
+
+    def _ask_all(self, broker: Broker, command: str, wait_s: float) -> frozenset[str]:
+        asked = PendingCommand(command, {}, frozenset(), is_for_all=True, collects_all=True)
+        self._ask(broker, [asked], wait_s)
+        return frozenset(asked.answers)
+
+    def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
+        if broker.kind is not REDIS:
+            return ()
+        with temporary_connection(broker, self._name) as connection, answering(broker, BROKER_S):
+            return other_mailboxes(connection.default_channel, broker)
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
@@ -111,9 +135,9 @@ class CelerySurveys:
         if self._relay is not None and broker.kind.is_relayed:
             ask_by_relay(self._relay, broker, commands, timeout_s)
             return
-        serialize = serializer_for(broker, self._serialize)
+        serialize, decode = serializer_for(broker, self._serialize), self._decoder_of(broker)
         connection = connection_to(broker, self._name)
-        mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize)
+        mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize, decode)
         try:
             with answering(broker, timeout_s + BROKER_S + HANG_S):
                 mailbox.open()

@@ -11,7 +11,7 @@ import json
 import os
 import sys
 import time
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
@@ -187,6 +187,14 @@ class ApplicationTasks:
             name, why = self._source.celery_app, self._masked(answer["why"])
             raise NotSupported(f"The application {name!r} cannot serialize a message: {why}.")
         return Serialized(b64decode(answer["body"]), answer["type"], answer["encoding"])
+
+    def decode(self, message: Serialized, *, timeout_s: float) -> object:
+        parts = [b64encode(message.body).decode(), message.content_type, message.content_encoding]
+        answer = self._request("read a message", {"decode": parts}, timeout_s)
+        if "why" in answer:
+            name, why = self._source.celery_app, self._masked(answer["why"])
+            raise NotSupported(f"The application {name!r} cannot read a message: {why}.")
+        return answer["body"]
 
     def at_broker(self, request: Mapping[str, object], *, timeout_s: float) -> Mapping[str, Any]:
         """Have the application use its broker. After a failure it may find new credentials.

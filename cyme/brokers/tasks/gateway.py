@@ -286,6 +286,13 @@ class CeleryTaskGateway:
         application = resident.updated(code.source, code.version, timeout_s)
         return application.serialize(body, timeout_s=timeout_s)
 
+    def decode_by_application(
+        self, code: AppCode, message: Serialized, *, timeout_s: float
+    ) -> object:
+        resident = self._residents.get(self._serializer, code.app)
+        application = resident.updated(code.source, code.version, timeout_s)
+        return application.decode(message, timeout_s=timeout_s)
+
     def at_broker(
         self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
     ) -> Mapping[str, object]:

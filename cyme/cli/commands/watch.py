@@ -5,8 +5,9 @@ from __future__ import annotations
 import hashlib
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from urllib.parse import parse_qsl, urlencode
 
 import click
 
@@ -19,31 +20,62 @@ from cyme.models.records import Broker
 from cyme.settings import kinds
 from cyme.store.files import usual_state_dir
 
-_VARIABLES = ("CYME_BROKER", "CELERY_BROKER_URL")
+_BROKER, _APP = "CYME_BROKER", "CYME_WATCH_APP"
+_VARIABLES = (_BROKER, "CELERY_BROKER_URL")
+
+
+#: The options that become part of the broker's URL, by their names there.
+_TLS = {"tls_ca": "ssl_ca_certs", "tls_cert": "ssl_certfile", "tls_key": "ssl_keyfile"}
+_FILE = click.Path(exists=True, dir_okay=False)
 
 
 @command(
     "watch",
     "Monitor the workers of a broker without managing them, and serve the page until Ctrl-C. The "
-    "command finds the workers and their queues, and switches their task events on. It needs no "
-    "code of the application. Without BROKER_URL it reads CYME_BROKER or CELERY_BROKER_URL, which "
-    "keeps a password out of the shell's history. Options after -- go to cyme-branch.",
+    "command finds the workers and their queues, and switches their task events on. With -A, the "
+    "application in the current directory names the broker, its options and the serializers. "
+    "Without -A and BROKER_URL it reads CYME_BROKER or CELERY_BROKER_URL, which keeps a password "
+    "out of the shell's history. Options after -- go to cyme-branch.",
     """
     cyme watch redis://localhost:6379/0
+    cyme watch -A shop.celery
+    cyme watch rediss://cache/0 --key-prefix shop: --tls-ca ca.pem
     CELERY_BROKER_URL=amqp://user:password@rabbit/shop cyme watch --port 5555
     cyme watch redis://localhost -- --require-token --allowed-host ops.example.com
     """,
 )
 @click.argument("words", nargs=-1, metavar="[BROKER_URL] [-- OPTION...]")
 @option("--port N", "Serve the page on this port.  [default: 8000]", type=click.IntRange(0, 65535))
-def watch(session: Session, words: Sequence[str], port: int | None) -> None:
+@option("-A, --celery-app NAME", "The workers' application, as for Celery.")
+@option("--python FILE", "Its interpreter.  [default: the active environment, or .venv]")
+@option("--key-prefix TEXT", "The workers' global_keyprefix on Redis.")
+@option("--control-exchange NAME", "Their control_exchange.  [default: celery]")
+@option("--event-exchange NAME", "Their event_exchange.  [default: celeryev]")
+@option("--tls-ca FILE", "The authority that has signed the broker's certificate.", type=_FILE)
+@option("--tls-cert FILE", "The client certificate for the broker.", type=_FILE)
+@option("--tls-key FILE", "The key of that certificate.", type=_FILE)
+def watch(
+    session: Session,
+    words: Sequence[str],
+    port: int | None,
+    celery_app: str | None,
+    python: str | None,
+    **options: str | None,
+) -> None:
     given = [word for word in words[:1] if not word.startswith("-")]
-    url = _broker_url(given[0] if given else session.given.broker)
+    url = given[0] if given else session.given.broker
+    chosen = {name: value for name, value in options.items() if value is not None}
+    if celery_app is None:
+        own = _without_application(url, python, chosen)
+    else:
+        own = _with_application(url, celery_app, python, chosen)
     # Each broker gets its own cluster and directory. So the history survives a restart or a new
     # password, and this branch never takes over the instances of another one on the machine.
-    name = f"watch-{hashlib.sha256(broker_key(Broker(url)).encode()).hexdigest()[:8]}"
+    name = f"watch-{hashlib.sha256(_identity(own).encode()).hexdigest()[:8]}"
+    # With -A, a default broker from the environment must not override the application's.
+    inherited = {key: value for key, value in environment.whole().items() if key != _BROKER}
     # These are variables, so that options after -- take precedence.
-    variables = {"CYME_CLUSTER": name, **environment.whole(), "CYME_BROKER": url}
+    variables = {"CYME_CLUSTER": name, **inherited, **own}
     if state_dir := session.given.state_dir:
         variables["CYME_STATE_DIR"] = state_dir
     state = variables.get("CYME_STATE_DIR") or usual_state_dir(variables)
@@ -57,12 +89,61 @@ def watch(session: Session, words: Sequence[str], port: int | None) -> None:
     os.execve(sys.executable, arguments, variables)  # noqa: S606 - this interpreter
 
 
+def _with_application(
+    url: str | None, celery_app: str, python: str | None, chosen: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the branch's variables for workers whose application is in this directory."""
+    from cyme.cli.dev.project import find_python  # noqa: PLC0415 - slow to import
+
+    for name in chosen:
+        raise BadUsage(
+            f"--{name.replace('_', '-')} cannot be combined with -A, whose settings apply."
+        )
+    path, _ = find_python(Path.cwd(), python, environment.whole())
+    broker = {} if url is None else {_BROKER: _broker_url(url)}
+    return {**broker, _APP: celery_app, "CYME_WATCH_PYTHON": path}
+
+
+def _without_application(
+    url: str | None, python: str | None, chosen: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the branch's variables for workers that only the options describe."""
+    if python is not None:
+        raise BadUsage("--python names the interpreter of an application. Give -A too.")
+    url = _broker_url(url)
+    if "key_prefix" in chosen and not Broker(url).kind.has_key_prefix:
+        raise BadUsage(f"--key-prefix does not apply to {Broker(url).kind.name}.")
+    files = {_TLS[name]: str(Path(chosen[name]).absolute()) for name in _TLS if name in chosen}
+    if files:
+        url = ";".join(_with_tls(each, files) for each in url.split(";"))
+    names = (name for name in sorted(chosen) if name not in _TLS)
+    return {_BROKER: url, **{f"CYME_WATCH_{name.upper()}": chosen[name] for name in names}}
+
+
+def _with_tls(url: str, files: Mapping[str, str]) -> str:
+    broker = Broker(url)
+    if broker.scheme != broker.tls_scheme:
+        example = f", as with {broker.tls_scheme}://" if broker.tls_scheme else ""
+        raise BadUsage(f"TLS files need a broker whose URL asks for TLS{example}.")
+    address, _, query = url.partition("?")
+    verified = {"ssl_cert_reqs": "required"}
+    return f"{address}?{urlencode({**verified, **dict(parse_qsl(query)), **files})}"
+
+
+def _identity(own: Mapping[str, str]) -> str:
+    """Return what distinguishes these workers from others, without a password."""
+    parts = [broker_key(Broker(own[_BROKER]))] if _BROKER in own else []
+    if _APP in own:
+        return " ".join([*parts, own[_APP], str(Path.cwd())])
+    return " ".join([*parts, *(f"{name}={own[name]}" for name in own if name != _BROKER)])
+
+
 def _broker_url(given: str | None) -> str:
     url = given or next(filter(None, map(environment.variable, _VARIABLES)), None)
     if url is None:
         raise BadUsage(
             "Name the broker, as in 'cyme watch redis://localhost:6379/0', or set CYME_BROKER or "
-            "CELERY_BROKER_URL."
+            "CELERY_BROKER_URL. Or name the workers' application with -A."
         )
     try:
         return kinds.broker.parse(url)

@@ -41,6 +41,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.reports.running_tasks import RunningTasks
 from cyme.reports.tasks import TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import duration
 
 #: Timeout for a whole diagnosis, in seconds.
@@ -75,6 +76,7 @@ class Diagnoses(UseCases):
     _running_tasks: RunningTasks
     _schedule_runs: ScheduleRuns
     _task_reports: TaskReports
+    _unmanaged_workers: UnmanagedWorkers
 
     def why(self, subject: str = "", app: str | None = None) -> Diagnosis:
         """Return why a subject is stuck, if it is; without a subject, diagnose everything.
@@ -129,6 +131,8 @@ class Diagnoses(UseCases):
         gathering = gevent.spawn(self._cluster_facts.gather)
         try:
             brokers = ask()
+            if unseen := self._unmanaged_workers.blind_spots():
+                brokers = replace(brokers, unknown=(*unseen, *brokers.unknown), is_whole=False)
             whole = with_cluster(brokers, gathering.get())
         finally:
             gathering.kill(block=False)

@@ -167,9 +167,9 @@ class TaskLimits(UseCases):
 
     def _nodes(self, app: str) -> Mapping[Broker, Sequence[str]]:
         if self._unmanaged_workers.is_watched_app(app):
-            workers = self._unmanaged_workers.known_here(self._default_broker)
-            watched = [each.node for each in workers if each.answers]
-            return {self._default_broker: watched} if watched else {}
+            broker = self._unmanaged_workers.watched_broker
+            watched = [it.node for it in self._unmanaged_workers.known_here(broker) if it.answers]
+            return {broker: watched} if watched else {}
         nodes: dict[str, tuple[Broker, list[str]]] = {}
         for instance in self._records.instances_of(app):
             if self._find.effective(instance).is_enabled is not False:

@@ -10,6 +10,7 @@ only for an instance or a task that it sends, so these records change nothing th
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from typing import Final
 
 from cyme.brokers.monitor import Brokers
@@ -19,6 +20,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
+from cyme.models.changes import spec_with
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.timers import timer_s
 
@@ -26,6 +28,8 @@ logger = logging.getLogger(__name__)
 
 #: A worker forgets the command when it reconnects, so it is repeated this often, as Flower does.
 PERIOD_S: Final = timer_s(5.0)
+#: The first command waits for the heartbeats of workers, which show who does not answer it.
+LISTEN_S: Final = timer_s(3.0)
 
 #: Timeouts for a write and for the broadcast, and the pause between equal warnings, in seconds.
 WRITE_S: Final = 10.0
@@ -41,21 +45,43 @@ class Watching(UseCases):
     _unmanaged_workers: UnmanagedWorkers
     _brokers: Brokers
     app: str | None  # None if this branch watches no workers
+    _parameters: Mapping[str, object] | None = None  # that the branch's options give to the app
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self._log = RateLimitedLog(logger, self._clock, period_s=LOG_PERIOD_S)
+        self._has_stepped = False
 
-    def step(self) -> None:
+    def pause_s(self) -> float:
+        return PERIOD_S if self._has_stepped else LISTEN_S
+
+    def keep_app(self) -> None:
+        """Create the app, and follow a change of the options, such as a new password."""
         if self.app is None or not self._can_write():
             return
+        app = self._records.app(self.app)
+        wanted = {"broker": self._default_broker, **(self._parameters or {})}
         try:
-            self._keep_app(self.app)
-            if self._leaders.is_here(self._default_broker):
-                control = self._brokers.control(self._default_broker)
-                control.tell_all("enable_events", {}, timeout_s=COMMAND_S)
-                self._unmanaged_workers.refresh()
+            if app is None or spec_with(app.spec, wanted) != app.spec:
+                self._apps.put(self.app, wanted, caller=_CALLER, timeout_s=WRITE_S)
+        except CymeError as exc:
+            self._log.warn("cannot watch the workers", exc.detail)
+
+    def step(self) -> None:
+        self._has_stepped = True
+        self.keep_app()
+        workers = self._unmanaged_workers
+        if self.app is None or self._records.app(self.app) is None or not self._can_write():
+            return
+        try:
+            if self._leaders.is_here(workers.watched_broker):
+                workers.refresh()
                 self._declare_queues(self.app)
+                for each in workers.blind_spots():
+                    self._log.warn("Cyme cannot see", each)
+                if workers.may_broadcast():
+                    control = self._brokers.control(workers.watched_broker)
+                    control.tell_all("enable_events", {}, timeout_s=COMMAND_S)
         except BrokerUnavailable:
             pass  # the broker's monitor reports that
         except CymeError as exc:
@@ -63,18 +89,11 @@ class Watching(UseCases):
 
     def nodes(self, queue: str | None = None) -> list[str]:
         """Return the known workers of a queue, or of any, without waiting."""
-        workers = self._unmanaged_workers.known_here(self._default_broker)
+        workers = self._unmanaged_workers.known_here(self._unmanaged_workers.watched_broker)
         return [each.node for each in workers if each.queues and queue in {None, *each.queues}]
 
-    def _keep_app(self, name: str) -> None:
-        """Create the app, and follow a change of the broker's URL, such as a new password."""
-        app = self._records.app(name)
-        if app is None or app.spec.broker != self._default_broker:
-            changes = {"broker": self._default_broker}
-            self._apps.put(name, changes, caller=_CALLER, timeout_s=WRITE_S)
-
     def _declare_queues(self, app: str) -> None:
-        workers = self._unmanaged_workers.known_here(self._default_broker)
+        workers = self._unmanaged_workers.known_here(self._unmanaged_workers.watched_broker)
         for name in sorted({name for each in workers for name in each.lasting_queues}):
             if self._records.queue(app, name) is None:
                 try:

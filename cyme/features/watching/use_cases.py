@@ -77,7 +77,9 @@ class WatchedWorkers(UseCases):
         self._check(node)
         self._ask(node, "ping", {})  # so that a mistyped name is no success of ``shutdown``
         if command == "shutdown":  # a worker does not answer to it
-            self._brokers.control(self._default_broker).shutdown([node], timeout_s=0.0)
+            self._brokers.control(self._unmanaged_workers.watched_broker).shutdown(
+                [node], timeout_s=0.0
+            )
             answer = {"ok": "it ends when its running tasks have finished"}
         else:
             answer = _map(self._ask(node, command, arguments, COMMAND_S))
@@ -85,11 +87,11 @@ class WatchedWorkers(UseCases):
             raise Conflict(f"The worker {node} refused {command}: {answer['error']}")
         words = " ".join([command, *(f"{name}={value}" for name, value in arguments.items())])
         self._writes.record("worker.controlled", caller, f"{words} sent to {node}", node=node)
-        self._unmanaged_workers.expire(self._default_broker)
+        self._unmanaged_workers.expire(self._unmanaged_workers.watched_broker)
         return f"{answer.get('ok', '')}{_LATER if command == 'time_limit' else ''}"
 
     def _check(self, node: str) -> None:
-        if not self._unmanaged_workers.is_watched(self._default_broker):
+        if not self._unmanaged_workers.is_watched(self._unmanaged_workers.watched_broker):
             raise Conflict("This branch watches no workers. Start one with 'cyme watch'.")
         if self._unmanaged_workers.is_managed(node):
             name = node.partition("@")[0]
@@ -102,7 +104,7 @@ class WatchedWorkers(UseCases):
     def _ask(
         self, node: str, command: str, arguments: Mapping[str, object], timeout_s: float = ANSWER_S
     ) -> object:
-        control = self._brokers.control(self._default_broker)
+        control = self._brokers.control(self._unmanaged_workers.watched_broker)
         answers = control.ask([node], command, arguments, timeout_s=timeout_s)
         if node not in answers:
             raise DeadlineExceeded(

@@ -53,6 +53,15 @@ def nap():
     time.sleep(600)
 """
 
+PARTICULAR = """
+import json, zlib
+from kombu.serialization import register
+pack, unpack = lambda it: zlib.compress(json.dumps(it).encode()), zlib.decompress
+register("own", pack, lambda it: json.loads(unpack(it)), "application/x-own", "binary")
+app.conf.update(control_exchange="shop", event_exchange="shopev")
+app.conf.broker_transport_options = {"global_keyprefix": "auth:"}
+"""
+
 FLEET = """
 [apps.shop]
 celery_app = "shop"
@@ -178,6 +187,59 @@ def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, e
         assert b'celery_worker_up{hostname="plain@box"} 1.0' in branch.ask("GET", "/metrics").body
         control("shutdown", "--yes")
         assert worker.wait(60) == 0
+
+
+@pytest.mark.rare
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("serializer", ["own", "pickle"])
+def test_the_application_decides_how_its_workers_are_reached(
+    start_branch, room, empty_broker_url, serializer
+):
+    settings = (
+        f"app.conf.update(broker_url={empty_broker_url!r}, task_serializer={serializer!r}, "
+        f"accept_content=[{serializer!r}], result_accept_content=['json'])"
+    )
+    code = f"import os; os.environ.update(C_FORCE_ROOT='1', CELERY_BROKER_URL={empty_broker_url!r})"
+    code += WITHOUT_CYME + PARTICULAR + settings
+    with plain_worker(room, empty_broker_url, code, ("-c", "1", "--logfile", "plain.log")):
+        branch = start_branch("--watch", "--watch-app", "shop", "--workdir", str(room))
+        cyme = partial(Cyme(), "--url", branch.url)
+        with Client(branch.url) as client:
+            eventually(
+                lambda: [it for it in client.unmanaged_workers() if "orders" in it.queues], 90
+            )
+            assert client.inspect("plain@box").stats["pool"]["max-concurrency"] == 1
+        uuid = cyme("send", "watched", "add", "2", "3", "--queue", "orders").out.strip()
+        eventually(lambda: "SUCCESS" in cyme("describe", "task", uuid, code=None).out, 60)
+        cyme("why")
+    assert "ContentDisallowed" not in (room / "plain.log").read_text()
+
+
+@pytest.mark.rare
+@pytest.mark.redis
+@pytest.mark.timeout(300)
+def test_a_key_prefix_is_named_and_then_followed(start_branch, room, redis_url):
+    with plain_worker(room, redis_url, WITHOUT_CYME + PARTICULAR), Celery(broker=redis_url) as app:
+        client = app.connection().default_channel.client
+        eventually(lambda: client.exists("auth:_kombu.binding.shop.pidbox"), 90)
+        branch = start_branch("--watch", "--broker", redis_url)
+        remedy = "--key-prefix 'auth:' --control-exchange 'shop'"
+        eventually(lambda: remedy in branch.log.read_text(), 60)
+        assert branch.stop() == 0
+        options = ("--watch-key-prefix", "auth:", "--watch-control-exchange", "shop")
+        branch = start_branch(
+            "--watch", "--broker", redis_url, *options, "--watch-event-exchange", "shopev"
+        )
+        cyme = partial(Cyme(), "--url", branch.url)
+        eventually(lambda: "orders" in cyme("get", "queues").out, 90)
+        uuid = cyme("send", "watched", "add", "2", "3", "--queue", "orders").out.strip()
+        eventually(lambda: "SUCCESS" in cyme("describe", "task", uuid, code=None).out, 60)
+
+
+@pytest.mark.rare
+def test_an_application_that_does_not_load_ends_the_branch(room):
+    arguments = ("--watch", "--watch-app", "missing")
+    start_refused(room, 2, "does not load", "missing", arguments=arguments)
 
 
 @pytest.mark.rare

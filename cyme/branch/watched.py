@@ -1,0 +1,71 @@
+"""``--watch``: turns its options into the parameters of its app, and finds the broker."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from functools import partial
+from pathlib import Path
+
+from cyme.application.launch import source_of
+from cyme.application.loader import ApplicationLoader
+from cyme.branch.default_broker import DefaultBroker
+from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
+from cyme.errors import InvalidRequest, SettingsError, WorkerStartFailed
+from cyme.models.changes import spec_with
+from cyme.models.parameters import check_changes
+from cyme.models.records import Broker, WorkerSpec
+from cyme.settings import Settings
+
+
+def watched_parameters(settings: Settings) -> dict[str, object]:
+    """Return the parameters that the options give to the app, or raise ``SettingsError``."""
+    found: dict[str, object] = {"broker": settings.broker and Broker(settings.broker)}
+    if settings.watch_app:
+        python = settings.watch_python and str(settings.watch_python.absolute())
+        found |= {"celery_app": settings.watch_app, "workdir": str(Path.cwd()), "python": python}
+    prefix = settings.watch_key_prefix
+    given = {
+        "broker_transport_options": prefix and json.dumps({"global_keyprefix": prefix}),
+        "control_exchange": settings.watch_control_exchange,
+        "event_exchange": settings.watch_event_exchange,
+    }
+    if words := [f"{name}={value}" for name, value in given.items() if value]:
+        found["extra_config"] = shlex.join(words)
+    try:
+        check_changes(found)
+    except InvalidRequest as exc:
+        raise SettingsError(
+            f"The workers cannot be watched with these options: {exc.detail}"
+        ) from exc
+    return found
+
+
+def broker_of_application(
+    settings: Settings, loader: ApplicationLoader, lifetimes: ShutdownStack
+) -> DefaultBroker:
+    """Load ``--watch-app`` before any command goes to its workers, and return their broker."""
+    source = source_of(spec_with(WorkerSpec(), watched_parameters(settings)), sys.executable)
+    assert source is not None
+    lifetimes.at_end(partial(loader.stop, PART_STOP_TIMEOUT_S))
+    try:
+        application = lifetimes.step(f"loading {source.celery_app}", partial(loader.load, source))
+    except WorkerStartFailed as exc:
+        raise SettingsError(f"The application to watch does not load. {exc.detail}") from exc
+    url = settings.broker or application.broker_url
+    if url is None:
+        raise SettingsError(
+            f"The application {source.celery_app!r} names no broker. Give the URL of its workers' "
+            "broker too, or set CELERY_BROKER_URL."
+        )
+    check_watchable(Broker(url, application.broker_options))
+    return DefaultBroker(Broker(url), settings.result_backend, f"that of {source.celery_app}")
+
+
+def check_watchable(broker: Broker) -> None:
+    if broker.kind.is_relayed:
+        raise SettingsError(
+            f"Workers on {broker.kind.name} cannot be watched, because only their own branch could "
+            "reach them. Let Cyme start them: 'cyme import' translates their configuration."
+        )

@@ -1,0 +1,139 @@
+"""What the surveys of watched workers fail to see, and how long to pause between them then.
+
+Every worker of a broker reads every command, also those for others. A worker that does not accept
+the serializer logs an error for each, and answers none. So the surveys back off while a worker
+sends events and does not answer, and while no worker is known at all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+from typing import Final
+
+from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
+from cyme.text.words import listed
+from cyme.timers import timer_s
+
+#: The pause between surveys of workers that answer, and after a first missed answer, in seconds.
+PERIOD_S: Final = timer_s(15.0)
+AGAIN_S: Final = timer_s(4.5)
+#: The first pause for a worker that does not answer. It doubles up to the maximum.
+BACKOFF_S: Final = timer_s(60.0)
+BACKOFF_S_MAX: Final = timer_s(600.0)
+
+#: A worker counts as deaf after so many missed answers: one may fall into its start. A worker that
+#: has answered before is more likely busy.
+MISSES_MAX: Final = 2
+MISSES_AFTER_ANSWER_MAX: Final = 8
+
+NAMED_MAX: Final = 5
+
+
+class WatchCoverage:
+    """Follows the outcomes of the surveys on one broker.
+
+    Attributes:
+        mailboxes: Where else on the server workers have listened.
+    """
+
+    def __init__(self) -> None:
+        self.mailboxes: Sequence[MailboxName] = ()
+        self._misses: dict[str, int] = {}
+        self._counted_at = float("-inf")
+        self._answered: set[str] = set()
+        self._empty_surveys = 0
+        self._taken: dict[str, int] = {}
+        self._unheard: set[str] = set()
+
+    def note(
+        self,
+        now: float,
+        heard: Set[str],
+        answered: Set[str],
+        profiles: Mapping[str, WorkerProfile],
+    ) -> None:
+        """Note a survey. ``heard`` are the workers that were sending events when it began."""
+        self._answered = {*answered, *(self._answered & heard)}
+        is_counted = not 0 <= now - self._counted_at < AGAIN_S  # callers may survey more often
+        if is_counted:
+            self._counted_at = now
+        self._misses = {node: self._misses.get(node, 0) + is_counted for node in heard - answered}
+        self._empty_surveys = 0 if heard or answered else self._empty_surveys + is_counted
+        taken = {node: each.taken or 0 for node, each in profiles.items()}
+        working = {node for node in taken if taken[node] > self._taken.get(node, taken[node])}
+        self._unheard = (working | self._unheard) & set(answered - heard)
+        self._taken = taken
+
+    def forget_others(self, heard: Set[str]) -> None:
+        """Forget the missed answers of workers that have ended."""
+        self._misses = {node: count for node, count in self._misses.items() if node in heard}
+
+    def has_answered(self, node: str) -> bool:
+        return node in self._answered
+
+    @property
+    def deaf(self) -> Mapping[str, int]:
+        """The workers that send events and do not answer, each with its further missed answers."""
+        excess = {
+            node: count - (MISSES_AFTER_ANSWER_MAX if node in self._answered else MISSES_MAX)
+            for node, count in self._misses.items()
+        }
+        return {node: count for node, count in excess.items() if count >= 0}
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether a worker may be unable to read commands."""
+        return bool(self.deaf or self._misses.keys() - self._answered)
+
+    @property
+    def is_empty(self) -> bool:
+        return self._empty_surveys > 0
+
+    @property
+    def pause_s(self) -> float:
+        if self.deaf:
+            return _doubled(BACKOFF_S, min(self.deaf.values()))
+        if self.is_in_doubt:
+            return AGAIN_S
+        return _doubled(PERIOD_S, max(0, self._empty_surveys - 1))
+
+    def blind_spots(self, *, has_application: bool, has_queues: bool) -> Iterator[str]:
+        """Yield what Cyme cannot see, with the likely cause and the remedy."""
+        elsewhere = "; ".join(map(_options_for, self.mailboxes[:NAMED_MAX]))
+        elsewhere = elsewhere and f"Workers have listened on this server with {elsewhere}"
+        remedy = "Name their application: cyme watch -A APP"
+        if has_application:
+            remedy = "They may run another application or other settings than -A names"
+        if self.deaf:
+            why = (
+                "Probably accept_content lacks JSON, task_serializer is pickle or a custom one, "
+                "control_exchange differs, or remote control is off"
+            )
+            what = f"the queues of {listed(sorted(self.deaf))}, from which events arrive"
+            yield ". ".join(
+                filter(
+                    None, (f"{what} and no answers, so Cyme asks rarely", why, elsewhere, remedy)
+                )
+            )
+        if self.is_empty and (elsewhere or not has_queues):
+            why = (
+                "If workers run, their global_keyprefix, control_exchange, accept_content, "
+                "database or virtual host differs"
+            )
+            what = "the workers, as none answers or sends events"
+            yield ". ".join((what, elsewhere or why, remedy))
+        if self._unheard:
+            yield (
+                f"the tasks of {listed(sorted(self._unheard))}, whose events do not arrive. "
+                "Probably event_exchange or event_serializer differs, or heartbeats, gossip and -E "
+                f"are all off. {remedy}"
+            )
+
+
+def _doubled(pause_s: float, times: int) -> float:
+    return float(min(BACKOFF_S_MAX, pause_s * 2 ** min(times, 10)))
+
+
+def _options_for(mailbox: MailboxName) -> str:
+    prefix = f"--key-prefix {mailbox.key_prefix!r} " if mailbox.key_prefix else ""
+    return f"{prefix}--control-exchange {mailbox.exchange!r}"
