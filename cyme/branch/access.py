@@ -21,7 +21,7 @@ from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings
 from cyme.models.records import Broker
 from cyme.models.stacks import StackFrame
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,6 +82,12 @@ class AnySurveys:
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         return self.access_to(broker).surveys.nodes(broker, wait_s=wait_s)
+
+    def enable_events(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        return self.access_to(broker).surveys.enable_events(broker, wait_s=wait_s)
+
+    def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
+        return self.access_to(broker).surveys.other_mailboxes(broker)
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float

@@ -11,7 +11,7 @@ from cyme.branch.base import Base
 from cyme.branch.cluster_setup import ClusterSetup
 from cyme.branch.directory import CHANNELS_DIR, MOMENTS_FILE
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
-from cyme.brokers.connection.serializers import Serialize
+from cyme.brokers.connection.serializers import DecoderOf, Serialize
 from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -43,28 +43,36 @@ from cyme.supervisor.celery_multi.machine import LocalMachine
 
 
 def start_access(
-    base: Base, cluster: ClusterSetup, known: KnownApplications, serialize: Serialize
+    base: Base,
+    cluster: ClusterSetup,
+    known: KnownApplications,
+    serialize: Serialize,
+    decoder_of: DecoderOf,
 ) -> AccessTo:
     """Return the function that chooses the adapters of a broker."""
     gather_s = WATCHED_GATHER_S if base.settings.watch else GATHER_S
     listener_of = partial(CeleryEventListener, base.branch_id, TimeSlices(), gather_s=gather_s)
-    direct = _direct(base, serialize, listener_of)
+    direct = _direct(base, serialize, decoder_of, listener_of)
     relayed = _relayed(base, cluster, _start_relay(base, cluster, known), listener_of)
     return lambda broker: relayed if broker.kind.is_relayed else direct
 
 
-def _direct(base: Base, serialize: Serialize, listener_of: ListenerOf) -> BrokerAccess:
+def _direct(
+    base: Base, serialize: Serialize, decoder_of: DecoderOf, listener_of: ListenerOf
+) -> BrokerAccess:
     branch_id = base.branch_id
     probe_of = partial(KombuProbe, branch_id=branch_id)
     return BrokerAccess(
-        control_of=partial(CeleryControl, branch_id=branch_id, serialize=serialize),
+        control_of=partial(
+            CeleryControl, branch_id=branch_id, serialize=serialize, decoder_of=decoder_of
+        ),
         probe_of=probe_of,
         load_probe_of=partial(CeleryLoadProbe, branch_id, serialize, probe_of),
         listener_of=listener_of,
         lease_of=partial(lease_of, base.settings.cluster, branch_id),
         route=direct_route(branch_id, base.database, base.clock),
         inspections=CeleryInspections(branch_id, serialize),
-        surveys=CelerySurveys(branch_id, serialize),
+        surveys=CelerySurveys(branch_id, serialize, decoder_of),
         limit_reader=KombuLimitReader(branch_id),
     )
 

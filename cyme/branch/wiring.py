@@ -39,14 +39,14 @@ from cyme.branch.directory import (
 )
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
-from cyme.branch.worker_lines import WorkerLines
-from cyme.brokers.connection.serializers import Serialized
+from cyme.branch.watched import check_watchable, watched_parameters
+from cyme.branch.worker_lines import WorkerLines, secrets_in_records
+from cyme.brokers.connection.serializers import Decode, Serialized
 from cyme.brokers.interfaces import QueueProbe
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
-from cyme.errors import SettingsError
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.foreign_workers import LocalForeignWorkers
 from cyme.features.alerts.duty import AlertMonitor
@@ -143,11 +143,13 @@ def start_branch(
         end_title="leaving the cluster",
     )
     if loaded.settings.log_workers:  # it starts before the workers, so it stops after them
-        lifetimes.run(WorkerLines(base.directory / WORKERS_DIR, sys.stdout.fileno()))
+        secrets_of = partial(secrets_in_records, base.records)
+        lifetimes.run(WorkerLines(base.directory / WORKERS_DIR, sys.stdout.fileno(), secrets_of))
     parts = _make_parts(base, cluster, secret)
-    silent = lifetimes.step(
-        "checking the broker", partial(why_silent, parts.brokers, base.default.broker, base.clock)
-    )
+    silent = ""
+    if not loaded.settings.watch_app:  # whose broker may need the application's options
+        ask = partial(why_silent, parts.brokers, base.default.broker, base.clock)
+        silent = lifetimes.step("checking the broker", ask)
     lifetimes.step("finding other branches", cluster.wait_joined)
     _begin_watching(base, parts, cluster)
     parts.service.draining.resume()
@@ -166,11 +168,8 @@ def start_branch(
 
 
 def _check_watched(settings: Settings) -> None:
-    if settings.watch and settings.broker and (kind := Broker(settings.broker).kind).is_relayed:
-        raise SettingsError(
-            f"Workers on {kind.name} cannot be watched, because only their own branch could reach "
-            "them. Let Cyme start them: 'cyme import' translates their configuration."
-        )
+    if settings.watch and settings.broker:
+        check_watchable(Broker(settings.broker))
 
 
 def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Parts:
@@ -180,11 +179,14 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     def serialize(body: object, broker: Broker) -> Serialized:
         return service.own_serializers.serialize(body, broker)  # it is made below
 
+    def decoder_of(broker: Broker) -> Decode | None:
+        return service.own_serializers.decoder_of(broker)
+
     def probe_of(broker: Broker) -> QueueProbe:
         return access_to(broker).probe_of(broker)
 
     known = start_applications(base)
-    access_to = start_access(base, cluster, known, serialize)
+    access_to = start_access(base, cluster, known, serialize, decoder_of)
     gateway = CeleryTaskGateway(
         branch_id,
         base.database,
@@ -222,6 +224,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         ledgers=lambda: service.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
         inspections=inspections,
         watched=lambda key: service.unmanaged_workers.watched_on(key),  # noqa: PLW0108 - as above
+        is_backed_off=lambda it: service.unmanaged_workers.is_backed_off(it),  # noqa: PLW0108 - as above
     )
     alert_targets = AlertTargets(
         base.directory / ALERT_TARGETS_FILE,
@@ -251,6 +254,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         default_broker=default_broker,
         default_result_backend=base.default.result_backend,
         watched_app=WATCHED_APP if settings.watch else None,
+        watched_parameters=watched_parameters(settings) if settings.watch else None,
         load=lambda: os.getloadavg()[0],
         hub_lag_s=lambda: cluster.driver.node.lag_s,
         memory_bytes=lambda: int(psutil.Process().memory_info().rss),
@@ -359,8 +363,9 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     run(PeriodicTask(applications.learn, period_s=LEARN_S, what="fetching application settings"))
     run(PeriodicTask(unmanaged.refresh, period_s=UNMANAGED_S, what="looking for unmanaged workers"))
     if base.settings.watch:
-        step = service.watching.step
-        run(PeriodicTask(step, period_s=watching.PERIOD_S, is_due=True, what="watching workers"))
+        keep, step = service.watching.keep_app, service.watching.step
+        run(PeriodicTask(keep, period_s=watching.PERIOD_S, is_due=True, what="keeping its app"))
+        run(PeriodicTask(step, period_s=service.watching.pause_s, what="watching workers"))
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from cyme.errors import CymeError
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 
 
 class FakeSurveys:
@@ -23,6 +23,7 @@ class FakeSurveys:
         cancel_outcomes: Their answers after a cancel; by default no task had begun.
         rejected_ids: The failed tasks that the broker will deliver again.
         pings: How often all workers were pinged.
+        mailboxes: Where else workers listen.
     """
 
     def __init__(self) -> None:
@@ -31,10 +32,17 @@ class FakeSurveys:
         self.cancel_outcomes: dict[str, CancelOutcome] = {}
         self.rejected_ids: set[str] = set()
         self.pings = 0
+        self.mailboxes: list[MailboxName] = []
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         self.pings += 1
         return frozenset(self.workers)
+
+    def enable_events(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        return self.nodes(broker, wait_s=wait_s)
+
+    def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
+        return self.mailboxes
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float

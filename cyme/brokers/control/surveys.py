@@ -20,18 +20,26 @@ from cyme.brokers.answers import (
     tasks_begun,
 )
 from cyme.brokers.connection.calls import HANG_S, answering
-from cyme.brokers.connection.connections import LEAVE_S, connection_to
-from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
+from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
+from cyme.brokers.connection.serializers import (
+    DecoderOf,
+    Serialize,
+    by_stock_serializer,
+    no_decoder,
+    serializer_for,
+)
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
     complete_replies,
     questions,
 )
+from cyme.brokers.control.strays import other_mailboxes
+from cyme.models.broker import REDIS
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.
@@ -43,14 +51,31 @@ _PROFILE = ("active_queues", "registered", "stats", "active")
 class CelerySurveys:
     """The ``WorkerSurveys`` port."""
 
-    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
-        self._serialize = serialize
+    def __init__(
+        self,
+        branch_id: str,
+        serialize: Serialize = by_stock_serializer,
+        decoder_of: DecoderOf = no_decoder,
+    ) -> None:
+        self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}-survey"
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
-        ping = PendingCommand("ping", {}, frozenset(), is_for_all=True, collects_all=True)
-        self._ask(broker, [ping], wait_s)
-        return frozenset(ping.answers)
+        return self._ask_all(broker, "ping", wait_s)
+
+    def enable_events(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        return self._ask_all(broker, "enable_events", wait_s)
+
+    def _ask_all(self, broker: Broker, command: str, wait_s: float) -> frozenset[str]:
+        asked = PendingCommand(command, {}, frozenset(), is_for_all=True, collects_all=True)
+        self._ask(broker, [asked], wait_s)
+        return frozenset(asked.answers)
+
+    def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
+        if broker.kind is not REDIS:
+            return ()
+        with temporary_connection(broker, self._name) as connection, answering(broker, BROKER_S):
+            return other_mailboxes(connection.default_channel, broker)
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
@@ -107,9 +132,9 @@ class CelerySurveys:
         return set()  # these brokers drop a rejected message
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
-        serialize = serializer_for(broker, self._serialize)
+        serialize, decode = serializer_for(broker, self._serialize), self._decoder_of(broker)
         connection = connection_to(broker, self._name)
-        mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize)
+        mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize, decode)
         try:
             with answering(broker, timeout_s + BROKER_S + HANG_S):
                 mailbox.open()

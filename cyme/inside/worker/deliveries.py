@@ -22,7 +22,8 @@ def note_queues(hooks: Hooks) -> None:
     """Keep the queue of each message from Redis, which has no consumer tags. Kombu drops it."""
 
     def deliver(original: Any, transport: Any, raw: Any, queue: str) -> Any:
-        if type(raw) is dict:  # each addition that needs the queue installs this
+        # Each addition that needs the queue installs this.
+        if isinstance(raw, dict) and getattr(raw, "queue", None) != queue:
             raw = _Delivered(raw)
             raw.queue = queue
         return original(transport, raw, queue)
