@@ -55,5 +55,5 @@ class ConsumersResource(Resource):
     def _check_new(self, app: str, name: str, queue: str) -> None:
         instance = self._service.find.instance(name, app)
         # An application may declare any queue, so only an instance without one is checked.
-        if self._service.find.effective(instance).celery_app is None:
+        if self._service.find.effective(instance).application_name is None:
             self._service.find.direct_or_declared(app, queue)

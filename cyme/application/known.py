@@ -148,7 +148,7 @@ class KnownApplications:
     # --- answers --------------------------------------------------------------------------------
 
     def __call__(self, instance: Instance | None, app: App | None) -> Application | None:
-        if not any(each is not None and each.spec.celery_app for each in (instance, app)):
+        if not any(each is not None and each.spec.application_name for each in (instance, app)):
             return None
         # Several duties ask for every instance of the cluster every few seconds.
         user = app.name if app else "", instance.name if instance else ""
@@ -165,7 +165,7 @@ class KnownApplications:
 
     def of_spec(self, spec: WorkerSpec) -> Application | None:
         """Return the answers for exactly the code that a spec names."""
-        if spec.celery_app is None or (source := self._source(spec)) is None:
+        if spec.application_name is None or (source := self._source(spec)) is None:
             return None
         good = self._answering_for(source)
         if good is None:

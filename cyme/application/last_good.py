@@ -25,6 +25,7 @@ User = tuple[str, str]
 #: The parameters that take part in loading an application.
 _CODE = (
     "celery_app",
+    "worker_command",
     "python",
     "workdir",
     "env",

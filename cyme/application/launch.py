@@ -46,6 +46,7 @@ from cyme.models.workers import Launch
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.additions import DISABLED_VARIABLE
 from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE
+from cyme.worker_protocol.worker_command import COMMAND_VARIABLE
 
 #: Cyme's own Celery application, which also has the task that requests a queued URL.
 OWN_APP = "cyme.tasks"
@@ -157,7 +158,7 @@ def broker_of(
 ) -> Broker:
     """Return the broker of an instance, or of an app alone, with its connection options."""
     specs = [record.spec for record in (instance, app) if record is not None]
-    if not any(spec.celery_app or spec.extra_config for spec in specs):
+    if not any(spec.application_name or spec.extra_config for spec in specs):
         broker = next((spec.broker for spec in specs if spec.broker is not None), None)
     else:
         broker = _broker_of(explicit_spec(instance, app), default_broker, lookup(instance, app))
@@ -175,7 +176,7 @@ def _of_app(broker: Broker, instance: Instance | None, app: App | None) -> Broke
 def _broker_of(
     own: WorkerSpec, default_broker: Broker | None, application: Application | None
 ) -> Broker | None:
-    if own.celery_app is None:
+    if own.application_name is None:
         broker, options = own.broker or default_broker, _options_in(own.extra_config or "")
     elif application is None:
         return own.broker or default_broker
@@ -204,9 +205,9 @@ def settings_in(extra_config: str) -> Sequence[tuple[str, str]]:
 
 def source_of(own: WorkerSpec, python: str) -> ApplicationSource | None:
     """Return from where the application of a worker is loaded; None for Cyme's own."""
-    if own.celery_app is None:
+    if own.application_name is None:
         return None
-    env = env_map(own)
+    env = {**env_map(own), **_command(own)}
     if own.broker is not None:
         env = {**env, BROKER_VARIABLE: own.broker.url, **SETS_BROKER}
     if own.result_backend is not None:
@@ -215,13 +216,25 @@ def source_of(own: WorkerSpec, python: str) -> ApplicationSource | None:
         env = {**env, UNCONFIRMED_VARIABLE: " and ".join(names)}
     settings = settings_in(own.extra_config or "")
     return ApplicationSource(
-        celery_app=own.celery_app,
+        celery_app=own.application_name,
         python=own.python or python,
         workdir=own.workdir,
         env=tuple(sorted(env.items())),
         settings=tuple(f"{name}={value}" for name, value in settings),
         options=_loading_options(own.arguments or ""),
+        is_command=own.celery_app is None,
     )
+
+
+def _command(spec: WorkerSpec) -> Mapping[str, str]:
+    return {} if spec.worker_command is None else {COMMAND_VARIABLE: spec.worker_command}
+
+
+def _application(spec: WorkerSpec) -> Sequence[tuple[str, str]]:
+    """Return the option that names the application, unless a worker command chooses it."""
+    if spec.celery_app is None and spec.worker_command is not None:
+        return []
+    return [("-A", spec.celery_app or OWN_APP)]
 
 
 def _loading_options(text: str) -> tuple[str, ...]:
@@ -335,7 +348,7 @@ def launch_of(
         node=node,
         python=spec.python or defaults.python,
         options=(
-            ("-A", spec.celery_app or OWN_APP),
+            *_application(spec),
             *([("-Q", ",".join(named))] if named else []),
             *_pool(spec, application),
             *_features(spec, dict(given), config, defaults, application).items(),
@@ -358,7 +371,7 @@ def launch_of(
 def usual_settings(spec: WorkerSpec, application: Application | None) -> Mapping[str, str]:
     """Return Cyme's default settings, except those that the application may and does set."""
     if application is None:
-        return {**_RETRY_SETTINGS, **({} if spec.celery_app is None else _PROCESS_START)}
+        return {**_RETRY_SETTINGS, **({} if spec.application_name is None else _PROCESS_START)}
     ours = {**_RETRY_SETTINGS, **(_PROCESS_START if pool_of(spec).name == "prefork" else {})}
     reached = {} if spec.broker is not None and spec.broker.kind.is_relayed else _REACHED
     return {
@@ -410,7 +423,7 @@ def _features(
     variables = () if application is None else application.option_variables
     features = {name: value for name, value in features.items() if _YIELDING[name] not in variables}
     features.update(given)
-    if spec.celery_app is not None and (application is None or application.has_own_tasks):
+    if spec.application_name is not None and (application is None or application.has_own_tasks):
         # Keep the modules that the user includes.
         included = given.get("--include") or ",".join(application.included if application else ())
         features["--include"] = f"{included},{OWN_APP}" if included else OWN_APP
@@ -419,7 +432,7 @@ def _features(
 
 def _sets_backend(spec: WorkerSpec) -> bool:
     # Celery's variable would override the application's own result backend.
-    return spec.result_backend is not None or spec.celery_app is None
+    return spec.result_backend is not None or spec.application_name is None
 
 
 def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
@@ -432,6 +445,7 @@ def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
         "CYME_WEBHOOK_ALLOW": ",".join(defaults.webhook_allow),
         DISABLED_VARIABLE: ",".join(spec.disabled_additions or ()),
     }
+    ours |= _command(spec)
     return {**env_map(spec), **{name: value for name, value in ours.items() if value}}
 
 
@@ -442,7 +456,7 @@ def _local_channel(spec: WorkerSpec, broker: Broker, defaults: WorkerDefaults) -
     backend = result_backend_of(spec, defaults.default_broker, defaults.default_result_backend)
     if (backend or RPC_BACKEND).startswith(RPC_BACKEND):
         variables["CYME_RESULT_BACKEND"] = f"file://{path}/{local_channel.RESULTS}"
-        if spec.celery_app is None:
+        if spec.application_name is None:
             variables[BACKEND_VARIABLE] = "disabled://"
     return variables
 

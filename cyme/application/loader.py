@@ -181,7 +181,7 @@ class ApplicationLoader:
 
     def _file(self, source: ApplicationSource, suffix: str) -> Path:
         name = sha256(repr((source, source.env, *source.options)).encode()).hexdigest()[:16]
-        return self._directory / f"{source.celery_app.replace(os.sep, '_')}-{name}{suffix}"
+        return self._directory / f"{source.celery_app.replace(os.sep, '_')[-200:]}-{name}{suffix}"
 
     def _kept(self, source: ApplicationSource) -> Application | None:
         try:
@@ -255,7 +255,7 @@ def _run_reader(interpreter: Interpreter, source: ApplicationSource) -> tuple[st
     ):
         reader = interpreter.start(
             source.python,
-            ["--program", _READER, f"{LOAD_TIMEOUT_S}", source.celery_app, *source.arguments],
+            ["--program", _READER, f"{LOAD_TIMEOUT_S}", source.name, *source.arguments],
             variables=dict(source.env),
             workdir=source.workdir,
             output_fd=answer.fileno(),

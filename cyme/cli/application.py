@@ -40,7 +40,7 @@ _ORDERS = {
 
 def warnings_of(session: Session, app: Row) -> Sequence[str]:
     """Return why an app's application cannot run, or may behave unexpectedly."""
-    is_asked = app.get("celery_app") and not session.given.nowait
+    is_asked = (app.get("celery_app") or app.get("worker_command")) and not session.given.nowait
     return _notes(_read(session, str(app["name"]))) if is_asked else ()
 
 

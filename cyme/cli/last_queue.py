@@ -26,19 +26,25 @@ def warn_of_cancel(session: Session, instance: str, queues: Collection[str] | No
         warn(session, [session.get("instances", instance)], queues)
 
 
+def application_of(row: Row) -> str | None:
+    """Return what names the application of an app or an instance; None for Cyme's own."""
+    name: str | None = row.get("celery_app") or row.get("worker_command")
+    return name
+
+
 def warn(session: Session, rows: Iterable[Row], lost: Collection[str] | None = None) -> None:
     """Warn of the instances of one app that lose some queues, or all (None), and keep none."""
     left = [
         row
         for row in rows
-        if row.get("celery_app") and row["queues"] and (lost is None or {*row["queues"]} <= {*lost})
+        if application_of(row) and row["queues"] and (lost is None or {*row["queues"]} <= {*lost})
     ]
     if not left:
         return
     names, usual = [str(row["name"]) for row in left], ""
     with suppress(ClientError):
         app = session.get(left[0]["app"])
-        if all(row["celery_app"] == app["celery_app"] for row in left):
+        if all(application_of(row) == application_of(app) for row in left):
             usual = listed(session.get(app["name"], "application")["consumed"])
     session.warn(
         f"Without a queue of {'its' if len(names) == 1 else 'their'} own, {does(names, 'consume')} "

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from cyme.cli import kinds, unmanaged
 from cyme.cli.exits import CommandFailed, Exit, did_you_mean, error_text
 from cyme.cli.kinds import ResourceKind
+from cyme.cli.last_queue import application_of
 from cyme.cli.text.figures import clock_time, parsed, seconds
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
@@ -101,7 +102,7 @@ def _instances(session: Session, wanted: Wanted) -> list[Row]:
 def _with_queues(session: Session, instances: Sequence[Row]) -> list[tuple[Row, Sequence[str]]]:
     """Pair each instance with its queues, or with those of its application if it names none."""
     consumed: Mapping[str, Sequence[str]] = {}
-    if any(row["celery_app"] and not row["queues"] for row in instances):
+    if any(application_of(row) and not row["queues"] for row in instances):
         with suppress(NotFound):  # an earlier Cyme reports only the named queues
             consumed = session.get("cluster", "consumers")
     return [(row, row["queues"] or consumed.get(row["name"], ())) for row in instances]

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 ROLLED = frozenset(
     {
         "celery_app",
+        "worker_command",
         "workdir",
         "python",
         "env",

@@ -158,6 +158,7 @@ class WorkerOptions(TypedDict, total=False):
     max_memory: int | str | None
     preload: bool | None
     disabled_additions: Sequence[str] | str | None
+    worker_command: str | None
     hostname: str | None
     port: int | None
     userid: str | None
@@ -198,6 +199,7 @@ class RunsWorkers(Model):
     max_memory: Field[int | None] = Field("The memory limit of a worker, in bytes.")
     preload: Field[bool | None] = Field("Whether workers are forked from a loaded application.")
     disabled_additions: Field[tuple[str, ...]] = Field("Additions that workers leave out.", names)
+    worker_command: Field[str | None] = Field("The application's own command for a worker.")
     created_at: Field[datetime | None] = Field("When it was created.", moment)
     updated_at: Field[datetime | None] = Field("When it was changed.", moment)
     version: Field[int] = Field("How often it was changed.")

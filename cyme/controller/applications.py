@@ -139,7 +139,7 @@ class Applications(UseCases):
         )
 
     def _is_unknown(self, app: App) -> bool:
-        return app.spec.celery_app is not None and self._records.application(None, app) is None
+        return app.spec.application_name is not None and self._records.application(None, app) is None
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
         """Make sure that this branch knows the settings of an app's application.
@@ -153,7 +153,7 @@ class Applications(UseCases):
             WorkerStartFailed: The application cannot be loaded here.
             DeadlineExceeded: The application is still loading.
         """
-        if app.spec.celery_app is None:
+        if app.spec.application_name is None:
             return
         learning, spec = self._known, wanted_spec(self._records, None, app)
         is_known = self._records.application(None, app) is not None
@@ -198,7 +198,7 @@ class Applications(UseCases):
 
     def load_if_here(self, spec: WorkerSpec, timeout_s: float) -> None:
         """Do as ``load_here`` if this machine has the application's paths."""
-        if spec.celery_app is not None and self._has_paths(spec):
+        if spec.application_name is not None and self._has_paths(spec):
             self.load_here(spec, timeout_s)
 
     def doubt_password(self, spec: WorkerSpec) -> None:
@@ -229,7 +229,7 @@ class Applications(UseCases):
         with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
             for user in users:
                 spec = as_deployed(self._records, explicit_spec(user, record), user, record)
-                if spec.celery_app is None or self._records.application(user, record) is not None:
+                if spec.application_name is None or self._records.application(user, record) is not None:
                     continue
                 if not self._ask_others(record, user, instances if user is None else [user]):
                     self.load_here(spec, self._deadlines.left_s(deadline))
@@ -253,7 +253,7 @@ class Applications(UseCases):
         if self._is_unknown(record):
             end = self._find.slip_of_queue(record, name) or "."
             end += (
-                f" The application {record.spec.celery_app!r} has not loaded, so the queues that "
+                f" The application {record.spec.application_name!r} has not loaded, so the queues that "
                 "it declares are unknown."
             )
             raise NotFound.of("queue", name, Remedy("declare-queue", app, name), end)
@@ -294,7 +294,7 @@ class Applications(UseCases):
         """Return how to load the application of an app or its instances; None if there is none."""
         instances = (None, *self._records.instances_of(app.name))
         every = (self.spec_in_use(instance, app) for instance in instances)
-        named = next((spec for spec in every if spec.celery_app is not None), WorkerSpec())
+        named = next((spec for spec in every if spec.application_name is not None), WorkerSpec())
         return source_of(named, OWN_PYTHON)
 
     def sender_of(self, app: App, timeout_s: float) -> ApplicationSource:
@@ -344,7 +344,7 @@ class Applications(UseCases):
 
 
 def _still_loading(spec: WorkerSpec) -> str:
-    return f"The application {spec.celery_app!r} is still loading in the background."
+    return f"The application {spec.application_name!r} is still loading in the background."
 
 
 def _with_variable(source: ApplicationSource, name: str, value: str) -> ApplicationSource:

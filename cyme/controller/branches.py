@@ -124,7 +124,10 @@ class Branches(UseCases):
         if spec.broker is None and app is not None:
             spec = replace(spec, broker=self._find.broker_of(app))
         labels, needs = spec.labels or (), needs_of(spec)
-        too_old = {each.branch: self._too_old_for(each.branch, needs) for each in candidates}
+        too_old = {
+            each.branch: self._too_old_for(each.branch, needs) or self._lacks(each.branch, spec)
+            for each in candidates
+        }
         candidates = [each for each in candidates if not too_old[each.branch]]
         if not candidates:
             branch, why = min(too_old.items())
@@ -132,6 +135,13 @@ class Branches(UseCases):
         if sum(each.free > 0 and each.suits(labels) for each in candidates) > 1:
             candidates = self._with_resources(candidates, {needs})
         return place(candidates, wanted=wanted, labels=labels, needs=needs, seed=name)
+
+    def _lacks(self, branch: BranchId, spec: WorkerSpec) -> str:
+        """Return why a branch would run a worker without its command; empty if it would not."""
+        info = self._members.info(branch)
+        if info is None or spec.worker_command is None or info.runs_commands:
+            return ""
+        return f"it has Cyme {info.version}, which lacks the parameter worker_command"
 
     def _too_old_for(self, branch: BranchId, needs: Needs) -> str:
         """Return why the version of a branch does not meet the needs; empty if it does."""

@@ -82,9 +82,9 @@ class Judge:
     def app_spec(self, before: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
         """Return an app's spec. It has the default broker unless an application may name one."""
         spec = spec_with(before, changes)
-        if spec.celery_app is None:
+        if spec.application_name is None:
             return replace(spec, broker=spec.broker or self._default_broker)
-        gets_application = before.celery_app is None and "broker" not in changes
+        gets_application = before.application_name is None and "broker" not in changes
         if gets_application and spec.broker == self._default_broker:
             return replace(spec, broker=None)
         return spec
@@ -112,7 +112,7 @@ class Judge:
         for old, new in affected:
             names = " and ".join(changed_connections(old, new))
             # An application has not loaded with the new URL, and only an administrator changes it.
-            accepts = bool(names) and self._accepts_pickle(old if new.celery_app else new, app)
+            accepts = bool(names) and self._accepts_pickle(old if new.application_name else new, app)
             if accepts is not False:
                 how = "accepts" if accepts else "has not loaded, and may accept"
                 action = f"change the {names} of an application that {how} pickle,"
@@ -127,7 +127,7 @@ class Judge:
         settings = dict(settings_in(spec.extra_config or ""))
         if has_pickle(settings.get(name) for name in ("accept_content", "result_accept_content")):
             return True
-        if spec.celery_app is None:
+        if spec.application_name is None:
             return False
         application = self._records.application(None, replace(app, spec=spec))
         if application is None:
@@ -217,7 +217,7 @@ class Judge:
 
     def _has_application(self, app: App) -> bool:
         specs = (app.spec, *(each.spec for each in self._instances_of(app.name)))
-        return any(spec.celery_app for spec in specs)
+        return any(spec.application_name for spec in specs)
 
     def _undeclared(self, app: App, queues: Iterable[str]) -> Mapping[Remedy, str]:
         """Return a remedy for each undeclared queue, with a hint if its name looks like a typo."""
@@ -298,7 +298,7 @@ class Trial(Judge):
         before = self._instances[name] = self.existing_instance(app, name) or Instance(
             name=InstanceName(name), app=AppName(app), home=here, owner=here, spec=WorkerSpec()
         )
-        if changes.get("celery_app"):
+        if changes.get("celery_app") or changes.get("worker_command"):
             self._with_application.add(app)
         self._learn(app, name, changes, self._caller.role)
         proposal = self.instance(before, self._app(app), changes, self._caller)
@@ -328,7 +328,7 @@ class Trial(Judge):
     def _is_declared(self, app: App, queue: str) -> bool:
         # A write loads the application first. Until that has happened it may declare any queue.
         is_unknown = (
-            app.spec.celery_app is not None and self._records.application(None, app) is None
+            app.spec.application_name is not None and self._records.application(None, app) is None
         )
         return is_unknown or (app.name, queue) in self._queues or super()._is_declared(app, queue)
 

@@ -244,7 +244,9 @@ class BrokerRelay(UseCases):
         application = self._records.application(instance, app)
         if application is None or application.broker_url != broker.url:
             spec = replace(spec, broker=Broker(broker.url))
-        source = source_of(replace(spec, celery_app=spec.celery_app or OWN_APP), OWN_PYTHON)
+        if spec.application_name is None:
+            spec = replace(spec, celery_app=OWN_APP)
+        source = source_of(spec, OWN_PYTHON)
         assert source is not None
         return AppCode(
             channel_name(broker), source, hash((application and application.files, broker.url))

@@ -6,6 +6,7 @@ It differs from plain ``celery`` in these ways:
 * A variable has no effect where it would override a parameter or defeat the supervisor.
 * A setting on the command line always wins over the application's.
 * With ``--uid``, the worker keeps access to its files (``other_user``).
+* The application's own command may surround it (``worker_command``).
 * It does not load what only other commands of Celery need: a sixth of a worker's memory, and a
   quarter where Flower is installed.
 
@@ -25,6 +26,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
+from cyme.inside import worker_command
 from cyme.inside.other_user import change_user
 
 #: The branch sets these flags beside Celery's variable for an option of ``celery``. The option's
@@ -47,7 +49,7 @@ EARLY = {
 
 def main() -> None:
     """Run the command as ``celery.__main__`` does."""
-    sys.exit(prepared_command()())
+    worker_command.run(prepared_command())
 
 
 def prepared_command() -> Any:

@@ -16,8 +16,11 @@ import socket
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
 from typing import Any, NamedTuple
 
+from cyme.inside import worker_command
+from cyme.inside.command_loading import load_by_command
 from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE, has_pickle, why_refused
 
 #: Options of ``celery`` itself, which stand before ``worker``.
@@ -37,30 +40,38 @@ class Loaded(NamedTuple):
     app: Any
     options: dict[str, Any]
     ports: Sequence[int] = ()  # that it asked for while it was loaded, and did not get
+    owned: Sequence[str] = ()  # what its worker command takes beside the worker
 
 
 def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
     """Load an application; raise whatever its code raises.
 
     Args:
-        name: The application, as for ``celery -A``.
+        name: The application, as for ``celery -A``; empty if its worker command chooses it.
         arguments: Options of the worker, then ``--`` and settings, as on its command line.
     """
     words = [*arguments, "--"]
     end = words.index("--")
     options, settings = words[:end], words[end + 1 : -1]
+    load_now = partial(_load, name, options, settings)
     with _ports_spared() as ports:
-        app, given, _ = _parse(name, options)
-        if settings:
-            app.config_from_cmdline(settings, namespace="worker")
-        # Modules come first: they set Django up, and connect to ``on_after_finalize``.
-        app.loader.init_worker()
-        app.finalize()
-        for module in given.get("include") or ():
-            app.loader.import_task_module(module)
-    if (unconfirmed := os.environ.get(UNCONFIRMED_VARIABLE)) and accepts_pickle(app):
+        loaded, owned = load_by_command(load_now) if worker_command.is_given() else (load_now(), [])
+    if (unconfirmed := os.environ.get(UNCONFIRMED_VARIABLE)) and accepts_pickle(loaded.app):
         raise PermissionError(why_refused(unconfirmed))
-    return Loaded(app, given, ports)
+    return loaded._replace(ports=ports, owned=owned)
+
+
+def _load(name: str, options: Sequence[str], settings: Sequence[str]) -> Loaded:
+    loaded = _parse(name, options)
+    app = loaded.app
+    if settings:
+        app.config_from_cmdline(settings, namespace="worker")
+    # Modules come first: they set Django up, and connect to ``on_after_finalize``.
+    app.loader.init_worker()
+    app.finalize()
+    for module in loaded.options.get("include") or ():
+        app.loader.import_task_module(module)
+    return loaded
 
 
 def accepts_pickle(app: Any) -> bool:
@@ -153,7 +164,8 @@ def _parse(name: str, options: Sequence[str]) -> Loaded:
     from celery.bin.worker import worker
     from click import UsageError
 
-    before = ["-A", name, *(each for each in options if each.startswith(_GLOBAL_OPTIONS))]
+    named = ["-A", name] if name else []
+    before = [*named, *(each for each in options if each.startswith(_GLOBAL_OPTIONS))]
     after = [each for each in options if not each.startswith(_GLOBAL_OPTIONS)]
     sys.argv[1:] = [*before, "worker", *after]  # applications look for "worker" there
     try:

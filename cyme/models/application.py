@@ -34,6 +34,13 @@ class ApplicationSource:
     settings: tuple[str, ...] = ()  # Celery settings given to Cyme, as ``name=value``
     #: The worker options that affect loading, as the words of a command line.
     options: tuple[str, ...] = field(default=(), repr=False)
+    #: Whether ``celery_app`` is only the name of a worker command, which chooses the application.
+    is_command: bool = field(default=False, repr=False)
+
+    @property
+    def name(self) -> str:
+        """The name for ``cyme.inside.loading.load``."""
+        return "" if self.is_command else self.celery_app
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -121,6 +128,9 @@ class Application:
     targets: Targets = field(default=(), repr=False, compare=False)  # when it was loaded
     #: The tasks that only one entry of its ``beat_schedule`` sends.
     single_beat_tasks: tuple[str, ...] = field(default=(), compare=False)
+    #: Those of its ``lifecycle_hooks`` whose code shows that they take no port, lock or file.
+    harmless_hooks: tuple[str, ...] = ()
+    node: str = ""  # the node name that its worker command or its environment gives, unexpanded
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -173,6 +183,8 @@ def application_of(data: Mapping[str, Any]) -> Application:
         said=tuple(data["said"]),
         worker_options=tuple(data["worker_options"]),
         lifecycle_hooks=tuple(data.get("lifecycle_hooks", ())),
+        harmless_hooks=tuple(data.get("harmless_hooks", ())),
+        node=data.get("node", ""),
         tasks=tuple(data["tasks"]),
         is_broker_overridden=data.get("is_broker_overridden", False),
         option_variables=tuple(data.get("option_variables", ())),

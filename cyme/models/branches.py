@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from cyme.models.records import BranchId
+from cyme.version import __version__
 
 #: Default maximum number of instances on one branch.
 INSTANCES_MAX = 1000
@@ -62,6 +63,11 @@ class BranchInfo:
     def relays(self) -> bool:
         """Whether its version can run and watch the workers of a relayed broker."""
         return not self.version.startswith(("0.1.", "0.2."))
+
+    @property
+    def runs_commands(self) -> bool:
+        """Whether its version knows the parameter ``worker_command``."""
+        return self.version == __version__ or not self.version.startswith(("0.1.", "0.2.", "0.3."))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

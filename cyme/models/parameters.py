@@ -28,9 +28,16 @@ from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, WorkerSpec
-from cyme.models.worker_options import check_added, raise_faults, read_arguments, suggestion
+from cyme.models.worker_options import (
+    check_added,
+    raise_faults,
+    read_arguments,
+    split_words,
+    suggestion,
+)
 from cyme.models.worker_settings import read_settings
 from cyme.models.worker_spec import WORKER_PARAMETERS
+from cyme.text.masking import masked_text
 from cyme.text.sizes import size_form
 from cyme.text.urls import check, parts_of, urls_in
 
@@ -83,6 +90,16 @@ _VARIABLE_PATTERN = re.compile(r"[A-Za-z_*][A-Za-z0-9_*]*\Z")
 _DOTTED = r"\w[\w-]*(\.\w[\w-]*)*"
 _SYMBOL = re.compile(rf"{_DOTTED}(:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*)?\Z")
 
+#: A shell takes these parts of a command as they are, and acts on those signs.
+_LITERAL = re.compile(r""""[^"$`]*"|'[^']*'|\\.""")
+_OF_SHELLS = re.compile(r"[;&|<>`$]")
+
+_NOT_WITH_COMMAND = {
+    "--config": "the command has configured its application by then",
+    "--loader": "the command has configured its application by then",
+    "--pool-start-method spawn": "a spawned process would lack what the command has prepared",
+}
+
 _CONNECTION_VARIABLES = {
     "CELERY_BROKER_URL": "broker",
     "CELERY_BROKER_READ_URL": "broker",
@@ -120,8 +137,10 @@ def check_spec(
         check_options(spec, application)
     except InvalidRequest as exc:
         faults += exc.faults
-    if spec.celery_app is None:
+    if spec.application_name is None:
         faults += _faults_without_application(spec)
+    if spec.worker_command is not None:
+        faults += _faults_with_command(spec)
     if effective.broker and effective.broker.kind.is_relayed and _changes_user(spec):
         detail = (
             f"--uid cannot be used on {effective.broker.kind.name}; run the branch as that user"
@@ -157,6 +176,16 @@ def _faults_without_application(spec: WorkerSpec) -> list[Fault]:
     return faults
 
 
+def _faults_with_command(spec: WorkerSpec) -> list[Fault]:
+    """Return the faults of options that a worker command defeats."""
+    words = " ".join((spec.arguments or "").replace("=", " ").split())
+    return [
+        Fault("arguments", f"{option} cannot be used with worker_command: {why}")
+        for option, why in _NOT_WITH_COMMAND.items()
+        if f" {option} " in f" {words} "
+    ]
+
+
 def _changes_user(spec: WorkerSpec) -> bool:
     """Only the user of the branch can use the local channel."""
     return any(word.partition("=")[0] == "--uid" for word in (spec.arguments or "").split())
@@ -164,7 +193,7 @@ def _changes_user(spec: WorkerSpec) -> bool:
 
 def check_options(spec: WorkerSpec, application: Application | None) -> None:
     """Check that Celery or the application knows each ``celery worker`` option of a spec."""
-    if application is not None or spec.celery_app is None:
+    if application is not None or spec.application_name is None:
         added = application.worker_options if application is not None else ()
         check_added(read_arguments(spec.arguments or ""), added)
 
@@ -291,6 +320,19 @@ def _check_celery_app(value: object) -> None:
         raise _fault("must be a module, or module:attribute, such as proj.celery:app")
 
 
+def _check_worker_command(value: object) -> None:
+    text = _text(value, TEXT_CHARS_MAX)
+    words = split_words("", text, TEXT_CHARS_MAX, "words")
+    if not words or not words[0]:
+        raise _fault("must be a command, such as 'airflow celery worker'")
+    if "=" in words[0]:
+        raise _fault("begins with a variable, but no shell runs it; set variables in env")
+    if found := _OF_SHELLS.search(_LITERAL.sub("", text)):
+        raise _fault(f"contains {found[0]!r}, but no shell runs it; name one Python program")
+    if masked_text(text, ()) != text:
+        raise _fault("contains a password; pass it in env, or in the parameter broker")
+
+
 def _check_path(value: object) -> None:
     path = _text(value, PATH_CHARS_MAX)
     if not path.startswith("/"):
@@ -402,6 +444,7 @@ _RULES: Mapping[str, Callable[[object], object]] = {
     "arguments": partial(_check_read, read_arguments),
     "extra_config": partial(_check_read, read_settings),
     "celery_app": _check_celery_app,
+    "worker_command": _check_worker_command,
     "unset_env": _check_unset_env,
 }
 

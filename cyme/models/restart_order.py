@@ -40,15 +40,19 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         is_exclusive = given.restart_order != RestartOrder.START_FIRST
         order = RestartOrder.STOP_FIRST if is_exclusive else RestartOrder.START_FIRST
         return RestartStrategy(order, "the parameter restart_order is set", is_exclusive)
-    if application is not None and application.lifecycle_hooks:
-        hooks = first_few(application.lifecycle_hooks, HOOKS_NAMED_MAX)
+    known = application or Application()
+    if owning := [each for each in known.lifecycle_hooks if each not in known.harmless_hooks]:
+        hooks = first_few(owning, HOOKS_NAMED_MAX)
         reason = f"a worker may own a port, a lock or a file through {hooks}"
         return RestartStrategy(RestartOrder.STOP_FIRST, reason, is_exclusive=True)
     if given.max_concurrency == 1:
         return RestartStrategy(
             RestartOrder.STOP_FIRST, "max_concurrency=1 allows one task at a time"
         )
-    if given.celery_app is not None and application is None:
+    if given.application_name is not None and application is None:
         return RestartStrategy(RestartOrder.START_FIRST, "the application is not loaded yet")
+    if known.harmless_hooks:
+        hooks = first_few(known.harmless_hooks, HOOKS_NAMED_MAX)
+        return RestartStrategy(RestartOrder.START_FIRST, f"no port, lock or file is used in {hooks}")
     reason = "the application has no handlers of worker signals and no boot steps"
     return RestartStrategy(RestartOrder.START_FIRST, reason)

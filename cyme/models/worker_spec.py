@@ -6,6 +6,7 @@ The order of the fields is their order on the wire, so a new one goes last.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
@@ -269,7 +270,28 @@ class WorkerSpec:
     )
     #: The URLs of ``broker`` and ``result_backend`` that an operator has set (``models.trust``).
     operator_urls: tuple[str, ...] | None = field(default=None, repr=False)
+    worker_command: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Worker command",
+            "The application's own command that starts a worker: airflow celery worker. It must be "
+            "a Python program, and no shell runs it.",
+            most=1024,
+            usual="celery worker",
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
+        ),
+    )
     unknown: UnknownFields | None = unknown_fields()
+
+    @property
+    def application_name(self) -> str | None:
+        """``celery_app``, or else the worker command without options; None for Cyme's own."""
+        if self.celery_app is not None or self.worker_command is None:
+            return self.celery_app
+        return command_name(self.worker_command)
 
     @property
     def unset_variables(self) -> tuple[str, ...]:
@@ -294,6 +316,10 @@ class WorkerSpec:
         if given.pop("unset_env", None) is not None and defaults.env:
             variables = merged_env(env_map(defaults), env_map(self), self.unset_variables)
             given["env"] = tuple(sorted(variables.items()))
+        if self.celery_app is not None:  # the command of the defaults starts another application
+            given["worker_command"] = self.worker_command
+        elif self.worker_command is not None:
+            given["celery_app"] = None
         if self.operator_urls and defaults.operator_urls:
             given["operator_urls"] = (*defaults.operator_urls, *self.operator_urls)
         return replace(defaults, **given) if given else defaults
@@ -303,6 +329,11 @@ WORKER_PARAMETERS = parameters_of(WorkerSpec)
 
 #: The values that apply if neither the instance nor its app sets them.
 DEFAULT_SPEC = WorkerSpec(pool="prefork", min_concurrency=1, max_concurrency=1, is_enabled=True)
+
+
+def command_name(command: str) -> str:
+    """Return a worker command without its options, which may contain a secret."""
+    return re.split(r" -(?!m )", command)[0]
 
 
 def env_map(spec: WorkerSpec) -> Mapping[str, str]:

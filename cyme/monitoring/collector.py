@@ -249,7 +249,7 @@ class Collecting(PeriodicTask):
         loaded = [
             self.records.application(None, app)
             for app in self.records.apps()
-            if app.spec.celery_app
+            if app.spec.application_name
         ]
         if list(map(id, loaded)) != list(map(id, self._applications)):
             # An application was loaded, and may name another broker than the assumed one.

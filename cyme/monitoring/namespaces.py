@@ -84,7 +84,7 @@ class Namespaces(PeriodicTask):
 
     def _refresh(self) -> None:
         apps, lookup = self.records.apps(), self.records.application
-        known: list[object] = [lookup(None, app) for app in apps if app.spec.celery_app]
+        known: list[object] = [lookup(None, app) for app in apps if app.spec.application_name]
         if self._loaded is not None and list(map(id, known)) == list(map(id, self._loaded)):
             return
         self._loaded = known

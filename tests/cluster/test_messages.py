@@ -99,7 +99,7 @@ ORDER = {
     "WorkerSpec": (
         "broker result_backend pool min_concurrency max_concurrency arguments extra_config "
         "is_enabled celery_app workdir python env labels stop_timeout show_arguments restart_order"
-        " max_memory preload disabled_additions unset_env operator_urls"
+        " max_memory preload disabled_additions unset_env operator_urls worker_command"
     ),
     "Stamp": "time_ms counter origin",
 }

@@ -201,7 +201,12 @@ export function plural(value, noun, many = `${noun}s`) {
   return `${count(value)} ${value === 1 ? noun : many}`;
 }
 
-export function formatQueues({ queues, celery_app }) {
+/** Return what names the application of an app or an instance; null for Cyme's own. */
+export function applicationOf(row) {
+  return row?.celery_app ?? row?.worker_command ?? null;
+}
+
+export function formatQueues(row) {
   // An instance without queues consumes from those of its application.
-  return queues.join(", ") || (celery_app ? "the application's queues" : "own queue only");
+  return row.queues.join(", ") || (applicationOf(row) ? "the application's queues" : "own queue only");
 }

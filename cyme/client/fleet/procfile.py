@@ -23,9 +23,12 @@ def as_procfile(exported: Exported) -> Exported:
     for name, app in tomllib.loads(exported.text)["apps"].items():
         for instance, own in _with_scaled(name, app).items():
             parameters = {**app, "queues": [], **own, "env": env_of_instance(app, own)}
-            is_off = not (parameters.get("is_enabled", True) and "celery_app" in parameters)
+            has_code = "celery_app" in parameters or "worker_command" in parameters
+            is_off = not (parameters.get("is_enabled", True) and has_code)
             command = _command(parameters, _worker(instance, parameters))
             lines.append(f"{'# ' * is_off}{instance.replace('.', '-')}: {command}")
+            if "worker_command" in parameters:
+                lines.append(f"# Add the queues, pool and options of {instance} to its command.")
         if app.get("scaling"):
             lines.append(
                 f"# Nothing scales these workers of {name}. Start as many as its load needs."
@@ -72,6 +75,9 @@ def _command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:
     env |= {name: parameters[key] for key, name in _VARIABLES.items() if key in parameters}
     program = [parameters.get("python", "python"), "-m", "celery"]
     application = ["-A", parameters.get("celery_app", "cyme.tasks")]
+    if "worker_command" in parameters:
+        action, *_ = words
+        program, application, words = _own_command(parameters, action), [], iter(())
     return " ".join(
         [
             *(["cd", _quoted(parameters["workdir"]), "&&"] if "workdir" in parameters else []),
@@ -80,6 +86,18 @@ def _command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:
             *map(_quoted, (*program, *application, *words)),
         ]
     )
+
+
+def _own_command(parameters: Mapping[str, Any], action: str) -> list[str]:
+    """Return the words of a worker command, or of the beat that goes with it."""
+    program, *words = shlex.split(parameters["worker_command"])
+    if action != "worker" and "worker" in words:
+        words[words.index("worker") :] = [action]
+    if program.endswith(".py"):
+        return [parameters.get("python", "python"), program, *words]
+    if "/" not in program and "python" in parameters:
+        program = f"{parameters['python'].rpartition('/')[0]}/{program}"
+    return [program, *words]
 
 
 def _worker(name: str, parameters: Mapping[str, Any]) -> Iterator[str]:

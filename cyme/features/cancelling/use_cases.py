@@ -174,7 +174,7 @@ class TaskCancelling(UseCases):
             app
             for app in self._records.apps()
             if request.wanted.apps is None or app.name in request.wanted.apps
-            if app.spec.celery_app and request.lasting_id is None
+            if app.spec.application_name and request.lasting_id is None
         ]
 
         def unloaded() -> list[App]:

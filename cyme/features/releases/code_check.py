@@ -146,7 +146,7 @@ class CodeChecker(UseCases):
 
     def _named(self, app: App) -> set[str]:
         """Return the tasks of schedules and limits. Overwritten files may have had them."""
-        if any(each.spec.celery_app for each in self._records.instances_of(app.name)):
+        if any(each.spec.application_name for each in self._records.instances_of(app.name)):
             return set()  # another application may have them
         names = [each.task for each in self._records.schedules_of(app.name)]
         names += [each.task for each in self._limits.all(app.name)]

@@ -45,5 +45,5 @@ def loading(
 def group_name(instance: Instance, queues: Iterable[str]) -> str:
     """Return the kind of a worker, in words: its queues, and its own pool or code if it has any."""
     own = instance.spec
-    traits = filter(None, (own.pool, own.celery_app, own.workdir, own.python))
+    traits = filter(None, (own.pool, own.celery_app, own.worker_command, own.workdir, own.python))
     return " with ".join(["+".join(sorted(queues)) or "no queue", *traits])

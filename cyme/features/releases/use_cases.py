@@ -143,7 +143,7 @@ class Releases(UseCases):
         release, app = self._release_writer.start(app, release, deadline), self._find.app(app.name)
         instances = self._records.instances_of(app.name)
         specs = (each for some in loading(app, release, instances).values() for each in some)
-        has_code = any(each.over(release.after.spec).celery_app for each in specs)
+        has_code = any(each.over(release.after.spec).application_name for each in specs)
         if release.trial or has_code or enabled(app, instances):
             return release
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})

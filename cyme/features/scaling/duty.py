@@ -419,7 +419,7 @@ class Scaler(UseCases):
     ) -> Queues:
         """Return the queues that a new worker names, in its model's order. It may name none."""
         if model is None:
-            follows = app.spec.celery_app is not None and queues == facts.usual_queues(app)
+            follows = app.spec.application_name is not None and queues == facts.usual_queues(app)
             return () if follows else queues
         consumed = self._find.queues_consumed(model)
         own = tuple(each for each in consumed if each in queues)

@@ -137,7 +137,7 @@ class ScalingFacts(UseCases):
     def usual_queues(self, app: App) -> Queues:
         """Return the queues of an app's workers if no instance names any."""
         records = self._records
-        if app.spec.celery_app is None:
+        if app.spec.application_name is None:
             return tuple(each.name for each in records.queues_of(app.name))
         return tuple(sorted((records.application(None, app) or Application()).consumed))
 
@@ -234,7 +234,7 @@ class ScalingFacts(UseCases):
     def _without_policy(self, app: App, question: Question) -> Queues:
         """Return the usual queues. Declared ones are left to the groups that have a policy."""
         usual = self.usual_queues(app)
-        if app.spec.celery_app is not None:
+        if app.spec.application_name is not None:
             return usual
         taken = {name for queues in question.policies for name in queues}
         return tuple(each for each in usual if each not in taken)
@@ -242,7 +242,7 @@ class ScalingFacts(UseCases):
     def _is_in_transit(self, app: App, instance: Instance) -> bool:
         """Return whether an instance outside all groups may belong to one soon."""
         # Its application may be loading, or a release may have moved it to the next broker.
-        has_queues = bool(instance.queues or explicit_spec(instance, app).celery_app)
+        has_queues = bool(instance.queues or explicit_spec(instance, app).application_name)
         return has_queues and (self.is_releasing(app) or self._phase(instance) is Phase.STARTING)
 
     # --- workers --------------------------------------------------------------------------------

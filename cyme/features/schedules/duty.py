@@ -144,7 +144,7 @@ class Scheduler(PeriodicTask):
             for app in self.records.apps()
             if self.records.has_schedules(app.name)
             # The application may name the broker, and its settings may not have been read yet.
-            and (app.spec.broker or not app.spec.celery_app or lookup(None, app) is not None)
+            and (app.spec.broker or not app.spec.application_name or lookup(None, app) is not None)
         ]
         brokers, _ = brokers_in_use(apps, (), default, lookup)
         carried = self._assign(

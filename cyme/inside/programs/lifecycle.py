@@ -11,8 +11,11 @@ from __future__ import annotations
 import inspect
 import sys
 import weakref
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Any
+
+from cyme.inside.loading import Loaded
+from cyme.inside.programs.harmless_code import is_harmless
 
 #: Celery's signals for the start and the end of a worker and of its processes.
 SIGNALS = (
@@ -24,17 +27,21 @@ LOADER_METHODS = ("on_worker_init", "on_worker_process_init", "on_worker_shutdow
 HOOKS_MAX = 50
 
 
-def lifecycle_hooks(app: Any, ports: Iterable[int]) -> list[str]:
-    """Describe each hook in a few words. Those of Celery, its Django fixup and Cyme do not count.
+def lifecycle_hooks(loaded: Loaded) -> dict[str, list[str]]:
+    """Describe each hook in a few words, and list the harmless ones apart.
 
-    ``ports`` are those that the application asked for while it was loaded.
+    The hooks of Celery, its Django fixup and Cyme do not count.
     """
-    found = [f"port {port} (opened on import)" for port in ports]
-    for code, kind in _hooks(app):
-        name = _name_of(code)
-        if not _is_built_in(name):
-            found.append(f"{name} ({kind})")
-    return list(dict.fromkeys(found))[:HOOKS_MAX]
+    owning = [*(f"port {port} (opened on import)" for port in loaded.ports), *loaded.owned]
+    found = dict.fromkeys(owning, False)
+    for code, kind in _hooks(loaded.app):
+        if not _is_built_in(name := _name_of(code)):
+            hook = f"{name} ({kind})"
+            found[hook] = found.get(hook, True) and is_harmless(code)
+    # The limit must not hide the one hook that owns something.
+    kept = set(sorted(found, key=found.__getitem__)[:HOOKS_MAX])
+    hooks = [each for each in found if each in kept]
+    return {"lifecycle_hooks": hooks, "harmless_hooks": [each for each in hooks if found[each]]}
 
 
 def _hooks(app: Any) -> Iterator[tuple[Any, str]]:

@@ -22,6 +22,7 @@ from cyme.inside.programs.lifecycle import lifecycle_hooks
 from cyme.inside.programs.loaded_files import LoadedFiles, own_packages
 from cyme.inside.programs.zone_names import name_of_zone
 from cyme.inside.strategies import has_own_strategy
+from cyme.inside.worker_command import UnusableCommand
 from cyme.worker_protocol.additions import ADDITIONS
 
 #: The placeholder for the name in the declaration of a missing queue.
@@ -221,6 +222,7 @@ def variables_of(options: dict[str, Any]) -> dict[str, Any]:
     autoscale = options.get("autoscale")
     return {
         "option_variables": names,
+        "node": os.environ.get(f"{OPTION_PREFIX}HOSTNAME", ""),
         "included": [name for name in included.split(",") if name],
         "autoscale": list(autoscale) if autoscale else None,
     }
@@ -351,6 +353,8 @@ def missing_additions() -> dict[str, str]:
 def failure(exc: BaseException) -> dict[str, Any]:
     """Return why the application cannot be loaded, and which line of it is at fault."""
     reason = traceback.format_exception_only(type(exc), exc)[-1].strip()
+    if isinstance(exc, UnusableCommand):
+        return {"error": str(exc)}
     if isinstance(exc, SyntaxError):  # the last frame belongs to the importer
         return {"error": reason, "where": f"{exc.filename}, line {exc.lineno}"}
     frames = traceback.extract_tb(exc.__traceback__)
@@ -388,7 +392,7 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
     try:
         loaded = load(name, arguments)
         answer = describe_application(loaded)
-        answer["lifecycle_hooks"] = lifecycle_hooks(loaded.app, loaded.ports)
+        answer.update(lifecycle_hooks(loaded))
     except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
         root = cause(exc)
         traceback.print_exception(type(root), root, root.__traceback__)

@@ -213,4 +213,9 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_queue", "unknown_fields", "{text}"),
         AddColumn("cyme_schedule", "unknown_fields", "{text}"),
     ),
+    # The application's own command that starts a worker.
+    (
+        AddColumn("cyme_app", "worker_command", "{text}"),
+        AddColumn("cyme_instance", "worker_command", "{text}"),
+    ),
 )

@@ -3,10 +3,12 @@
    appNames(live)       their names
    anApp(live)          the app for example commands; "shop" if there is none */
 
+import { applicationOf } from "../format.js";
+
 export function appNames(live) {
   return live.apps
     .all()
-    .toSorted((a, b) => Number(!a.celery_app) - Number(!b.celery_app) || (a.name < b.name ? -1 : 1))
+    .toSorted((a, b) => Number(!applicationOf(a)) - Number(!applicationOf(b)) || (a.name < b.name ? -1 : 1))
     .map((row) => row.name);
 }
 

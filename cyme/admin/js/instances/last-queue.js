@@ -3,11 +3,12 @@
    await fallbackText(api, rows, queue)      a warning about such instances of one app, or ""
    await mayCancel(api, row, queue)          asks the user if it is the last queue */
 
+import { applicationOf } from "../format.js";
 import { confirm } from "../widgets/dialog.js";
 import { formatNames } from "../widgets/diff-view.js";
 
 export async function fallbackText(api, rows, queue) {
-  const left = rows.filter((row) => row.celery_app && row.queues.length === 1 && row.queues[0] === queue);
+  const left = rows.filter((row) => applicationOf(row) && row.queues.length === 1 && row.queues[0] === queue);
   if (!left.length) return "";
   const { consumed } = await api.get(api.path(left[0].app, "application")).catch(() => ({ consumed: [] }));
   const [verb, them] = left.length === 1 ? ["consumes", "it"] : ["consume", "them"];

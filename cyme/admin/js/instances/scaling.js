@@ -11,7 +11,7 @@
 
 import { confirm } from "../widgets/dialog.js";
 import { h, write } from "../dom.js";
-import { plural, shortly } from "../format.js";
+import { applicationOf, plural, shortly } from "../format.js";
 import { roleRefusal } from "./instance-actions.js";
 import { badge, iconButton } from "../parts.js";
 import { toast } from "../toast.js";
@@ -45,7 +45,8 @@ function usualQueues(api, app) {
 
 export async function consumersOf({ api, live }, { app, name }) {
   const enabled = () => live.instances.ofApp(app).filter((row) => row.is_enabled && !row.scaling?.is_retiring);
-  const follows = (row) => !row.queues.length && row.celery_app && row.celery_app === live.apps.get(app)?.celery_app;
+  const follows = (row) =>
+    !row.queues.length && applicationOf(row) && applicationOf(row) === applicationOf(live.apps.get(app));
   const usual = enabled().some(follows) ? await usualQueues(api, app) : [];
   return enabled()
     .map((row) => ({ ...row, consumed: follows(row) ? usual : row.queues }))

@@ -327,7 +327,7 @@ class BrokerFactFinder(UseCases):
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)
-        if spec.celery_app is not None:
+        if spec.application_name is not None:
             application = self._application_of(instance)
             return spec.result_backend or (application.result_backend if application else None)
         return result_backend_of(spec, self._default_broker, self._default_result_backend)

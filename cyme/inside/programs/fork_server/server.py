@@ -15,19 +15,21 @@ import posix
 import sys
 import traceback
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Any, NoReturn
 
+from cyme.inside import worker_command
 from cyme.inside.loading import preload
 from cyme.inside.programs.fork_server.hazards import Hazards
 from cyme.inside.programs.fork_server.identity import Identity, Inheritance, set_title
 from cyme.inside.programs.fork_server.loaded_code import LoadedCode
+from cyme.inside.programs.fork_server.side_processes import SideProcesses
 
 _FD_BYTES = array.array("i").itemsize
 
 
-def serve(run: Callable[[], Any]) -> None:
-    """Serve the branch. Return only in a forked worker, whose ``sys.argv`` is then complete.
+def main(run: Callable[[], Any]) -> NoReturn:
+    """Serve the branch, and run a worker in each fork. A worker command surrounds both.
 
     Args:
         run: Runs Celery's command.
@@ -36,8 +38,25 @@ def serve(run: Callable[[], Any]) -> None:
     branch.setblocking(True)
     with open(os.devnull, "rb") as nothing:
         posix.dup2(nothing.fileno(), 0)
+    hazards, beside, before_worker = Hazards(), SideProcesses(), ExitStack()
+    if worker_command.is_given():
+        before_worker.enter_context(hazards.traced())
+        beside.postpone()
+        before_worker.callback(beside.stop_postponing)
+
+    def start() -> Any:
+        before_worker.close()
+        _serve(branch, run, hazards)
+        beside.start()
+        return run()
+
+    worker_command.run(start)
+
+
+def _serve(branch: _socket.socket, run: Callable[[], Any], hazards: Hazards) -> None:
+    """Return only in a forked worker, whose ``sys.argv`` is then complete."""
     try:
-        inheritance, code = _load(branch, run)
+        inheritance, code = _load(branch, run, hazards)
         worker = _fork_on_request(branch, code)
     except SystemExit as exc:  # the command has printed the error, unless this carries a text
         sys.stderr.write(exc.code if isinstance(exc.code, str) else "")
@@ -49,8 +68,9 @@ def serve(run: Callable[[], Any]) -> None:
     _become_worker(worker, inheritance)
 
 
-def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, LoadedCode]:
-    hazards = Hazards()
+def _load(
+    branch: _socket.socket, run: Callable[[], Any], hazards: Hazards
+) -> tuple[Inheritance, LoadedCode]:
     with hazards.traced():
         app = preload(run)
     _close_connections()
@@ -58,7 +78,8 @@ def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, 
     hazard = hazards.first()
     inheritance, code = Inheritance(app, hazards.files()), LoadedCode()
     try:
-        set_title(f"cyme fork server for {sys.argv[sys.argv.index('-A') + 1]}")
+        name = sys.argv[sys.argv.index("-A") + 1] if "-A" in sys.argv else app.main
+        set_title(f"cyme fork server for {name}")
     except OSError as exc:
         hazard = hazard or f"this system does not let a process change its title ({exc.strerror})"
     _send(branch, pid=os.getpid(), hazard=hazard)

@@ -4,7 +4,7 @@ import { applicationView } from "../../apps/application-view.js";
 import { formatNames } from "../../widgets/diff-view.js";
 import { confirm } from "../../widgets/dialog.js";
 import { fill, h, refill } from "../../dom.js";
-import { count, plural, formatQueues } from "../../format.js";
+import { applicationOf, count, plural, formatQueues } from "../../format.js";
 import { createInstance } from "../../instances/instance-create.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { limitList } from "../../apps/limit-list.js";
@@ -154,7 +154,7 @@ class AppScreen {
             {
               title: "Releases",
               flush: true,
-              actions: [row.celery_app && deployButton(context, name, { small: true })],
+              actions: [applicationOf(row) && deployButton(context, name, { small: true })],
             },
             this.releases.node,
           ),

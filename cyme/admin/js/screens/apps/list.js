@@ -3,7 +3,7 @@
 import { createApp } from "../../apps/app-create.js";
 import { fill, h } from "../../dom.js";
 import { wordTest } from "../../widgets/filters.js";
-import { count } from "../../format.js";
+import { applicationOf, count } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { badge, button, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
 import { deployButton } from "../../apps/release-form.js";
@@ -40,7 +40,7 @@ export function mount(root, context) {
       {
         id: "code",
         label: "Celery application",
-        value: (row) => row.celery_app ?? "Cyme's own",
+        value: (row) => applicationOf(row) ?? "Cyme's own",
         class: "mono",
         hide: "medium",
         card: "wide",
@@ -61,8 +61,8 @@ export function mount(root, context) {
         hide: "narrow",
         render: (row) => time(row.updated_at),
       },
-      actionsColumn((row) => row.celery_app && deployButton(context, row.name, { small: true }), {
-        value: (row) => row.celery_app,
+      actionsColumn((row) => applicationOf(row) && deployButton(context, row.name, { small: true }), {
+        value: (row) => applicationOf(row),
       }),
     ],
     open: (row) => go(href("apps", row.name)),
@@ -79,7 +79,8 @@ export function mount(root, context) {
     },
   });
   const filter = (text) => {
-    table.filter(text ? wordTest(text, (row) => `${row.name} ${row.celery_app ?? ""} ${row.broker?.url ?? ""}`) : null);
+    const words = (row) => `${row.name} ${applicationOf(row) ?? ""} ${row.broker?.url ?? ""}`;
+    table.filter(text ? wordTest(text, words) : null);
     counter.update(table);
   };
   const trouble = h("div", { class: "trouble" });

@@ -3,7 +3,7 @@
 import { actionButton } from "../../instances/action-dialogs.js";
 import { field } from "../../widgets/dialog.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
-import { bytes, count, duration, millis, NOTHING, percent, plural, shortly } from "../../format.js";
+import { applicationOf, bytes, count, duration, millis, NOTHING, percent, plural, shortly } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { PARAMETERS } from "../../parameters.js";
 import {
@@ -271,7 +271,7 @@ class InstanceScreen {
     const known = context.live.queues.ofApp(row.app).map((queue) => queue.name);
     const free = known.filter((name) => !row.queues.includes(name));
     keepFocus(this.panels.queues, () => {
-      refill(this.chips, [row.queues, row.celery_app], () =>
+      refill(this.chips, [row.queues, applicationOf(row)], () =>
         row.queues.length
           ? h(
               "ul",
@@ -281,7 +281,7 @@ class InstanceScreen {
           : h(
               "p",
               { class: "quiet-note" },
-              row.celery_app
+              applicationOf(row)
                 ? "The worker consumes from the queues that its application defines."
                 : "The worker consumes only from its own direct queue.",
             ),

@@ -1,5 +1,6 @@
 /* Explains why a search does not look at the arguments of tasks, and offers the setting. */
 
+import { applicationOf } from "../../format.js";
 import { confirm } from "../../widgets/dialog.js";
 import { formatNames } from "../../widgets/diff-view.js";
 import { button, notice } from "../../parts.js";
@@ -11,7 +12,7 @@ const BUTTONS_MAX = 3;
 export function privateApps(live, app = "") {
   return live.apps
     .all()
-    .filter((row) => row.celery_app && !row.show_arguments && (!app || row.name === app))
+    .filter((row) => applicationOf(row) && !row.show_arguments && (!app || row.name === app))
     .map((row) => row.name)
     .sort();
 }
