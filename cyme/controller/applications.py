@@ -139,7 +139,9 @@ class Applications(UseCases):
         )
 
     def _is_unknown(self, app: App) -> bool:
-        return app.spec.application_name is not None and self._records.application(None, app) is None
+        return (
+            app.spec.application_name is not None and self._records.application(None, app) is None
+        )
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
         """Make sure that this branch knows the settings of an app's application.
@@ -229,7 +231,10 @@ class Applications(UseCases):
         with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
             for user in users:
                 spec = as_deployed(self._records, explicit_spec(user, record), user, record)
-                if spec.application_name is None or self._records.application(user, record) is not None:
+                if (
+                    spec.application_name is None
+                    or self._records.application(user, record) is not None
+                ):
                     continue
                 if not self._ask_others(record, user, instances if user is None else [user]):
                     self.load_here(spec, self._deadlines.left_s(deadline))
@@ -253,8 +258,8 @@ class Applications(UseCases):
         if self._is_unknown(record):
             end = self._find.slip_of_queue(record, name) or "."
             end += (
-                f" The application {record.spec.application_name!r} has not loaded, so the queues that "
-                "it declares are unknown."
+                f" The application {record.spec.application_name!r} has not loaded, so the queues "
+                "that it declares are unknown."
             )
             raise NotFound.of("queue", name, Remedy("declare-queue", app, name), end)
 

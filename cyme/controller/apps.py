@@ -120,7 +120,9 @@ class Apps(UseCases):
         deleted = self._records.app_or_tombstone(name)
         before = deleted.stamp if deleted is not None else EPOCH_STAMP
         new = self._new_app(name)
-        spec = WorkerSpec() if changes.get("celery_app") or changes.get("worker_command") else new.spec
+        spec = (
+            WorkerSpec() if changes.get("celery_app") or changes.get("worker_command") else new.spec
+        )
         return replace(new, spec=spec, stamp=before.next(0, self._records.branch_id))
 
     def delete(

@@ -13,7 +13,9 @@ from cyme.text.words import does, listed
 def falling_back(find: Lookup, instances: Iterable[Instance], queue: str) -> list[Instance]:
     """Return the instances that consume from their application's queues if they lose a queue."""
     return [
-        each for each in instances if each.queues == (queue,) and find.effective(each).application_name
+        each
+        for each in instances
+        if each.queues == (queue,) and find.effective(each).application_name
     ]
 
 

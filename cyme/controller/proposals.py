@@ -112,7 +112,9 @@ class Judge:
         for old, new in affected:
             names = " and ".join(changed_connections(old, new))
             # An application has not loaded with the new URL, and only an administrator changes it.
-            accepts = bool(names) and self._accepts_pickle(old if new.application_name else new, app)
+            accepts = bool(names) and self._accepts_pickle(
+                old if new.application_name else new, app
+            )
             if accepts is not False:
                 how = "accepts" if accepts else "has not loaded, and may accept"
                 action = f"change the {names} of an application that {how} pickle,"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -19,8 +20,9 @@ from cyme.importing.services import (
     Unreadable,
     absolute,
 )
-from cyme.importing.wrappers import name_of, notes_on
+from cyme.importing.wrappers import is_argument, may_be_application, name_of, notes_on
 from cyme.models.command_lines import celery_words
+from cyme.models.worker_commands import KNOWN_PROGRAMS, is_worker_command
 
 #: Shells and scripts may call each other this deeply, and this often in all.
 _DEPTH_MAX: Final = 6
@@ -33,6 +35,9 @@ _NO_WRAPPERS: Final = frozenset({
     "echo", "printf", "pip", "pip3", "mkdir", "chown", "chmod", "rm", "touch", "pkill", "pgrep",
     "grep", "which", "useradd", "adduser", "docker", "docker-compose", "podman", "ssh", "kubectl",
 })  # fmt: skip
+_EXPORTS: Final = frozenset({"export", "readonly", "local", "declare"})
+#: These take their command as one word.
+_OF_ONE_WORD: Final = frozenset({"watchfiles", "su", "runuser", "flock"})
 #: These commands have no effect on a worker.
 _IDLE: Final = frozenset({"set", "echo", "printf", "sleep", "true", ":", "wait", "exit", "trap"})
 
@@ -47,6 +52,7 @@ class Invocation:
     variables: dict[str, str] = field(default_factory=dict, repr=False)  # of the shell alone
     workdir: str | None = None
     exports_all: bool = False
+    is_own: bool = False  # whether ``words`` are the whole of an application's own command
 
     def copy(self) -> Invocation:
         return replace(self, env=dict(self.env), variables=dict(self.variables))
@@ -78,10 +84,7 @@ class _Reader:
 
     def command(self, words: Sequence[str], call: Invocation, depth: int) -> Iterator[Invocation]:
         """Yield the calls in one command, which may change ``call``."""
-        words = list(words)
-        while words and (_ASSIGNMENT.match(words[0]) or name_of(words[0]) in {"exec", "--"}):
-            if assigned := _ASSIGNMENT.match(words.pop(0)):
-                call.env[assigned[1]] = assigned[2]
+        words = _without_prefixes(words, call)
         if not words or name_of(words[0]) in _IDLE:
             return
         name = name_of(words[0])
@@ -89,15 +92,47 @@ class _Reader:
             words[0] = "celery"  # such as ${CELERY_BIN}, from a file that is missing
         if found := celery_words(words):
             yield replace(call, program=found[0], words=found[1])
+        elif self._is_own(words, call):
+            program = "python" if words[0].endswith(".py") else words[0]
+            yield replace(call, program=program, words=words, is_own=True)
+        elif name == "eval":
+            yield from self._script(" ".join(words[1:]), call, depth)
         elif name in _SHELLS:
             yield from self._shell(words[1:], call, depth)
-        elif name not in _NO_WRAPPERS and (start := _wrapped_at(words)):
+        elif name not in _NO_WRAPPERS and (start := self._wrapped_at(words, call)):
             yield from self._wrapped(words, start, call, depth)
         elif script := self._shell_script(words[0], call):
-            call.variables = _arguments(words[1:])
+            call.variables = shell.arguments(words[1:])
             yield from self._script(script, call, depth)
         elif depth:
             self._note(f"The command {name} is left out: Cyme runs only the worker.")
+
+    def _is_own(self, words: Sequence[str], call: Invocation) -> bool:
+        """Return whether a command is an application's own command for a worker or beat."""
+        name = name_of(words[0])
+        if name in _SHELLS | _NO_WRAPPERS or not may_be_application(name):
+            return False
+        is_celery_named = words[1:2] == ["celery"] and name not in KNOWN_PROGRAMS
+        if is_celery_named and {"APP", "CELERY_APP"}.intersection(call.env):
+            return False
+        is_found = is_worker_command(words, lambda pattern: self._texts(pattern, call))
+        return is_found and not self._shell_script(words[0], call)
+
+    def _texts(self, pattern: str, call: Invocation) -> list[str]:
+        path = on_this_machine(self._service, absolute(pattern, glob.escape(call.workdir or "/")))
+        with suppress(Unreadable):
+            return [self._sources.text(Path(each)) for each in glob.glob(path or "")]  # noqa: PTH207 - it is absolute
+        return []
+
+    def _wrapped_at(self, words: Sequence[str], call: Invocation) -> int:
+        """Return where the command behind a wrapper begins, if it may start a worker; else 0."""
+        start = _wrapped_at(words)
+        own = (
+            index
+            for index in range(1, start or len(words))
+            if not is_argument(words, index) and self._is_own(words[index:], call)
+        )
+        return next(own, start)
 
     def _wrapped(
         self, words: Sequence[str], start: int, call: Invocation, depth: int
@@ -114,7 +149,8 @@ class _Reader:
         if name == "pipenv":
             self._load(".env", call, Dollars.BRACED)
         self._service.notes += notes_on(wrapper)
-        yield from self.command(["sh", "-c", *inner] if " " in inner[0] else inner, call, depth + 1)
+        is_one_word = " " in inner[0] and name in _OF_ONE_WORD
+        yield from self.command(["sh", "-c", *inner] if is_one_word else inner, call, depth + 1)
 
     def _load(self, path: str, call: Invocation, dollars: Dollars) -> None:
         if (file := self._file(path, call)) is not None:
@@ -128,12 +164,12 @@ class _Reader:
             options += "" if option.startswith("--") else option
             del rest[: 1 if option.endswith("o") else 0]
         if "c" in options and rest:
-            call.variables.update(_arguments(rest[2:]))
+            call.variables.update(shell.arguments(rest[2:]))
             yield from self._script(rest[0], call, depth)
         elif rest and (file := self._file(rest[0], call)):
-            call.variables = _arguments(rest[1:])
+            call.variables = shell.arguments(rest[1:])
             yield from self._script(self._sources.text(file), call, depth)
-        elif start := _wrapped_at(rest):
+        elif start := self._wrapped_at(rest, call):
             yield from self._wrapped(rest, start, call, depth)
 
     def _script(self, text: str, call: Invocation, depth: int) -> Iterator[Invocation]:
@@ -153,9 +189,9 @@ class _Reader:
         variables = {"PWD": call.workdir or ".", **call.variables, **call.env}
         found: list[str] = []
         for word in words:
-            if word in {'"$@"', '"${@}"'}:
-                word = "$@"  # noqa: PLW2901 - the arguments are kept as one text
-            found += shell.expanded(word, variables, is_split=not _ASSIGNMENT.match(word))
+            is_before_command = all(map(_ASSIGNMENT.match, found)) or found[0] in _EXPORTS
+            is_assignment = is_before_command and bool(_ASSIGNMENT.match(word))
+            found += shell.expanded(word, variables, is_split=not is_assignment)
         return found
 
     def _skip(self, words: Sequence[str], call: Invocation, depth: int) -> None:
@@ -218,8 +254,13 @@ class _Reader:
         return None
 
 
-def _arguments(words: Sequence[str]) -> dict[str, str]:
-    return {"@": " ".join(words)}
+def _without_prefixes(command: Sequence[str], call: Invocation) -> list[str]:
+    """Return a command from its program on, and apply the assignments before that."""
+    words = list(command)
+    while words and (_ASSIGNMENT.match(words[0]) or name_of(words[0]) in {"exec", "--"}):
+        if assigned := _ASSIGNMENT.match(words.pop(0)):
+            call.env[assigned[1]] = assigned[2]
+    return words
 
 
 def _wrapped_at(words: Sequence[str]) -> int:
@@ -230,12 +271,10 @@ def _wrapped_at(words: Sequence[str]) -> int:
             continue  # a user or an environment is often named celery
         if rest[1:2] == ["celery"] and name_of(rest[0]) == "celery":
             continue  # as in 'gosu celery celery worker'
-        if words[index - 1].endswith("manage.py") or name_of(words[index - 1]) == "airflow":
-            break  # they have a command of that name, which is their own
         if celery_words(rest) or (name_of(rest[0]) in _SHELLS and rest[1:]):
             return index
         if name_of(words[0]) == "env" and not re.match(rf"-|{VARIABLE}=", rest[0]):
             return index
-        if name_of(words[0]) in {"watchfiles", "su"} and " " in rest[0]:
-            return index  # they take the command as one word
+        if name_of(words[0]) in _OF_ONE_WORD and " " in rest[0]:
+            return index
     return 0

@@ -17,6 +17,7 @@ from cyme.importing.workers import Process, is_declarable, processes_of
 from cyme.models.command_lines import WORKER, app_name, free_name, instance_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.models.variables import unset_for
+from cyme.models.worker_commands import program_name
 from cyme.text.masking import is_secret, masked_text, secrets_of
 from cyme.text.urls import MASK, secrets_in
 
@@ -24,7 +25,7 @@ INSTANCES_MAX: Final = 10_000
 
 #: These choose the code, so workers that differ in one of them are of different apps.
 _CODE: Final = ("celery_app", "workdir", "python")
-_OF_APPS: Final = (*_CODE, "broker", "result_backend", "env")
+_OF_APPS: Final = (*_CODE, "worker_command", "broker", "result_backend", "env")
 #: Variables that are no secrets, wherever they come from.
 _PUBLIC: Final = re.compile(r"DJANGO_SETTINGS_MODULE|(PYTHON)?PATH|PYTHON\w+|LANG|LC_\w+|TZ|HOME")
 #: ``masking`` knows most names of secrets; a file that goes into a repository needs more care.
@@ -103,7 +104,7 @@ def import_files(
 def _fleet(processes: Sequence[Process], wanted: str | None, values: _Values) -> Fleet:
     groups: dict[tuple[str | None, ...], list[Process]] = {}
     for process in sorted(processes, key=lambda each: each.command.action != WORKER):
-        key = tuple(process.parameters.get(name) for name in _CODE)
+        key = (_application(process), *(process.parameters.get(name) for name in _CODE[1:]))
         if process.command.action != WORKER and key not in groups:
             # Beat is often started with another spelling of the application, or of its interpreter.
             alike = (each for each in groups if app_name(each[0] or "") == app_name(key[0] or ""))
@@ -116,6 +117,11 @@ def _fleet(processes: Sequence[Process], wanted: str | None, values: _Values) ->
         name = free_name(name, [*apps, *RESERVED_APP_NAMES])
         apps[name] = _app(name, group, names, values)
     return Fleet(apps)
+
+
+def _application(process: Process) -> str:
+    given = process.parameters
+    return given.get("celery_app") or program_name(given["worker_command"])
 
 
 def _app(app: str, group: Sequence[Process], names: dict[str, None], values: _Values) -> FleetApp:

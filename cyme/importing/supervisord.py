@@ -136,6 +136,7 @@ def _processes(
         if _expanded(section.get("autostart", ""), own).lower() in {"false", "no", "off", "0"}:
             service.parameters["is_enabled"] = False
             service.notes.append("It has autostart=false, so its instance is not enabled.")
+        service.note_ignored({"umask"}.intersection(section))
         yield service
 
 

@@ -41,8 +41,12 @@ _REFERENCE: Final = re.compile(rf"\$\$|\$\{{({VARIABLE})\}}|\$({VARIABLE})")
 _COVERED: Final = re.compile(
     r"Type|User|Group|Environment(File)?|WorkingDirectory|Exec(Start|Stop|Reload)|Restart\w*|PIDFile"
     r"|Kill\w+|Standard\w+|Syslog\w+|Timeout\w+|StartLimit\w+|MemoryMax|MemoryLimit|RemainAfterExit"
-    r"|(Runtime|Logs)Directory\w*|PermissionsStartOnly|SuccessExitStatus|NotifyAccess|SendSIG\w+"
+    r"|(Runtime|Logs|State|Cache)Directory\w*|PermissionsStartOnly|SuccessExitStatus|NotifyAccess"
+    r"|SendSIG\w+"
 )
+
+#: systemd creates these directories for a service, and names them in variables.
+_DIRECTORIES: Final = ("RuntimeDirectory", "LogsDirectory", "StateDirectory", "CacheDirectory")
 
 Settings = dict[str, list[str]]
 
@@ -115,6 +119,8 @@ def _service(path: Path, name: str, settings: Settings, sources: Sources) -> Ser
     }
     last = {key: values[-1] for key, values in settings.items()}
     service.user = last.get("User", "")
+    if last.get("Group", service.user) != service.user:
+        service.notes.append("Group is left out: workers have the groups of their branch.")
     home = _home(service.user) if service.user else specifiers["h"]
     directory = last.get("WorkingDirectory", "~" if is_of_user else "/").lstrip("-").strip("\"'")
     service.workdir = absolute(re.sub("^~", lambda _: home, directory), "/")
@@ -129,6 +135,12 @@ def _service(path: Path, name: str, settings: Settings, sources: Sources) -> Ser
         _command(line, variables, is_complete=all(files)) for line in settings.get("ExecStart", ())
     ]
     _limits(last, service)
+    service.notes += [
+        f"{key} is left out. If the application uses that directory, create it (tmpfiles.d), and "
+        f"set {key.upper().replace('DIRECTORY', '_DIRECTORY')} in env."
+        for key in _DIRECTORIES
+        if key in settings
+    ]
     service.note_ignored(key for key in settings if not _COVERED.fullmatch(key))
     return service
 

@@ -25,11 +25,12 @@ from cyme.models.command_lines import (
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes, uncontrolled
 from cyme.models.records import Broker
+from cyme.models.worker_commands import read_worker_command
 from cyme.text.masking import is_secret_name
 
 #: Celery's example units build their command line from these. No worker reads them.
 _OF_THE_COMMAND: Final = re.compile(
-    r"CELERY_(BIN|APP|CREATE_\w+)|VIRTUAL_ENV|CYME_\w*|CELERY(D|BEAT)_"
+    r"CELERY_(BIN|APP|CREATE_(DIRS|RUNDIR|LOGDIR))|VIRTUAL_ENV|CYME_\w*|CELERY(D|BEAT)_"
     r"(NODES|OPTS|MULTI|CHDIR|USER|GROUP|(PID|LOG)_FILE|LOG_LEVEL)"
 )
 _ENVIRONMENTS: Final = (".venv", "venv", "env", "../.venv", "../venv", "../env")
@@ -104,6 +105,9 @@ def _settle_beat(service: Service, command: CeleryCommand) -> None:
 
 def _commands(service: Service, call: Invocation) -> Iterator[CeleryCommand]:
     words = [*call.words]
+    if call.is_own:
+        yield read_worker_command(words)
+        return
     if "multi" in words:
         # Unknown words of celery multi would count as the names of workers.
         for index in reversed(range(len(words))):
@@ -123,7 +127,10 @@ def _why_nothing(service: Service, commands: list[CeleryCommand]) -> str:
     if any("celery\xa0" in word for word in words):
         return "its command has no-break spaces, at which no shell splits words"
     if re.search(r"(?i)celery|worker|beat", service.name) or "celery" in words:
-        return "its command is not 'celery', nor a shell script on this machine that runs it"
+        return (
+            "its command is not 'celery', nor a script on this machine that runs it; if it is a "
+            "Python program that starts a worker, set worker_command"
+        )
     return "it does not run Celery"
 
 
@@ -142,7 +149,7 @@ def _parameters(
     service: Service, call: Invocation, command: CeleryCommand, given: Mapping[str, str]
 ) -> dict[str, Any]:
     found = {**service.parameters, **command.parameters}
-    if "celery_app" not in found:
+    if "celery_app" not in found and not call.is_own:
         raise Unreadable(f"its command names no application with -A{_missing([call])}")
     notes = [*command.notes]
     needed = " ".join(call.words).replace(command.node or "\0", "")
@@ -162,7 +169,7 @@ def _parameters(
                 "Its node name is left out: Cyme names a worker INSTANCE@BRANCH. Change the health "
                 "checks and routes that use the old name."
             )
-        if "max_concurrency" not in found and found.get("pool") != "solo":
+        if "max_concurrency" not in found and found.get("pool") != "solo" and not call.is_own:
             notes.append(
                 "It sets no concurrency. Celery's default is a process for each core, and Cyme's "
                 "is one process; set max_concurrency unless the application has worker_concurrency."
@@ -193,6 +200,12 @@ def _environment(service: Service, env: Mapping[str, str], notes: list[str]) -> 
             notes.append("PATH is left out: it is that of the container.")
         elif not _OF_THE_COMMAND.fullmatch(name):
             found[name] = value
+    unused = (name for name in env if name != "VIRTUAL_ENV" and _OF_THE_COMMAND.fullmatch(name))
+    if names := sorted(unused):
+        notes.append(
+            f"env leaves out {', '.join(names)}: the command line is made of such variables. Add "
+            "those that the application reads itself."
+        )
     paths = [name for name, value in found.items() if value.startswith("/")]
     if paths and service.mounts is not None:
         notes.append(f"Check {', '.join(sorted(paths))}: a path there is one of the container.")
@@ -247,7 +260,7 @@ def _drop_refused(parameters: dict[str, Any], notes: list[str]) -> None:
         try:
             check_changes({name: Broker(value) if name == "broker" else value})
         except InvalidRequest as exc:
-            if name in {"celery_app", "queues"}:
+            if name in {"celery_app", "worker_command", "queues"}:
                 raise Unreadable(f"{name} {exc.faults[0].detail}") from None
             notes.append(f"{name} is left out: it {exc.faults[0].detail}.")
             del parameters[name]

@@ -44,6 +44,18 @@ def name_of(word: str) -> str:
     return UNKNOWN.sub(r"$\1", word.rpartition("/")[2])
 
 
+def may_be_application(name: str) -> bool:
+    """Return whether a word may name a program that is no wrapper."""
+    is_wrapper = name in _KNOWN or name in _SUBCOMMANDS or name.endswith(".sh")
+    return not is_wrapper and _PROGRAM.fullmatch(name) is not None
+
+
+def is_argument(words: Sequence[str], index: int) -> bool:
+    """Return whether a word is the user, the file or the name that the word before it takes."""
+    before = words[index - 1]
+    return name_of(before) in _WITH_ARGUMENT or before in {"-u", "--user", "-n", "--name"}
+
+
 def notes_on(words: Sequence[str]) -> Iterator[str]:
     """Yield a note for each wrapper among some words whose effect is lost."""
     for name in dict.fromkeys(_programs(words)):

@@ -87,7 +87,9 @@ class _Watch:
         words = [command] if isinstance(command, (str, bytes, os.PathLike)) else command
         text = " ".join(map(os.fsdecode, words))
         own = shlex.split(os.environ.get(COMMAND_VARIABLE, ""))
-        is_itself = len(own) > 1 and text.endswith(" ".join([Path(sys.argv[0]).name, *sys.argv[1:]]))
+        is_itself = len(own) > 1 and text.endswith(
+            " ".join([Path(sys.argv[0]).name, *sys.argv[1:]])
+        )
         is_replaced = event == "os.exec" and os.getpid() == self._pid
         if is_itself or is_replaced or _OTHER_WORKERS.search(text):
             refuse(

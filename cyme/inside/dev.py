@@ -26,6 +26,8 @@ LOG_DELAY_S = 0.2
 #: The task's line replaces what these loggers report at the level INFO.
 _CHATTY = ("celery.app.trace", "celery.worker", "celery.pool")
 
+_NEEDS_DEBUG = "The debugger needs the terminal: start 'cyme dev --debug'."
+
 _began: dict[str, float] = {}
 
 
@@ -46,6 +48,9 @@ def on_worker_init(sender: Any, **_: object) -> None:
     else:
         # The branch copies direct output to the log only every few seconds.
         descriptor, targets = _open_log(), [1, 2]
+        sys.addaudithook(_explain_debugger)
+        if "PYTHONBREAKPOINT" not in os.environ and sys.breakpointhook is sys.__breakpointhook__:
+            sys.breakpointhook = _skip_breakpoint
     for target in targets:
         os.dup2(descriptor, target)
     os.close(descriptor)
@@ -58,6 +63,18 @@ def _await_log(event: str, _arguments: object) -> None:
     """Let the command print the task's earlier lines before the debugger prints its prompt."""
     if event == "pdb.Pdb":
         time.sleep(LOG_DELAY_S)
+
+
+def _skip_breakpoint(*_args: object, **_kwargs: object) -> None:
+    """Let the task go on. Without a terminal, the debugger would fail it with ``BdbQuit``."""
+    caller = sys._getframe(1)  # noqa: SLF001 - it is documented
+    where = f"{os.path.relpath(caller.f_code.co_filename)}, line {caller.f_lineno}"
+    _log("WARNING", "cyme", f"breakpoint() in {where} is skipped. {_NEEDS_DEBUG}")
+
+
+def _explain_debugger(event: str, _arguments: object) -> None:
+    if event == "pdb.Pdb" and "celery.contrib.rdb" not in sys.modules:  # that one uses a socket
+        _log("WARNING", "cyme", _NEEDS_DEBUG)
 
 
 def on_prerun(task_id: str, **_: object) -> None:

@@ -119,7 +119,7 @@ def _program(words: Sequence[str]) -> Callable[[], object]:
             f"The worker command {name} is neither beside {sys.executable}, nor on PATH, nor in "
             "the working directory"
         )
-    with open(path, "rb") as file:
+    with Path(path).open("rb") as file:
         if not (has_interpreter or path.endswith(".py") or _OF_PYTHON.match(file.read(512))):
             raise UnusableCommand(
                 f"The worker command {path} is not a Python program, so Cyme cannot reach its "
@@ -162,13 +162,14 @@ class _Arrival:
                 vars(command).pop("parse_args", None)
                 command.params[:] = parameters[name]  # each run adds the application's options
 
+        def make(worker: Any, *arguments: Any, **options: Any) -> None:
+            self._with_worker(worker, *arguments, **options)
+
         self._restore = restore
         commands["worker"].parse_args = self._with_command_line
         for name in ("beat", "events", "multi"):
             commands[name].parse_args = self._with_other_command
-        WorkController.__init__ = lambda worker, *args, **options: self._with_worker(
-            worker, *args, **options
-        )
+        WorkController.__init__ = make
         try:
             yield
         finally:
@@ -189,7 +190,9 @@ class _Arrival:
             f"The worker command runs 'celery {context.info_name}', and not one worker"
         )
 
-    def _with_worker(self, worker: Any, app: Any = None, hostname: Any = None, **given: Any) -> None:
+    def _with_worker(
+        self, worker: Any, app: Any = None, hostname: Any = None, **given: Any
+    ) -> None:
         from celery.apps.worker import Worker
 
         app = app or worker.app

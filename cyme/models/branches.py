@@ -67,7 +67,8 @@ class BranchInfo:
     @property
     def runs_commands(self) -> bool:
         """Whether its version knows the parameter ``worker_command``."""
-        return self.version == __version__ or not self.version.startswith(("0.1.", "0.2.", "0.3."))
+        is_own = self.version.partition("+")[0] == __version__
+        return is_own or not self.version.startswith(("0.1.", "0.2.", "0.3."))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -332,7 +332,12 @@ def _multi(words: deque[str]) -> Iterator[list[str]]:
     options.sort(key=lambda each: bool(each[0]))  # an option for some workers wins
     for number, name in enumerate(names, 1):
         own = (option for scope, option in options if _is_in(scope, name, number))
-        yield [*(word for option in own for word in option), "-n", name, *words]
+        yield [*(_unquoted(word) for option in own for word in option), "-n", name, *words]
+
+
+def _unquoted(word: str) -> str:
+    """Return a word as its worker gets it: ``celery multi`` splits its options once more."""
+    return re.sub(r""""([^"]*)"|'([^']*)'""", r"\1\2", word)
 
 
 def _is_in(scope: str, name: str, number: int) -> bool:

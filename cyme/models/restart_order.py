@@ -53,6 +53,8 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         return RestartStrategy(RestartOrder.START_FIRST, "the application is not loaded yet")
     if known.harmless_hooks:
         hooks = first_few(known.harmless_hooks, HOOKS_NAMED_MAX)
-        return RestartStrategy(RestartOrder.START_FIRST, f"no port, lock or file is used in {hooks}")
+        return RestartStrategy(
+            RestartOrder.START_FIRST, f"no port, lock or file is used in {hooks}"
+        )
     reason = "the application has no handlers of worker signals and no boot steps"
     return RestartStrategy(RestartOrder.START_FIRST, reason)

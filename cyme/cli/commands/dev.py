@@ -9,6 +9,7 @@ import click
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
+from cyme.errors import InvalidRequest
 
 
 @command(
@@ -26,6 +27,7 @@ you save a file.""",
     """,
 )
 @option("-A, --celery-app NAME", "The application, as for Celery.  [default: the project's]")
+@option("--worker-command COMMAND", "The application's own command that starts a worker.")
 @option("--python FILE", "The interpreter.  [default: the active environment, or .venv]")
 @option(
     "--port N",
@@ -41,10 +43,27 @@ def dev(
     port: int | None,
     queues: Sequence[str],
     debug: bool,
+    worker_command: str | None = None,
 ) -> None:
     from cyme.cli.dev.foreground import run_dev  # noqa: PLC0415 - the help needs none of it
+    from cyme.models.parameters import check_changes  # noqa: PLC0415 - as above
 
     if session.given.app is not None:
         raise BadUsage("-a names an app of a branch. Name the Celery application with -A.")
+    if worker_command is not None:
+        if celery_app is not None:
+            raise BadUsage("A worker command chooses the application. Leave out -A.")
+        try:
+            check_changes({"worker_command": worker_command})
+        except InvalidRequest as exc:
+            raise BadUsage(f"--worker-command {exc.faults[0].detail}.") from None
     names = [name for each in ",".join(queues).split(",") if (name := each.strip())]
-    run_dev(session, celery_app=celery_app, python=python, port=port, queues=names, debug=debug)
+    run_dev(
+        session,
+        celery_app=celery_app,
+        python=python,
+        port=port,
+        queues=names,
+        debug=debug,
+        worker_command=worker_command,
+    )

@@ -37,13 +37,14 @@ def run_dev(
     port: int | None,
     queues: Sequence[str],
     debug: bool,
+    worker_command: str | None = None,
 ) -> None:
     """Run the project in the current directory until a signal ends the command."""
     environ, project = environment.whole(), Path.cwd()
     terminal = _terminal() if debug else None
     saves = Saves(project)
     saves.look()
-    found = find_application(project, celery_app, environ)
+    found = find_application(project, celery_app, environ, worker_command)
     python, why = find_python(project, python, environ)
     variables, is_root = {**environ, **found.env}, os.geteuid() == 0
     if is_root:  # the banner has this warning once, and Celery would repeat it at each save

@@ -32,7 +32,7 @@ from cyme.cli.text.paint import Paint
 from cyme.client.calls import Calls
 from cyme.client.errors import ClientError, ConnectionFailed
 from cyme.client.messages import path_of
-from cyme.models.command_lines import app_name, free_name
+from cyme.models.command_lines import free_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.store.files import replace_file
 from cyme.text.urls import with_password
@@ -99,7 +99,7 @@ class DevLoop:
 
     @property
     def app(self) -> str:
-        return free_name(app_name(self.found.celery_app), [*RESERVED_APP_NAMES])
+        return free_name(self.found.name, [*RESERVED_APP_NAMES])
 
     @property
     def _instance(self) -> str:
@@ -294,7 +294,7 @@ class DevLoop:
 
 def app_parameters(found: Found, python: str, terminal: str | None) -> Mapping[str, object]:
     return {
-        "celery_app": found.celery_app,
+        "worker_command" if found.is_command else "celery_app": found.celery_app,
         "workdir": str(found.workdir),
         "python": python,
         "show_arguments": True,

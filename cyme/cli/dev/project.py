@@ -5,22 +5,26 @@ from __future__ import annotations
 import ast
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
 import warnings
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from cyme.cli.dev.products import Product, by_files, by_variables
 from cyme.cli.dev.saves import files_in
 from cyme.cli.exits import BadUsage, CommandFailed
 from cyme.importing.files import services_in
 from cyme.importing.services import UNKNOWN, Sources, Unreadable, absolute
 from cyme.importing.workers import processes_of
 from cyme.models.command_lines import app_name
+from cyme.models.worker_commands import program_name
 
 #: An application's module is at most this many directories below the project's.
 DEPTH_MAX: Final = 3
@@ -32,6 +36,11 @@ _PROCESS_FILES: Final = (
     *("Procfile.dev", "Procfile"),
     *("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"),
 )
+#: For each tool, the file that shows its use, and the arguments that print its environment.
+_TOOLS: Final = {
+    "Poetry": ("poetry.lock", "env", "info", "--path"),
+    "Pipenv": ("Pipfile", "--venv"),
+}
 _NOT_THE_APPLICATION: Final = re.compile(r"tests?|docs?|examples?|migrations|test_.*|conftest\.py")
 #: Calls that return an application: the class, its subclasses, and the usual names of factories.
 _MAKER: Final = re.compile(
@@ -41,29 +50,51 @@ _MAKER: Final = re.compile(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Found:
-    """An application, and where it was found."""
+    """An application, and where it was found. A worker command takes the place of its name."""
 
     celery_app: str
     origin: str
     workdir: Path
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     queues: Sequence[str] = ()
+    is_command: bool = False
+
+    @property
+    def name(self) -> str:
+        """A name for its app."""
+        return app_name(program_name(self.celery_app) if self.is_command else self.celery_app)
+
+    @property
+    def option(self) -> str:
+        """The option of ``cyme dev`` that chooses it."""
+        return f"{'--worker-command' if self.is_command else '-A'} {shlex.quote(self.celery_app)}"
 
 
-def find_application(directory: Path, named: str | None, environ: Mapping[str, str]) -> Found:
-    """Return the application that ``-A`` names, or else the project's only one.
+def find_application(
+    directory: Path, named: str | None, environ: Mapping[str, str], command: str | None = None
+) -> Found:
+    """Return the application that ``-A`` or a worker command names, or else the only one.
 
     Raises:
         BadUsage: The project has none, or several.
     """
     started = _in_process_files(directory, environ)
-    if named is None:
-        found = _only(started or _in_modules(directory, environ), directory)
+    installed = _installed(directory, by_files(directory, environ))
+    if command is not None:
+        found = Found(
+            celery_app=command, origin="--worker-command", workdir=directory, is_command=True
+        )
+    elif named is None:
+        every = started or installed or _in_modules(directory, environ)
+        found = _only(every or _installed(directory, by_variables(environ)), directory)
     else:
-        same = (each for each in started if each.celery_app == named)
+        same = (each for each in (*started, *installed) if each.celery_app == named)
         given = next(same, None) or _located(named, directory, environ)
         found = replace(given, origin="-A")
-    settings = _settings_of(found.workdir)
+    for each in installed:
+        if each.name == found.name:
+            found = replace(found, env={**each.env, **found.env})
+    settings = "" if found.is_command else _settings_of(found.workdir)
     if settings and _SETTINGS not in {**environ, **found.env} and not _sets_settings(found):
         return replace(found, env={**found.env, _SETTINGS: settings})
     return found
@@ -79,13 +110,36 @@ def find_python(directory: Path, named: str | None, environ: Mapping[str, str]) 
     places = (
         (environ.get("VIRTUAL_ENV"), "the active environment"),
         *((directory / name, "the project's environment") for name in (".venv", "venv", "env")),
-        # Many shells activate conda's base environment, whatever the project uses.
-        (environ.get("CONDA_PREFIX"), "the active environment"),
     )
-    for place, why in places:
+    for place, why in chain(places, _other_environments(directory, environ)):
         if place and os.access(python := absolute("bin/python", place), os.X_OK):
             return python, why
     return sys.executable, "that of Cyme; no environment is active"
+
+
+def _other_environments(
+    directory: Path, environ: Mapping[str, str]
+) -> Iterator[tuple[str | None, str]]:
+    """Yield the environments outside of the project. Only their tools know where they are."""
+    has_poetry = "[tool.poetry" in _text(directory / "pyproject.toml")
+    for tool, (lock, *question) in _TOOLS.items():
+        is_used = (directory / lock).is_file() or (tool == "Poetry" and has_poetry)
+        if is_used and (program := shutil.which(tool.lower(), path=environ.get("PATH"))):
+            with suppress(OSError, subprocess.TimeoutExpired):
+                answer = subprocess.run(  # noqa: S603 - the user's own tool
+                    [program, *question],
+                    cwd=directory,
+                    # Poetry would take any active environment of conda for the project's.
+                    env={name: each for name, each in environ.items() if name != "CONDA_PREFIX"},
+                    stdin=subprocess.DEVNULL,
+                    capture_output=True,
+                    text=True,
+                    timeout=IMPORT_S,
+                    check=False,
+                )
+                yield answer.stdout.strip().rpartition("\n")[2], f"{tool}'s environment"
+    # Many shells activate conda's base environment, whatever the project uses.
+    yield environ.get("CONDA_PREFIX"), "the active environment"
 
 
 def check_embedded_client(python: str) -> None:
@@ -103,12 +157,28 @@ def _only(found: Sequence[Found], directory: Path) -> Found:
     if not found:
         raise BadUsage(
             f"Cyme finds no Celery application in {directory}. Change to the project's directory, "
-            "or name the application as for Celery: cyme dev -A shop"
+            "or name the application as for Celery: cyme dev -A shop. If the application has its "
+            "own command for a worker, give that with --worker-command."
         )
     if len(found) > 1:
-        choices = "; ".join(f"-A {each.celery_app} ({each.origin})" for each in found)
+        choices = "; ".join(f"{each.option} ({each.origin})" for each in found)
         raise BadUsage(f"The project has {len(found)} Celery applications. Choose one: {choices}")
     return found[0]
+
+
+def _installed(
+    directory: Path, products: Iterable[tuple[Product, str, Mapping[str, str]]]
+) -> list[Found]:
+    return [
+        Found(
+            celery_app=product.celery_app or product.worker_command or "",
+            origin=origin,
+            workdir=directory,
+            env=env,
+            is_command=product.celery_app is None,
+        )
+        for product, origin, env in products
+    ]
 
 
 # --- Procfiles and compose files -----------------------------------------------------------------
@@ -119,7 +189,7 @@ def _in_process_files(directory: Path, environ: Mapping[str, str]) -> list[Found
     for name in _PROCESS_FILES:
         found: dict[tuple[str, Path], Found] = {}
         for each in _started_by(directory / name, environ):
-            key = app_name(each.celery_app), each.workdir  # beat often has another spelling
+            key = each.name, each.workdir  # beat often has another spelling
             first = found.get(key, each)
             found[key] = replace(first, queues=[*dict.fromkeys([*first.queues, *each.queues])])
         if found:
@@ -142,9 +212,11 @@ def _started_by(path: Path, environ: Mapping[str, str]) -> Iterator[Found]:
             workdir = Path(parameters.get("workdir") or path.parent)
             # The variables of a container name hosts and paths that exist only there.
             env = parameters.get("env", {}) if service.mounts is None else {}
-            if not UNKNOWN.search(parameters["celery_app"]):
+            name = parameters.get("worker_command") or parameters["celery_app"]
+            if not UNKNOWN.search(name):
                 yield Found(
-                    celery_app=parameters["celery_app"],
+                    celery_app=name,
+                    is_command="worker_command" in parameters,
                     origin=path.name,
                     workdir=workdir if workdir.is_dir() else path.parent,
                     env={

@@ -63,7 +63,16 @@ _PARAMETERS: Mapping[Kind, Callable[[Info], Parameters]] = {
 
 #: An instance with one of these may work although the application of its app cannot.
 _CHOOSE_BROKER = frozenset(
-    {"arguments", "broker", "celery_app", "env", "extra_config", "python", "workdir", "worker_command"}
+    {
+        "arguments",
+        "broker",
+        "celery_app",
+        "env",
+        "extra_config",
+        "python",
+        "workdir",
+        "worker_command",
+    }
 )
 
 #: Called after each attempted change, with the change and its error, or None.

@@ -7,6 +7,7 @@ libraries show the virtual environment.
 
 from __future__ import annotations
 
+import glob
 import os
 import pwd
 import re
@@ -14,6 +15,7 @@ import signal
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -25,12 +27,14 @@ from cyme.features.adoption.rules.process_managers import Ancestor, manager_of
 from cyme.features.adoption.rules.steps import ForeignWorker, node_name_of
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import COMMAND
-from cyme.models.command_lines import WORKER, celery_words, read_command
+from cyme.models.command_lines import PYTHON, WORKER, celery_words, read_command
+from cyme.models.worker_commands import KNOWN_PROGRAMS, is_worker_command, read_worker_command
 from cyme.models.workers import Process
 from cyme.supervisor.celery_multi.processes import Processes
 
 WORKERS_MAX: Final = 200
 _ANCESTORS_MAX: Final = 16
+_SOURCE_BYTES_MAX: Final = 256 * 1024
 
 _TITLE: Final = re.compile(r"\[celeryd: (\S+):MainProcess\] (?:-\w+- )?\((.*)\)")
 _PACKAGES: Final = re.compile(r" (/.*)/lib(?:64)?/python[\d.t]+/site-packages/")
@@ -55,7 +59,8 @@ class LocalForeignWorkers:
     def _all(self, hostname: str) -> Iterator[ForeignWorker]:
         for pid in psutil.pids():
             with suppress(OSError, InvalidRequest, KeyError):  # it has ended, or is no worker
-                if not any("celery" in word for word in _words(pid)):
+                words = _words(pid)
+                if not (_is_python(words) or any("celery" in word for word in words)):
                     continue
                 process = self._processes.identify(pid)
                 worker = process and _worker(process, hostname)
@@ -68,19 +73,21 @@ def _worker(process: Process, hostname: str) -> ForeignWorker | None:
     pid, words = process.pid, _words(process.pid)
     title = _TITLE.match(" ".join(words))
     program, arguments = ("", title[2].split()) if title else celery_words(words) or ("", [])
+    own = () if arguments and not title else _own_command(pid, words, arguments)
     status = _status(pid)
     is_in_pool = _words(int(status["PPid"][0])) == words
     is_of_cyme = any(word.endswith("/".join(COMMAND.parts[-4:])) for word in words)
     env = _environment(pid)
     if (
-        not arguments
+        not (arguments or own)
         or "multi" in arguments[:3]
         or is_in_pool
         or is_of_cyme
         or MARKER in (env or {})
     ):
         return None
-    command, *_ = read_command(arguments, env or {})
+    command = read_worker_command(own) if own else read_command(arguments, env or {})[0]
+    program = words[0] if own and not title else program
     if command.action != WORKER:
         return None
     pids, user = status.get("NSpid", [str(pid)]), int(status["Uid"][0])
@@ -98,6 +105,7 @@ def _worker(process: Process, hostname: str) -> ForeignWorker | None:
         reported_pid=int(pids[-1]),
         node=title[1] if title else node_name_of(given, hostname),
         command=command,
+        hostname=hostname,
         python=None if difference else _interpreter(pid, program, workdir, env or {}),
         workdir=workdir,
         env=env,
@@ -105,6 +113,38 @@ def _worker(process: Process, hostname: str) -> ForeignWorker | None:
         may_be_signalled=may_be_signalled,
         manager=manager_of(list(_ancestors(pid)), _cgroup(pid), env or {}, _cgroup(os.getpid())),
     )
+
+
+def _is_python(words: Sequence[str]) -> bool:
+    return PYTHON.fullmatch(words[0].rpartition("/")[2]) is not None
+
+
+def _own_command(pid: int, words: Sequence[str], in_title: Sequence[str]) -> Sequence[str]:
+    """Return the application's own worker command that a process runs; nothing if there is none.
+
+    A title has only the arguments. The program is then a known one of the process's environment.
+    """
+    if not in_title:
+        is_own = _is_python(words) and is_worker_command(words, partial(_sources, pid))
+        return words if is_own else ()
+    if "celery_app" in read_command(in_title, {})[0].parameters:
+        return ()
+    prefixes = dict.fromkeys(_PACKAGES.findall(_text(pid, "maps")))
+    installed = (
+        name for name in KNOWN_PROGRAMS for at in prefixes if Path(at, "bin", name).exists()
+    )
+    behind = in_title[in_title.index("celery") + 1 :] if "celery" in in_title else in_title
+    return next(([name, "celery", *behind] for name in installed), ())
+
+
+def _sources(pid: int, pattern: str) -> list[str]:
+    """Return the beginnings of the files that match a pattern, as a process sees them."""
+    base = "root" if pattern.startswith("/") else "cwd/"
+    texts = []
+    for path in filter(os.path.isfile, glob.glob(f"/proc/{pid}/{base}{pattern}")):  # noqa: PTH207 - it is absolute
+        with Path(path).open("rb") as file:
+            texts.append(os.fsdecode(file.read(_SOURCE_BYTES_MAX)))
+    return texts
 
 
 def _text(pid: int, name: str) -> str:

@@ -19,6 +19,7 @@ from cyme.features.adoption.rules.steps import (
     AdoptionState,
     ForeignWorker,
     inherited,
+    node_name_of,
     twin_queues,
 )
 from cyme.models.application import Application
@@ -30,6 +31,7 @@ from cyme.models.pools import pool_named
 from cyme.models.records import App, Broker, WorkerSpec
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.models.variables import unset_for
+from cyme.models.worker_commands import program_name
 from cyme.models.worker_options import own_without_beat
 from cyme.supervisor.interfaces import Machine
 from cyme.text.masking import masked_text, secrets_of
@@ -38,7 +40,7 @@ from cyme.text.words import listed
 #: Timeout for the old worker's answer, in seconds. A solo worker answers only between tasks.
 ANSWER_S: Final = 15.0
 
-_CODE: Final = ("celery_app", "workdir", "python")
+_CODE: Final = ("celery_app", "worker_command", "workdir", "python")
 _OF_APPS: Final[Sequence[str]] = (*_CODE, "env", "broker", "result_backend")
 
 
@@ -81,6 +83,9 @@ class Twins(UseCases):
         check_changes(given)
         own_spec = spec_with(WorkerSpec(), given).over(base)
         application = self._applications.load_here(own_spec, timeout_s - ANSWER_S) or Application()
+        if application.node and not worker.command.node and own_spec.worker_command:
+            named = replace(worker, node=node_name_of(application.node, worker.hostname))
+            worker, workers = named, [named if each == worker else each for each in workers]
         broker = own_spec.broker or application.broker or self._default_broker
         spec = replace(own_spec, broker=replace(broker, options=application.broker_options))
         profile = self._profile(worker, workers, spec)
@@ -126,14 +131,17 @@ class Twins(UseCases):
         """Return the app that was named, or else the one with the worker's code; None for new."""
         if wish.app is not None:
             return self._records.app(check_name("app", wish.app))
-        code = (worker.celery_app, worker.workdir, worker.python)
+        given = worker.command.parameters
+        code = (given.get("celery_app"), given.get("worker_command"), worker.workdir, worker.python)
         apps = () if worker.difference else self._records.apps()
         same = (app for app in apps if code == tuple(getattr(app.spec, each) for each in _CODE))
         return next(same, None)
 
     def _new_app_name(self, worker: ForeignWorker) -> str:
         taken = [*RESERVED_APP_NAMES, *(each.name for each in self._records.apps())]
-        return free_name(app_name(worker.celery_app), taken)
+        is_named = "celery_app" in worker.command.parameters
+        name = worker.celery_app if is_named else program_name(worker.celery_app)
+        return free_name(app_name(name), taken)
 
     def _profile(
         self, worker: ForeignWorker, workers: Sequence[ForeignWorker], spec: WorkerSpec
@@ -232,7 +240,7 @@ def _parameters(
         None if seen is None and wish.env is None else {**inherited(seen or {}), **(wish.env or {})}
     )
     given |= {"workdir": worker.workdir, "python": worker.python, "env": env}
-    has_code = app is not None and app.spec.celery_app is not None
+    has_code = app is not None and app.spec.application_name is not None
     unknown = [name for name in ("workdir", "python", "env") if given[name] is None]
     if worker.difference and not has_code:
         raise _refusal(
@@ -252,6 +260,7 @@ def _parameters(
         )
     if worker.difference:
         unknown += ["celery_app", "broker", "result_backend"]
+        given.pop("worker_command", None)
     if unknown and app is not None:
         notes.append(f"The twin takes {', '.join(unknown)} from the app {app.name}.")
     return {name: value for name, value in given.items() if value and name not in unknown}

@@ -82,6 +82,9 @@ class _Reader:
             return all(self.is_harmless(each, function) for each in makers if each)
         if isinstance(function, types.MethodType):
             function, owner = function.__func__, function.__self__
+        return self._has_harmless_source(function, owner)
+
+    def _has_harmless_source(self, function: Any, owner: Any) -> bool:
         if not isinstance(function, types.FunctionType) or len(self._seen) > FUNCTIONS_MAX:
             return False
         if function.__code__ in self._seen:
@@ -101,8 +104,9 @@ class _Reader:
         if isinstance(node, (ast.Import, ast.ImportFrom)):  # a first import runs code
             modules = [getattr(node, "module", None) or each.name for each in node.names]
             return all(each in sys.modules or _MODULES.match(each) for each in modules)
-        if not isinstance(node, ast.Call):
-            return True
+        return not isinstance(node, ast.Call) or self._allows_call(node, names)
+
+    def _allows_call(self, node: ast.Call, names: _Names) -> bool:
         handed = (names.value(each) for each in (*node.args, *(it.value for it in node.keywords)))
         if not all(self.is_harmless(each) for each in handed if inspect.isroutine(each)):
             return False

@@ -19,6 +19,7 @@ from cyme.features.adoption.rules.process_managers import ProcessManager
 from cyme.models.application import Application
 from cyme.models.command_lines import CeleryCommand
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.models.worker_spec import command_name
 from cyme.models.workers import Process
 
 #: A twin has this long to answer, in seconds.
@@ -64,10 +65,13 @@ class ForeignWorker:
     difference: str = ""
     may_be_signalled: bool = True
     manager: ProcessManager = field(default_factory=ProcessManager)
+    hostname: str = ""  # of its machine or its container
 
     @property
     def celery_app(self) -> str:
-        return str(self.command.parameters.get("celery_app", ""))
+        """The name of its application, or else its own command without options."""
+        given = self.command.parameters
+        return str(given.get("celery_app") or command_name(given.get("worker_command", "")))
 
     @property
     def broker_hints(self) -> set[object]:
@@ -91,7 +95,10 @@ class ForeignWorker:
                 "and remove the worker's line from it."
             )
         if not self.celery_app:
-            return "Its command line names no application with -A."
+            return (
+                "Its command line names no application with -A. If the application's own command "
+                "has started it, create an app with worker_command, and then stop this worker."
+            )
         return ""
 
 
