@@ -153,7 +153,7 @@ class _Arrival:
         from celery.bin.celery import celery
         from celery.worker import WorkController
 
-        commands, make_worker = celery.commands, WorkController.__init__
+        commands, make_worker = dict(celery.commands), WorkController.__init__
         parameters = {name: list(each.params) for name, each in commands.items()}
 
         def restore() -> None:

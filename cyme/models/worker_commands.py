@@ -50,7 +50,7 @@ def is_worker_command(words: Sequence[str], read_files: ReadFiles) -> bool:
         return not any(word.startswith(("-A", "--app")) for word in arguments)
     if name in _OF_DJANGO:
         files = [f"*/management/commands/{each}.py" for each in arguments[:1]]
-    elif arguments and not re.search("worker|celery", " ".join([name, *arguments])):
+    elif _has_subcommand(arguments) and not re.search("worker|celery", name + " ".join(arguments)):
         return False  # the program may have other jobs too
     elif program[1:2] == ["-m"]:
         files = [program[-1].replace(".", "/") + end for end in (".py", "/__main__.py")]
@@ -117,6 +117,10 @@ def _as_of_celery(words: Sequence[str], kept: list[str]) -> Iterator[str]:
         else:
             yield _OF_AIRFLOW.get(name, name) + equals + value
             del rest[0]
+
+
+def _has_subcommand(arguments: Sequence[str]) -> bool:
+    return bool(arguments) and not arguments[0].startswith("-")
 
 
 def _base(path: str) -> str:

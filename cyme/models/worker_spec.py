@@ -333,7 +333,7 @@ DEFAULT_SPEC = WorkerSpec(pool="prefork", min_concurrency=1, max_concurrency=1, 
 
 def command_name(command: str) -> str:
     """Return a worker command without its options, which may contain a secret."""
-    return re.split(r" -(?!m )", command)[0]
+    return re.split(r" -(?![mu] )", command)[0]
 
 
 def env_map(spec: WorkerSpec) -> Mapping[str, str]:

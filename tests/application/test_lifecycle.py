@@ -75,3 +75,64 @@ def test_an_application_that_opens_a_port_on_import_loads_while_its_worker_has_t
             f"import http.server\nhttp.server.HTTPServer(({host!r}, {port}), None)\napp = Celery()"
         )
         assert hooks_of(tmp_path, code) == (f"port {port} (opened on import)",)
+
+
+PROLOGUE = """
+import gc, logging, pathlib, socket, threading, types
+app, log = Celery("shop"), logging.getLogger("shop")
+settings = types.SimpleNamespace(PORT=0, PROBES=True)
+engine = cache = types.SimpleNamespace()
+is_on, LOCK = False, threading.Lock()
+class Lines(logging.Handler): pass
+class Remote(logging.Handler):
+    def __init__(self): socket.create_server(("", 1))
+def announce(): log.info("ready in %d", os.getpid())
+def close(): open("state", "w")
+def wrapped(hook):
+    @functools.wraps(hook)
+    def call(**given): return hook(**given)
+    return call
+"""
+HARMLESS = (
+    "gc.unfreeze()",
+    "announce()",
+    "engine.dispose(close=False)",
+    "logging.getLogger().addHandler(Lines())",
+    "if not settings.PORT: return\n    socket.create_server(('', settings.PORT))",
+)
+OWNING = (
+    "socket.create_server(('', 1))",
+    "if settings.PROBES: pathlib.Path('ready').touch()",
+    "if is_on: open('pid', 'w')",
+    "if given:\n        if not settings.PORT: return\n    open('pid', 'w')",
+    "close()",
+    "cache.add('only one', 1)",
+    "with LOCK: pass",
+    "import exporter",
+    "list(map(open, ['pid']))",
+    "threading.Thread(target=announce).start()",
+    "logging.getLogger().addHandler(Remote())",
+)
+STEPS = """
+class Quiet(bootsteps.StartStopStep):
+    def start(self, worker): log.info("starting")
+class Probe(bootsteps.StartStopStep):
+    def start(self, worker): self.beat()
+    def beat(self): pathlib.Path("alive").touch()
+app.steps["worker"] |= {Quiet, Probe}
+"""
+
+
+def test_only_hooks_whose_code_takes_nothing_are_harmless(tmp_path):
+    hooks = (
+        f"@signals.worker_ready.connect\n@wrapped\ndef {kind}{number}(**given):\n    {body}\n"
+        for kind, bodies in (("harmless", HARMLESS), ("owning", OWNING))
+        for number, body in enumerate(bodies)
+    )
+    (tmp_path / "shop.py").write_text(HEAD + PROLOGUE + STEPS + "".join(hooks))
+    found = applications(tmp_path).load(source(tmp_path))
+    assert len(found.lifecycle_hooks) == len(HARMLESS) + len(OWNING) + 2
+    assert found.harmless_hooks == (
+        *(f"shop.harmless{number} (worker_ready)" for number in range(len(HARMLESS))),
+        "shop.Quiet (boot step)",
+    )

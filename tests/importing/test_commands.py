@@ -73,7 +73,8 @@ def test_a_script_is_read_and_not_run(imported, tmp_path):
         ("celery worker", "names no application"),
         ("celery -A shop worker -Q $UNSET", "its queues need $UNSET"),
         ("celery -A shop -b memory:// worker", "only inside one process"),
-        ("airflow celery worker", "is not 'celery'"),
+        ("airflow celery flower", "Flower is not a worker"),
+        ("gosu shop celery worker", "names no application"),
         (f"docker run image {WORKER}", "is not 'celery'"),
         ("celery 'worker", "has no end"),
         ("sh loop.sh", "too often"),
@@ -150,3 +151,53 @@ def test_paths_of_a_container_are_not_taken_for_those_of_the_machine(imported):
     result = imported({"compose.yml": f"services: {{w: {service}}}"})
     assert "extra_config" not in result.workers["w"]
     assert "Check DATA: a path" in result.notes
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "nice '/opt/my shop/bin/celery' -A shop worker -Q orders",
+        """sh -c 'exec "$@"' - celery -A shop worker --time-limit "" -Q orders""",
+        """OPTIONS="-Q 'orders'"; eval celery -A shop worker $OPTIONS""",
+        """OPTIONS="-Q 'orders'"; celery -A shop multi start w $OPTIONS""",
+    ],
+)
+def test_quotes_reach_the_program_that_reads_them(imported, command):
+    assert imported({"Procfile": f"w: {command}"}).workers["w"]["queues"] == ["orders"]
+
+
+def test_the_directories_and_variables_that_are_left_out_are_noted(imported):
+    unit = """
+        [Service]
+        RuntimeDirectory=shop
+        Environment=CELERY_BIN=/v/bin/celery CELERYD_OPTS=-E CELERY_CREATE_MISSING_QUEUES=1
+        ExecStart=/v/bin/celery -A shop worker
+    """
+    result = imported({"w.service": unit})
+    assert result.workers["w"]["env"] == {"CELERY_CREATE_MISSING_QUEUES": "1"}
+    assert "env leaves out CELERYD_OPTS, CELERY_BIN" in result.notes
+    assert "RuntimeDirectory is left out" in result.notes
+
+
+def test_the_workers_and_the_beat_of_an_own_command_are_one_app(imported):
+    lines = """
+        jobs: nice /opt/n/bin/nautobot-server celery worker -Q jobs --pidfile /run/w.pid
+        beat: /opt/n/bin/nautobot-server celery beat
+        web: /opt/n/bin/nautobot-server start
+        own: poetry run python work.py --fast
+    """
+    result = imported({"Procfile": lines, "work.py": "app.worker_main(['worker'])"})
+    assert {name: app.follows_beat for name, app in result.apps.items()} == {
+        "nautobot": True,
+        "work": False,
+    }
+    jobs = result.workers["jobs"]
+    assert (jobs["worker_command"], jobs["python"], jobs["queues"]) == (
+        "nautobot-server celery worker",
+        "/opt/n/bin/python",
+        ["jobs"],
+    )
+    assert result.workers["own"]["worker_command"] == "python work.py --fast"
+    procfile = as_procfile(result.imported.file).text
+    assert "exec /opt/n/bin/nautobot-server celery worker\n" in procfile
+    assert "exec /opt/n/bin/nautobot-server celery beat\n" in procfile

@@ -334,3 +334,18 @@ def test_the_digest_is_that_of_earlier_releases_so_an_upgrade_restarts_no_worker
     assert _launch().digest.startswith("fb4220f6b78f0e76")
     changed = _launch(pool="threads", max_concurrency=4, env=(("A", "1"),))
     assert changed.digest.startswith("cc131c2be7f8377a")
+
+
+def test_a_worker_command_is_in_no_command_line_and_restarts_the_worker():
+    launch = _launch(worker_command="shop work --zone a")
+    assert launch.env["CYME_WORKER_COMMAND"] == "shop work --zone a"
+    assert "-A" not in dict(launch.options)
+    assert launch.digest != _launch(worker_command="shop work --zone b").digest
+    assert ("-A", "shop") in _launch(worker_command="shop work", celery_app="shop").options
+
+
+def test_an_instance_that_names_its_code_inherits_no_other():
+    command, module = WorkerSpec(worker_command="python -m shop -k 1"), WorkerSpec(celery_app="a")
+    assert command.over(module).application_name == "python -m shop"
+    assert module.over(command) == module
+    assert WorkerSpec(pool="solo").over(command).worker_command == command.worker_command

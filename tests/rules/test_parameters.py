@@ -281,3 +281,27 @@ def test_some_values_need_an_application_that_reads_them(spec):
 
 def test_a_pool_may_be_spelt_in_other_ways():
     assert [pool_name(each) for each in ("Gevent ", "processes")] == ["gevent", "prefork"]
+
+
+@pytest.mark.parametrize(
+    ("command", "why"),
+    [
+        (" ", "must be a command"),
+        ("shop 'work", "check its quotes"),
+        ("MODE=1 shop work", "set variables in env"),
+        ("shop migrate && shop work", "no shell runs it"),
+        ('shop work -Q "$QUEUES"', "no shell runs it"),
+        ("shop work -b redis://:hush@cache/0", "contains a password"),
+    ],
+)
+def test_a_worker_command_is_one_program_without_secrets(command, why):
+    check_changes({"worker_command": "shop work --filter 'a|$b' \"c&d\""})
+    with pytest.raises(InvalidRequest, match=why):
+        check_changes({"worker_command": command})
+
+
+@pytest.mark.parametrize("arguments", ["--config=a", "--loader a", "--pool-start-method=spawn"])
+def test_options_that_a_worker_command_defeats_are_refused(arguments):
+    spec = WorkerSpec(worker_command="shop work", arguments=arguments)
+    with pytest.raises(InvalidRequest, match="cannot be used with worker_command"):
+        check_spec(spec, spec)

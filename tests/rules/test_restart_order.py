@@ -1,3 +1,5 @@
+from dataclasses import replace
+
 import pytest
 
 from cyme.models.application import Application
@@ -34,3 +36,10 @@ def test_the_parameter_counts_before_the_application(
 def test_a_reason_names_only_the_first_hooks():
     strategy = restart_strategy(WorkerSpec(), Application(lifecycle_hooks=tuple("abcde")))
     assert strategy.reason.endswith("through a, b, c and 2 more")
+
+
+def test_workers_overlap_unless_one_of_the_hooks_may_own_something():
+    harmless = Application(lifecycle_hooks=("a",), harmless_hooks=("a",))
+    assert restart_strategy(WorkerSpec(), harmless).order == "start-first"
+    mixed = restart_strategy(WorkerSpec(), replace(harmless, lifecycle_hooks=("a", "b")))
+    assert (mixed.order, mixed.reason.endswith("through b")) == ("stop-first", True)

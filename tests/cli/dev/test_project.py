@@ -99,3 +99,35 @@ def test_the_active_environment_comes_first_and_conda_after_that_of_the_project(
 def test_bad_input_starts_nothing(cli, tmp_path, monkeypatch, arguments, words):
     monkeypatch.chdir(tmp_path)
     assert words in cli("dev", *arguments, code=Exit.USAGE).err
+
+
+@pytest.mark.parametrize(
+    ("files", "name", "variables"),
+    [
+        ({"airflow.cfg": ""}, "airflow celery worker", {"AIRFLOW_HOME"}),
+        ({"nautobot_config.py": ""}, "nautobot-server celery worker", {"NAUTOBOT_ROOT"}),
+        ({"superset_config.py": ""}, "superset.tasks.celery_app:app", {"SUPERSET_CONFIG_PATH"}),
+        ({"Procfile": "w: shop-server celery worker"}, "shop-server celery worker", set()),
+    ],
+)
+def test_an_installed_application_is_found_by_its_settings(tmp_path, files, name, variables):
+    found = find_application(write(tmp_path, files), None, {})
+    assert (found.celery_app, found.is_command, set(found.env)) == (name, " " in name, variables)
+
+
+def test_a_variable_names_an_installed_application_only_where_the_project_has_none(tmp_path):
+    environ = {"AIRFLOW_HOME": "/srv/airflow"}
+    assert find_application(tmp_path, None, environ).name == "airflow"
+    assert find_application(write(tmp_path, PACKAGE), None, environ).name == "shop"
+
+
+def test_poetry_is_asked_for_the_environment_of_its_project(tmp_path):
+    poetry = f'#!/bin/sh\n[ "$*" = "env info --path" ] && echo {tmp_path}/cache\n'
+    programs = {"tools/poetry": poetry, "cache/bin/python": "", "conda/bin/python": ""}
+    write(tmp_path, programs)
+    for name in programs:
+        (tmp_path / name).chmod(0o755)
+    environ = {"PATH": f"{tmp_path}/tools", "CONDA_PREFIX": f"{tmp_path}/conda"}
+    assert find_python(tmp_path, None, environ)[0] == f"{tmp_path}/conda/bin/python"
+    (tmp_path / "poetry.lock").touch()
+    assert find_python(tmp_path, None, environ)[0] == f"{tmp_path}/cache/bin/python"

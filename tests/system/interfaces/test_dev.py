@@ -176,3 +176,14 @@ def test_a_breakpoint_opens_the_debugger_in_the_terminal(dev):
         shell.wait_for(re.compile(r"SUCCESS +shop.pause\('before'\) .*'after'"))
         shell.type("", "C-c")
         shell.wait_for(has_prompt)
+
+
+@pytest.mark.rare
+def test_a_worker_command_runs_and_a_breakpoint_names_the_option_for_it(dev):
+    work = "from shop import app\napp.worker_main(['worker'])"
+    dev.start({"shop.py": SHOP, "Procfile": "w: python -m work", "work.py": work})
+    dev.shows(r"application +python -m work \(from Procfile\)(.*\n)*.*ready")
+    Cyme()(*dev.state, "--timeout", str(WAIT_S), "send", "work", "shop.pause", "word")
+    dev.shows(r"breakpoint\(\) in shop.py, line \d+ is skipped.*cyme dev --debug")
+    dev.shows(r"SUCCESS +shop.pause")
+    dev.interrupt()
