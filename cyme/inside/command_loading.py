@@ -12,7 +12,6 @@ import contextvars
 import fcntl
 import os
 import re
-import shlex
 import signal
 import sys
 from collections.abc import Callable, Iterator
@@ -21,7 +20,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from cyme.inside.worker_command import call_as_worker, refuse
-from cyme.worker_protocol.worker_command import COMMAND_VARIABLE
 
 T = TypeVar("T")
 
@@ -86,8 +84,7 @@ class _Watch:
     def _check_start(self, event: str, command: Any) -> None:
         words = [command] if isinstance(command, (str, bytes, os.PathLike)) else command
         text = " ".join(map(os.fsdecode, words))
-        own = shlex.split(os.environ.get(COMMAND_VARIABLE, ""))
-        is_itself = len(own) > 1 and text.endswith(
+        is_itself = bool(sys.argv[1:]) and text.endswith(
             " ".join([Path(sys.argv[0]).name, *sys.argv[1:]])
         )
         is_replaced = event == "os.exec" and os.getpid() == self._pid

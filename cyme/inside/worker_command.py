@@ -213,6 +213,7 @@ class _Arrival:
             )
         self.has_happened = True
         self._restore()
+        del os.environ[COMMAND_VARIABLE]  # a later load in this process finds all prepared
         for name, value in options.items():
             if name not in _IGNORED and (text := _as_variable(value)):
                 os.environ[f"CELERY_WORKER_{name.upper()}"] = text
