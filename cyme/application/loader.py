@@ -255,7 +255,7 @@ def _run_reader(interpreter: Interpreter, source: ApplicationSource) -> tuple[st
     ):
         reader = interpreter.start(
             source.python,
-            ["--program", _READER, f"{LOAD_TIMEOUT_S}", source.name, *source.arguments],
+            ["--program", _READER, f"{LOAD_TIMEOUT_S}", source.celery_app, *source.arguments],
             variables=dict(source.env),
             workdir=source.workdir,
             output_fd=answer.fileno(),

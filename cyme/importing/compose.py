@@ -95,6 +95,9 @@ def _set_command(service: Service, definition: Definition, sources: Sources) -> 
         command = image.get("CMD")
     if entrypoint is None and "celery" in _words(image.get("ENTRYPOINT"))[:3]:
         entrypoint = image["ENTRYPOINT"]
+    is_airflow = any(name.startswith("AIRFLOW__") for name in definition["environment"])
+    if entrypoint is None and is_airflow and _words(command)[:2] == ["celery", "worker"]:
+        entrypoint = "airflow"  # as in the official image
     service.commands = [[*_words(entrypoint), *_words(command)]]
     service.user = str(definition.get("user") or "")
     _set_directories(service, definition, image, build.get("context"))

@@ -84,16 +84,22 @@ class _Watch:
     def _check_start(self, event: str, command: Any) -> None:
         words = [command] if isinstance(command, (str, bytes, os.PathLike)) else command
         text = " ".join(map(os.fsdecode, words))
-        is_itself = bool(sys.argv[1:]) and text.endswith(
-            " ".join([Path(sys.argv[0]).name, *sys.argv[1:]])
-        )
         is_replaced = event == "os.exec" and os.getpid() == self._pid
-        if is_itself or is_replaced or _OTHER_WORKERS.search(text):
+        if _is_itself(text) or is_replaced or _OTHER_WORKERS.search(text):
             refuse(
                 self._pid,
                 "runs or ends its worker with another program, which Cyme cannot supervise. "
                 "Set celery_app instead, or leave out the command's option for reloading.",
             )
+
+
+def _is_itself(line: str) -> bool:
+    """Return whether a command line starts the running command again, as a reloader does."""
+    program = Path(sys.argv[0])
+    name = program.parent.name if program.stem == "__main__" else program.stem
+    arguments = re.escape("".join(f" {each}" for each in sys.argv[1:]))
+    pattern = rf"(^|[ /.]){re.escape(name)}(\.py|/__main__\.py)?{arguments}$"
+    return re.search(pattern, line) is not None
 
 
 @contextmanager

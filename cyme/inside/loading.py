@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from cyme.inside import worker_command
 from cyme.inside.command_loading import load_by_command
 from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE, has_pickle, why_refused
+from cyme.worker_protocol.worker_command import OF_COMMAND
 
 #: Options of ``celery`` itself, which stand before ``worker``.
 _GLOBAL_OPTIONS = ("--config=", "--loader=")
@@ -47,7 +48,7 @@ def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
     """Load an application; raise whatever its code raises.
 
     Args:
-        name: The application, as for ``celery -A``; empty if its worker command chooses it.
+        name: The application, as for ``celery -A``.
         arguments: Options of the worker, then ``--`` and settings, as on its command line.
     """
     words = [*arguments, "--"]
@@ -164,9 +165,9 @@ def _parse(name: str, options: Sequence[str]) -> Loaded:
     from celery.bin.worker import worker
     from click import UsageError
 
-    named = ["-A", name] if name else []
+    named = [] if OF_COMMAND in options else ["-A", name]
     before = [*named, *(each for each in options if each.startswith(_GLOBAL_OPTIONS))]
-    after = [each for each in options if not each.startswith(_GLOBAL_OPTIONS)]
+    after = [each for each in options if not each.startswith((*_GLOBAL_OPTIONS, OF_COMMAND))]
     sys.argv[1:] = [*before, "worker", *after]  # applications look for "worker" there
     try:
         outer = celery.make_context("celery", [*before, "worker"], auto_envvar_prefix="CELERY")

@@ -193,11 +193,15 @@ class _Arrival:
     def _with_worker(
         self, worker: Any, app: Any = None, hostname: Any = None, **given: Any
     ) -> None:
+        import logging
+
         from celery.apps.worker import Worker
 
         app = app or worker.app
         if not {*type(worker).__mro__} <= {app.Worker, *Worker.__mro__}:
             app.Worker = app.subclass_with_self(type(worker), reverse="Worker")
+        if isinstance(given.get("loglevel"), int):
+            given["loglevel"] = logging.getLevelName(given["loglevel"])
         given.setdefault("pool", given.pop("pool_cls", None))
         self._arrive(app, {**given, "hostname": hostname}, ())
         raise SystemExit

@@ -26,7 +26,7 @@ ANY_QUEUE = "<queue>"
 class ApplicationSource:
     """The inputs for loading an application. Different inputs may give different settings."""
 
-    celery_app: str
+    celery_app: str  # or the name of the worker command that chooses it
     python: str
     #: Absolute path of the working directory, or None for a directory of Cyme's.
     workdir: str | None = None
@@ -34,13 +34,6 @@ class ApplicationSource:
     settings: tuple[str, ...] = ()  # Celery settings given to Cyme, as ``name=value``
     #: The worker options that affect loading, as the words of a command line.
     options: tuple[str, ...] = field(default=(), repr=False)
-    #: Whether ``celery_app`` is only the name of a worker command, which chooses the application.
-    is_command: bool = field(default=False, repr=False)
-
-    @property
-    def name(self) -> str:
-        """The name for ``cyme.inside.loading.load``."""
-        return "" if self.is_command else self.celery_app
 
     @property
     def arguments(self) -> tuple[str, ...]:

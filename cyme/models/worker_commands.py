@@ -109,13 +109,14 @@ def _as_of_celery(words: Sequence[str], kept: list[str]) -> Iterator[str]:
     """Yield Airflow's options as Celery spells them, and add Airflow's own ones to a list."""
     rest = list(words)
     while rest:
-        name, equals, value = rest[0].partition("=")
+        name = rest[0].partition("=")[0] if rest[0].startswith("--") else rest[0][:2]
+        attached = rest[0].removeprefix(name)
         if name in _KEPT_BY_AIRFLOW:
-            count = 1 if equals else 1 + _KEPT_BY_AIRFLOW[name]
+            count = 1 if attached else 1 + _KEPT_BY_AIRFLOW[name]
             kept += rest[:count]
             del rest[:count]
         else:
-            yield _OF_AIRFLOW.get(name, name) + equals + value
+            yield _OF_AIRFLOW.get(name, name) + attached
             del rest[0]
 
 

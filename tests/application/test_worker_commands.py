@@ -42,7 +42,7 @@ def load(project, code, command="./serve now"):
     [
         ("./serve 'a b'", f"assert sys.argv[1:] == ['a b']\n{START}"),
         ("python -u -m serve", START),
-        ("serve.py", "app.Worker(queues=['mails'], concurrency=3, hostname='own@%h').start()"),
+        ("serve.py", "app.Worker(queues=['mails'], concurrency=3, hostname='own@%h', loglevel=20)"),
         (
             "python serve -A shop worker --queues=mails -c3 -n own@%h",
             "from celery.bin.celery import celery\ncelery.main()",
@@ -90,6 +90,7 @@ open("beside", "w").write(str(beside.pid))
         ("./serve", "os.execvp('celery', ['celery', '-A', 'shop', 'worker'])", "another program"),
         ("./serve", "subprocess.call('celery -A shop worker', shell=True)", "another program"),
         ("./serve a", "subprocess.call([sys.executable, *sys.argv])", "another program"),
+        ("python -m serve", "subprocess.call([sys.executable, '-m', 'serve'])", "another program"),
         ("./serve", f"os.fork() and time.sleep(600)\n{START}", "in another process or thread"),
         (
             "./serve",

@@ -375,7 +375,7 @@ class ApplicationTasks:
             try:
                 program = self._interpreter.start(
                     source.python or sys.executable,
-                    [*_PROGRAM, source.name, *source.arguments],
+                    [*_PROGRAM, source.celery_app, *source.arguments],
                     variables=dict(source.env),
                     workdir=source.workdir,
                     input_fd=theirs.fileno(),

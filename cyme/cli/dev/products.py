@@ -16,12 +16,14 @@ class Product:
         files: Any of these shows that a directory is that of the application.
         names_file: Whether the variable names the file, and not its directory.
         others: The application also finds its settings by these variables.
+        folder: A project has this, also if the settings are at their default place.
     """
 
     files: tuple[str, ...]
     variable: str
     names_file: bool = False
     others: tuple[str, ...] = ()
+    folder: str = ""
     celery_app: str | None = None
     worker_command: str | None = None
 
@@ -31,6 +33,7 @@ PRODUCTS: Final = (
         files=("airflow.cfg",),
         variable="AIRFLOW_HOME",
         others=("AIRFLOW_CONFIG",),
+        folder="dags",
         worker_command="airflow celery worker",
     ),
     Product(
@@ -68,8 +71,12 @@ def by_files(
             )
 
 
-def by_variables(environ: Mapping[str, str]) -> Iterator[tuple[Product, str, Mapping[str, str]]]:
-    """Yield the same for each application whose settings a variable names."""
+def by_hints(
+    directory: Path, environ: Mapping[str, str]
+) -> Iterator[tuple[Product, str, Mapping[str, str]]]:
+    """Yield the same for each application that finds its settings outside of the directory."""
     for product in PRODUCTS:
         if name := next(filter(environ.get, (product.variable, *product.others)), None):
             yield product, f"${name}", {}
+        elif product.folder and (directory / product.folder).is_dir():
+            yield product, f"{product.folder}/", {}

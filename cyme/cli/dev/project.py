@@ -17,7 +17,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from cyme.cli.dev.products import Product, by_files, by_variables
+from cyme.cli.dev.products import Product, by_files, by_hints
 from cyme.cli.dev.saves import files_in
 from cyme.cli.exits import BadUsage, CommandFailed
 from cyme.importing.files import services_in
@@ -86,7 +86,7 @@ def find_application(
         )
     elif named is None:
         every = started or installed or _in_modules(directory, environ)
-        found = _only(every or _installed(directory, by_variables(environ)), directory)
+        found = _only(every or _installed(directory, by_hints(directory, environ)), directory)
     else:
         same = (each for each in (*started, *installed) if each.celery_app == named)
         given = next(same, None) or _located(named, directory, environ)

@@ -33,7 +33,11 @@ def as_procfile(exported: Exported) -> Exported:
             lines.append(
                 f"# Nothing scales these workers of {name}. Start as many as its load needs."
             )
-        if app.get("follows_beat"):
+        if app.get("follows_beat") and "celery worker" not in app.get(
+            "worker_command", "celery worker"
+        ):
+            lines.append(f"# Start the beat of {name} with the application's own command.")
+        elif app.get("follows_beat"):
             lines.append(f"{name.replace('.', '-')}-beat: {_command(app, _beat(app))}")
         lines += [
             f"# Add the schedule {each} of {name} to the application's beat_schedule."
@@ -91,7 +95,7 @@ def _command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:
 def _own_command(parameters: Mapping[str, Any], action: str) -> list[str]:
     """Return the words of a worker command, or of the beat that goes with it."""
     program, *words = shlex.split(parameters["worker_command"])
-    if action != "worker" and "worker" in words:
+    if action != "worker":
         words[words.index("worker") :] = [action]
     if program.endswith(".py"):
         return [parameters.get("python", "python"), program, *words]

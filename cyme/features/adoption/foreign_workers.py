@@ -75,7 +75,9 @@ def _worker(process: Process, hostname: str) -> ForeignWorker | None:
     program, arguments = ("", title[2].split()) if title else celery_words(words) or ("", [])
     own = () if arguments and not title else _own_command(pid, words, arguments)
     status = _status(pid)
-    is_in_pool = _words(int(status["PPid"][0])) == words
+    parent = _words(int(status["PPid"][0]))
+    # A process that a worker command has forked keeps the command line from before the title.
+    is_in_pool = parent == words or bool(own and _TITLE.match(" ".join(parent)))
     is_of_cyme = any(word.endswith("/".join(COMMAND.parts[-4:])) for word in words)
     env = _environment(pid)
     if (

@@ -11,6 +11,7 @@ from tests.cli.dev.projects import write
 APP = "app = Celery('shop')\n"
 MANAGE = "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n"
 PACKAGE = {"shop/__init__.py": "", "shop/celery.py": APP}
+AIRFLOW = "services: {w: {command: celery worker, environment: {AIRFLOW__CORE__EXECUTOR: a}}}"
 COMPOSE = """\
 services:
   worker:
@@ -105,6 +106,8 @@ def test_bad_input_starts_nothing(cli, tmp_path, monkeypatch, arguments, words):
     ("files", "name", "variables"),
     [
         ({"airflow.cfg": ""}, "airflow celery worker", {"AIRFLOW_HOME"}),
+        ({"dags/etl.py": ""}, "airflow celery worker", set()),
+        ({"compose.yml": AIRFLOW}, "airflow celery worker", set()),
         ({"nautobot_config.py": ""}, "nautobot-server celery worker", {"NAUTOBOT_ROOT"}),
         ({"superset_config.py": ""}, "superset.tasks.celery_app:app", {"SUPERSET_CONFIG_PATH"}),
         ({"Procfile": "w: shop-server celery worker"}, "shop-server celery worker", set()),

@@ -61,7 +61,7 @@ def test_other_commands_are_not(line):
 
 
 def test_the_options_of_airflow_become_parameters_and_its_own_ones_stay():
-    line = "airflow celery worker -q a,b -c 4 -s --team red -H box -D --pid=/run/a.pid"
+    line = "airflow celery worker -qa,b -c 4 -s --team red -H box -D --pid=/run/a.pid"
     command = read_worker_command(line.split())
     assert (command.queues, command.node, command.options) == (("a", "b"), "box", {})
     assert command.parameters == {
