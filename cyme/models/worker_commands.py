@@ -100,7 +100,8 @@ def _split(words: Sequence[str]) -> tuple[list[str], list[str]]:
         return [], []
     if rest[0] == "-m":
         return [*start, *rest[:2]], rest[2:]
-    if re.search(r"/bin/[^/.]+$", rest[0]) and (not start or rest[0].startswith(_folder(words[0]))):
+    is_beside = not start or _folder(words[0]).endswith(_folder(rest[0]).removeprefix("./"))
+    if is_beside and re.search(r"/bin/[^/.]+$", rest[0]):
         return [_base(rest[0])], rest[1:]
     return [*start, rest[0]], rest[1:]
 

@@ -239,7 +239,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
     app = records.app()
     appended = {"stop_timeout": 30.0, "show_arguments": True, "restart_order": "stop-first"}
     appended |= {"max_memory": 2**33, "preload": True, "disabled_additions": ("limits",)}
-    appended |= {"unset_env": ("DEBUG",), "operator_urls": ("redis://r",)}
+    appended |= {"unset_env": ("DEBUG",), "operator_urls": ("redis://r",), "worker_command": "a"}
     spec = dataclasses.replace(app.spec, **appended)
     sent = items(dataclasses.replace(app, spec=spec, paused_queues=("orders",)))
     known = body(sent)[1][0][1][1][: -len(appended)]
@@ -292,7 +292,7 @@ def test_an_unknown_field_that_could_not_be_sent_on_is_refused(value):
         (BEAT, (), 4),
         (items(STATUS_UPDATE), (1, 0, 1), 1),
         (items(STATEMENT), (1, 0, 1, 5), 0),
-        (items(records.app()), SPEC_PATH, 8),
+        (items(records.app()), SPEC_PATH, 9),
     ],
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):

@@ -23,6 +23,7 @@ READERS = {
     *(ROOT / "cyme/importing").glob("*.py"),
     ROOT / "cyme/features/adoption/rules/process_managers.py",
     ROOT / "cyme/models/command_lines.py",
+    ROOT / "cyme/models/worker_commands.py",
     ROOT / "cyme/models/worker_options.py",
 }
 MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)
@@ -34,6 +35,9 @@ FOREIGN_FLAGS = {
     *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
     *("--releases", "--seeds"),  # of the simulator
     *("--all", "--without-celery-suite"),  # of bin/test
+    "--skip-serve-logs",  # of Airflow
+    *("--path", "--venv"),  # of Poetry and Pipenv
+    *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
     "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl

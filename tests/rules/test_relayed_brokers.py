@@ -13,6 +13,7 @@ from cyme.models.branches import BranchInfo
 from cyme.models.parameters import check_spec
 from cyme.models.records import Broker
 from cyme.monitoring.vitals import QueueVitals
+from cyme.version import __version__
 from tests.rules import records
 
 SQS = Broker("sqs://key:hush@")
@@ -68,6 +69,11 @@ def test_the_user_learns_what_the_broker_does_not_allow():
 )
 def test_only_a_later_branch_relays(version, relays):
     assert BranchInfo(id="b1", version=version).relays is relays
+
+
+@pytest.mark.parametrize(("version", "runs"), [("0.2.1", False), (f"{__version__}+g1", True)])
+def test_only_a_later_branch_runs_worker_commands(version, runs):
+    assert BranchInfo(id="b1", version=version).runs_commands is runs
 
 
 @pytest.mark.parametrize(("is_relayed", "place"), [(True, "url?app=shop"), (False, "url")])

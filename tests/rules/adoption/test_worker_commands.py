@@ -33,6 +33,7 @@ def is_found(line):
             "nautobot",
         ),
         ("./shop-server celery worker -z 1", "./shop-server celery worker -z 1", "shop"),
+        ("/a/v/bin/python v/bin/indico celery worker", "indico celery worker", "indico"),
         ("python -u -W ignore work.py", "python work.py", "work"),
         ("python -m shop.jobs worker", "python -m shop.jobs worker", "shop.jobs"),
         ("python manage.py consume", "python manage.py consume", "manage"),
