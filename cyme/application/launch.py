@@ -46,7 +46,7 @@ from cyme.models.workers import Launch
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.additions import DISABLED_VARIABLE
 from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE
-from cyme.worker_protocol.worker_command import COMMAND_VARIABLE, OF_COMMAND
+from cyme.worker_protocol.worker_command import COMMAND_VARIABLE
 
 #: Cyme's own Celery application, which also has the task that requests a queued URL.
 OWN_APP = "cyme.tasks"
@@ -221,10 +221,8 @@ def source_of(own: WorkerSpec, python: str) -> ApplicationSource | None:
         workdir=own.workdir,
         env=tuple(sorted(env.items())),
         settings=tuple(f"{name}={value}" for name, value in settings),
-        options=(
-            *(() if own.celery_app else (OF_COMMAND,)),
-            *_loading_options(own.arguments or ""),
-        ),
+        options=_loading_options(own.arguments or ""),
+        is_command=own.celery_app is None,
     )
 
 

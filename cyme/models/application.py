@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from cyme.models.records import PLAIN, App, Broker, BrokerOptions, Instance, Queue, Targets
+from cyme.worker_protocol.worker_command import OF_COMMAND
 
 #: Placeholder for the name in the declaration of a queue that the application does not list.
 ANY_QUEUE = "<queue>"
@@ -34,11 +35,12 @@ class ApplicationSource:
     settings: tuple[str, ...] = ()  # Celery settings given to Cyme, as ``name=value``
     #: The worker options that affect loading, as the words of a command line.
     options: tuple[str, ...] = field(default=(), repr=False)
+    is_command: bool = field(default=False, repr=False)  # whether a worker command chooses it
 
     @property
     def arguments(self) -> tuple[str, ...]:
         """The arguments for ``cyme.inside.loading.load``."""
-        return (*self.options, "--", *self.settings)
+        return (*([OF_COMMAND] if self.is_command else []), *self.options, "--", *self.settings)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

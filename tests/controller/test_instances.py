@@ -307,3 +307,9 @@ def test_a_worker_runs_on_while_its_application_is_loaded_and_a_second_restart_b
     restart()
     house.code.hangs.set()
     eventually(lambda: house.supervisor.restarted == ["w1", "w1"])
+
+
+def test_a_branch_that_would_ignore_a_worker_command_gets_no_such_instance(house):
+    house.members.change("b2", version="0.2.0", instances_max=100, state=BranchState.ALIVE)
+    with pytest.raises(Conflict, match="lacks the parameter worker_command"):
+        _put(house, changes={"worker_command": "shop work"}, branch="b2")

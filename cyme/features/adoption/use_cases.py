@@ -16,6 +16,7 @@ from typing import Final
 
 from gevent.lock import Semaphore
 
+from cyme.application.launch import explicit_spec
 from cyme.controller.apps import Apps
 from cyme.controller.instances import Instances
 from cyme.controller.queues import Queues
@@ -37,6 +38,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.access import Caller, Role, require
 from cyme.models.command_lines import arguments_of
 from cyme.models.records import BranchId, Instance
+from cyme.models.restart_order import restart_strategy
 from cyme.models.worker_options import BEAT, own_without_beat, read_arguments, runs_beat
 from cyme.models.workers import Process
 from cyme.peers.remote import remote
@@ -263,6 +265,8 @@ class Adoptions(UseCases):
             self._undo(after)
         elif is_new and twin is not None and after.beat_arguments:
             self._hand_beat_over(after, twin)
+        elif is_new and twin is not None and after.state is AdoptionState.DONE:
+            self._restart_if_exclusive(twin)
         if after != before:
             self._adoption_file.put(after)
         if is_new:
@@ -291,6 +295,13 @@ class Adoptions(UseCases):
             return
         changes = {"arguments": arguments}
         self._instances.put(twin.app, twin.name, changes, caller=ADOPTING, timeout_s=WRITE_S)
+
+    def _restart_if_exclusive(self, twin: Instance) -> None:
+        """Run a worker command again, because the old worker had its port, lock or file."""
+        app = self._find.app(twin.app)
+        spec, application = explicit_spec(twin, app), self._records.application(twin, app)
+        if spec.worker_command is not None and restart_strategy(spec, application).is_exclusive:
+            self._instances.restart(twin.name, twin.app, caller=ADOPTING, timeout_s=WRITE_S)
 
     def _undo(self, adoption: Adoption) -> None:
         """Delete the twin, and its new app and queues unless another instance uses them."""

@@ -90,6 +90,8 @@ def test_a_worker_of_an_own_command_is_adopted(start_branch, room, redis_url):
         adoption = client.adoptions.add(pid=old.pid)
         assert (adoption.node, adoption.app) == ("own@box", "shop")
         assert old.wait(WAIT_S) == 0
+        # The first twin started while the old worker had the log server's port.
+        eventually(lambda: len(list(room.glob("end-of-*"))) == 2, WAIT_S)
         twin = branch.running("shop", adoption.instance, WAIT_S)
         assert twin["worker_command"] == "python shop-server celery worker"
     finally:
