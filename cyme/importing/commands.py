@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
+from cyme.application.worker_commands import KNOWN_PROGRAMS, is_worker_command
 from cyme.importing import shell
 from cyme.importing.services import (
     UNKNOWN,
@@ -22,7 +23,6 @@ from cyme.importing.services import (
 )
 from cyme.importing.wrappers import is_argument, may_be_application, name_of, notes_on
 from cyme.models.command_lines import celery_words
-from cyme.models.worker_commands import KNOWN_PROGRAMS, is_worker_command
 
 #: Shells and scripts may call each other this deeply, and this often in all.
 _DEPTH_MAX: Final = 6

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from cyme.application.worker_commands import program_name
 from cyme.client.fleet.exporting import Exported, Secret, Verbatim, written
 from cyme.client.fleet.model import Fleet, FleetApp
 from cyme.importing.files import services_in
@@ -17,7 +18,6 @@ from cyme.importing.workers import Process, is_declarable, processes_of
 from cyme.models.command_lines import WORKER, app_name, free_name, instance_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.models.variables import unset_for
-from cyme.models.worker_commands import program_name
 from cyme.text.masking import is_secret, masked_text, secrets_of
 from cyme.text.urls import MASK, secrets_in
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from cyme.application.worker_commands import read_worker_command
 from cyme.errors import InvalidRequest
 from cyme.importing.commands import Invocation, celery_calls, on_this_machine
 from cyme.importing.services import UNKNOWN, VARIABLE, Service, Sources, Unreadable, absolute
@@ -25,7 +26,6 @@ from cyme.models.command_lines import (
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes, uncontrolled
 from cyme.models.records import Broker
-from cyme.models.worker_commands import read_worker_command
 from cyme.text.masking import is_secret_name
 
 #: Celery's example units build their command line from these. No worker reads them.

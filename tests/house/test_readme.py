@@ -23,7 +23,7 @@ READERS = {
     *(ROOT / "cyme/importing").glob("*.py"),
     ROOT / "cyme/features/adoption/rules/process_managers.py",
     ROOT / "cyme/models/command_lines.py",
-    ROOT / "cyme/models/worker_commands.py",
+    ROOT / "cyme/application/worker_commands.py",
     ROOT / "cyme/models/worker_options.py",
 }
 MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)

@@ -17,6 +17,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from cyme.application.worker_commands import program_name
 from cyme.cli.dev.products import Product, by_files, by_hints
 from cyme.cli.dev.saves import files_in
 from cyme.cli.exits import BadUsage, CommandFailed
@@ -24,7 +25,6 @@ from cyme.importing.files import services_in
 from cyme.importing.services import UNKNOWN, Sources, Unreadable, absolute
 from cyme.importing.workers import processes_of
 from cyme.models.command_lines import app_name
-from cyme.models.worker_commands import program_name
 
 #: An application's module is at most this many directories below the project's.
 DEPTH_MAX: Final = 3

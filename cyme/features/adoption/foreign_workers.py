@@ -22,13 +22,13 @@ from typing import Final
 import psutil
 
 from cyme.application.environment import MARKER
+from cyme.application.worker_commands import KNOWN_PROGRAMS, is_worker_command, read_worker_command
 from cyme.errors import InvalidRequest
 from cyme.features.adoption.rules.process_managers import Ancestor, manager_of
 from cyme.features.adoption.rules.steps import ForeignWorker, node_name_of
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import COMMAND
 from cyme.models.command_lines import PYTHON, WORKER, celery_words, read_command
-from cyme.models.worker_commands import KNOWN_PROGRAMS, is_worker_command, read_worker_command
 from cyme.models.workers import Process
 from cyme.supervisor.celery_multi.processes import Processes
 

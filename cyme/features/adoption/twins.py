@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from cyme.application.worker_commands import program_name
 from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
@@ -31,7 +32,6 @@ from cyme.models.pools import pool_named
 from cyme.models.records import App, Broker, WorkerSpec
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.models.variables import unset_for
-from cyme.models.worker_commands import program_name
 from cyme.models.worker_options import own_without_beat
 from cyme.supervisor.interfaces import Machine
 from cyme.text.masking import masked_text, secrets_of
