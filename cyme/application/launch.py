@@ -207,7 +207,9 @@ def source_of(own: WorkerSpec, python: str) -> ApplicationSource | None:
     """Return from where the application of a worker is loaded; None for Cyme's own."""
     if own.application_name is None:
         return None
-    env = {**env_map(own), **_command(own)}
+    env = env_map(own)
+    if own.worker_command is not None:
+        env = {**env, COMMAND_VARIABLE: own.worker_command}
     if own.broker is not None:
         env = {**env, BROKER_VARIABLE: own.broker.url, **SETS_BROKER}
     if own.result_backend is not None:
@@ -224,17 +226,6 @@ def source_of(own: WorkerSpec, python: str) -> ApplicationSource | None:
         options=_loading_options(own.arguments or ""),
         is_command=own.celery_app is None,
     )
-
-
-def _command(spec: WorkerSpec) -> Mapping[str, str]:
-    return {} if spec.worker_command is None else {COMMAND_VARIABLE: spec.worker_command}
-
-
-def _application(spec: WorkerSpec) -> Sequence[tuple[str, str]]:
-    """Return the option that names the application, unless a worker command chooses it."""
-    if spec.celery_app is None and spec.worker_command is not None:
-        return []
-    return [("-A", spec.celery_app or OWN_APP)]
 
 
 def _loading_options(text: str) -> tuple[str, ...]:
@@ -325,6 +316,7 @@ def launch_of(
     consumed = [direct_queue_of(instance), *queues]
     named = [queue.name for queue in consumed if _is_named(queue, application)]
     cancelled, limits = defaults.cancelled_tasks, defaults.limits
+    celery_app = spec.celery_app if spec.application_name else OWN_APP
     covered = {
         "node": node,
         "app": spec.celery_app,
@@ -348,7 +340,7 @@ def launch_of(
         node=node,
         python=spec.python or defaults.python,
         options=(
-            *_application(spec),
+            *([("-A", celery_app)] if celery_app else []),  # else a worker command chooses it
             *([("-Q", ",".join(named))] if named else []),
             *_pool(spec, application),
             *_features(spec, dict(given), config, defaults, application).items(),
@@ -444,8 +436,8 @@ def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
         "CYME_RESULT_BACKEND": backend or RPC_BACKEND,
         "CYME_WEBHOOK_ALLOW": ",".join(defaults.webhook_allow),
         DISABLED_VARIABLE: ",".join(spec.disabled_additions or ()),
+        COMMAND_VARIABLE: spec.worker_command or "",
     }
-    ours |= _command(spec)
     return {**env_map(spec), **{name: value for name, value in ours.items() if value}}
 
 
