@@ -38,6 +38,8 @@ port = {api}
 secret_key = {key}
 [api_auth]
 jwt_secret = {key}
+[workers]
+execution_api_timeout = 120
 [logging]
 worker_log_server_port = {logs}
 [celery]
@@ -122,8 +124,8 @@ class Product:
             os.killpg(process.pid, signal.SIGKILL)
             process.wait()
 
-    def start(self, branch):
-        self.branch = branch
+    def start(self, start_branch):
+        self.branch = branch = start_branch("--start-timeout", str(WAIT_S), timer_factor=1)
         code = {"worker_command": self.command, "workdir": str(self.home), "env": self.env}
         client = Client(branch.url, token=branch.admin_token)
         self.app = client.add("big", **code, python=str(self.python))
@@ -165,12 +167,13 @@ def test_airflow_runs_its_tasks_and_keeps_its_log_server(start_branch, room, red
 
     def run_dag(runs):
         airflow.run("dags", "trigger", "hello")
-        eventually(lambda: states() == ["failed"] * runs + ["success"] * runs, WAIT_S)
+        eventually(lambda: sum(map(states().count, ("failed", "success"))) == 2 * runs, WAIT_S)
+        assert states() == ["failed"] * runs + ["success"] * runs
         eventually(lambda: airflow.successes("execute_workload") == 2 * runs, WAIT_S)
         eventually(lambda: listens(ports["logs"]), WAIT_S)
 
     with airflow.serving("api-server"), airflow.serving("scheduler"):
-        airflow.start(start_branch())
+        airflow.start(start_branch)
         assert airflow.restart_order == "stop-first"
         eventually(lambda: listens(ports["api"]), WAIT_S)
         run_dag(1)
@@ -192,7 +195,7 @@ def test_nautobot_runs_its_jobs_and_keeps_their_logs(start_branch, room, redis_u
         assert "SUCCESS with log entries" in nautobot.run("shell", "-c", RUN_JOB)
         eventually(lambda: nautobot.successes("nautobot.extras.jobs.run_job") == runs, WAIT_S)
 
-    nautobot.start(start_branch())
+    nautobot.start(start_branch)
     assert nautobot.restart_order == "start-first"
     run_job(1)
     nautobot.deploy()
