@@ -182,7 +182,7 @@ class ApplicationLoader:
 
     def _file(self, source: ApplicationSource, suffix: str) -> Path:
         name = sha256(repr((source, source.env, *source.options)).encode()).hexdigest()[:16]
-        return self._directory / f"{source.celery_app.replace(os.sep, '_')}-{name}{suffix}"
+        return self._directory / f"{source.celery_app.replace(os.sep, '_')[-200:]}-{name}{suffix}"
 
     def _kept(self, source: ApplicationSource) -> Application | None:
         try:

@@ -16,9 +16,13 @@ import socket
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
 from typing import Any, NamedTuple
 
+from cyme.inside import worker_command
+from cyme.inside.command_loading import load_by_command
 from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE, has_pickle, why_refused
+from cyme.worker_protocol.worker_command import OF_COMMAND
 
 #: Options of ``celery`` itself, which stand before ``worker``.
 _GLOBAL_OPTIONS = ("--config=", "--loader=")
@@ -37,6 +41,7 @@ class Loaded(NamedTuple):
     app: Any
     options: dict[str, Any]
     ports: Sequence[int] = ()  # that it asked for while it was loaded, and did not get
+    owned: Sequence[str] = ()  # what its worker command takes beside the worker
 
 
 def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
@@ -49,18 +54,25 @@ def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
     words = [*arguments, "--"]
     end = words.index("--")
     options, settings = words[:end], words[end + 1 : -1]
+    load_now = partial(_load, name, options, settings)
     with _ports_spared() as ports:
-        app, given, _ = _parse(name, options)
-        if settings:
-            app.config_from_cmdline(settings, namespace="worker")
-        # Modules come first: they set Django up, and connect to ``on_after_finalize``.
-        app.loader.init_worker()
-        app.finalize()
-        for module in given.get("include") or ():
-            app.loader.import_task_module(module)
-    if (unconfirmed := os.environ.get(UNCONFIRMED_VARIABLE)) and accepts_pickle(app):
+        loaded, owned = load_by_command(load_now) if worker_command.is_given() else (load_now(), [])
+    if (unconfirmed := os.environ.get(UNCONFIRMED_VARIABLE)) and accepts_pickle(loaded.app):
         raise PermissionError(why_refused(unconfirmed))
-    return Loaded(app, given, ports)
+    return loaded._replace(ports=ports, owned=owned)
+
+
+def _load(name: str, options: Sequence[str], settings: Sequence[str]) -> Loaded:
+    loaded = _parse(name, options)
+    app = loaded.app
+    if settings:
+        app.config_from_cmdline(settings, namespace="worker")
+    # Modules come first: they set Django up, and connect to ``on_after_finalize``.
+    app.loader.init_worker()
+    app.finalize()
+    for module in loaded.options.get("include") or ():
+        app.loader.import_task_module(module)
+    return loaded
 
 
 def accepts_pickle(app: Any) -> bool:
@@ -153,8 +165,9 @@ def _parse(name: str, options: Sequence[str]) -> Loaded:
     from celery.bin.worker import worker
     from click import UsageError
 
-    before = ["-A", name, *(each for each in options if each.startswith(_GLOBAL_OPTIONS))]
-    after = [each for each in options if not each.startswith(_GLOBAL_OPTIONS)]
+    named = [] if OF_COMMAND in options else ["-A", name]
+    before = [*named, *(each for each in options if each.startswith(_GLOBAL_OPTIONS))]
+    after = [each for each in options if not each.startswith((*_GLOBAL_OPTIONS, OF_COMMAND))]
     sys.argv[1:] = [*before, "worker", *after]  # applications look for "worker" there
     try:
         outer = celery.make_context("celery", [*before, "worker"], auto_envvar_prefix="CELERY")

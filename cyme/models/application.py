@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from cyme.models.records import PLAIN, App, Broker, BrokerOptions, Instance, Queue, Targets
+from cyme.worker_protocol.worker_command import OF_COMMAND
 
 #: Placeholder for the name in the declaration of a queue that the application does not list.
 ANY_QUEUE = "<queue>"
@@ -26,7 +27,7 @@ ANY_QUEUE = "<queue>"
 class ApplicationSource:
     """The inputs for loading an application. Different inputs may give different settings."""
 
-    celery_app: str
+    celery_app: str  # or the name of the worker command that chooses it
     python: str
     #: Absolute path of the working directory, or None for a directory of Cyme's.
     workdir: str | None = None
@@ -34,11 +35,12 @@ class ApplicationSource:
     settings: tuple[str, ...] = ()  # Celery settings given to Cyme, as ``name=value``
     #: The worker options that affect loading, as the words of a command line.
     options: tuple[str, ...] = field(default=(), repr=False)
+    is_command: bool = field(default=False, repr=False)  # whether a worker command chooses it
 
     @property
     def arguments(self) -> tuple[str, ...]:
         """The arguments for ``cyme.inside.loading.load``."""
-        return (*self.options, "--", *self.settings)
+        return (*([OF_COMMAND] if self.is_command else []), *self.options, "--", *self.settings)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,6 +124,9 @@ class Application:
     #: The tasks that only one entry of its ``beat_schedule`` sends.
     single_beat_tasks: tuple[str, ...] = field(default=(), compare=False)
     soft_shutdown_s: float = 0.0  # how long its tasks may go on after QUIT
+    #: Those of its ``lifecycle_hooks`` whose code shows that they take no port, lock or file.
+    harmless_hooks: tuple[str, ...] = ()
+    node: str = ""  # the node name that its worker command or its environment gives, unexpanded
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -174,6 +179,8 @@ def application_of(data: Mapping[str, Any]) -> Application:
         said=tuple(data["said"]),
         worker_options=tuple(data["worker_options"]),
         lifecycle_hooks=tuple(data.get("lifecycle_hooks", ())),
+        harmless_hooks=tuple(data.get("harmless_hooks", ())),
+        node=data.get("node", ""),
         tasks=tuple(data["tasks"]),
         is_broker_overridden=data.get("is_broker_overridden", False),
         option_variables=tuple(data.get("option_variables", ())),

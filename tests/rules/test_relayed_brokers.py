@@ -14,6 +14,7 @@ from cyme.models.parameters import check_spec
 from cyme.models.placement import needs_of
 from cyme.models.records import Broker, WorkerSpec
 from cyme.monitoring.vitals import QueueVitals
+from cyme.version import __version__
 from tests.rules import records
 
 SQS = Broker("sqs://key:hush@")
@@ -77,6 +78,11 @@ def test_only_a_direct_broker_carries_commands_and_events_and_suits_every_versio
     assert broker.kind.has_remote_control is broker.kind.carries_events is is_direct
     assert old.can_use(broker.kind) is is_direct
     assert needs_of(WorkerSpec(broker=broker)).suit_version_of(old) is is_direct
+
+
+@pytest.mark.parametrize(("version", "runs"), [("0.3.1", False), (f"{__version__}+g1", True)])
+def test_only_a_later_branch_runs_worker_commands(version, runs):
+    assert BranchInfo(id="b1", version=version).runs_commands is runs
 
 
 @pytest.mark.parametrize(("is_relayed", "place"), [(True, "url?app=shop"), (False, "url")])
