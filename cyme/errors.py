@@ -63,6 +63,8 @@ class Remedy:
 
 #: The request did nothing, so a client may send it again even if it is not idempotent.
 REPEAT = Remedy("repeat", text="try again")
+#: The same for a request that needs an application whose load goes on in the background.
+AWAIT_LOAD = Remedy("await-load", text="try again")
 
 
 def worded(message: str, remedies: Iterable[Remedy], words: Mapping[str, str]) -> str:
@@ -92,6 +94,9 @@ class CymeError(Exception):
         if remedies:
             self.remedies = remedies
         return self
+
+    def suggests(self, remedy: Remedy) -> bool:
+        return any(each.action == remedy.action for each in self.remedies)
 
 
 # --- errors that a branch answers with, and that the client raises again --------------------------
@@ -240,6 +245,12 @@ class BrokerUnavailable(Unavailable):
         super().__init__(detail, retry_after_s)
         if reason:  # the reason is not sent to other branches
             self.reason = reason
+
+
+def still_loading(what: str) -> BrokerUnavailable:
+    """Return the error of a request that did nothing, because an application is loading."""
+    error = BrokerUnavailable(f"{what}: {STILL_LOADING}.", 1.0, reason=STILL_LOADING)
+    return error.suggesting(REPEAT, AWAIT_LOAD)
 
 
 class OwnerUnreachable(Unavailable):

@@ -30,7 +30,7 @@ from cyme.models.pools import pool_named
 from cyme.models.records import Instance
 
 #: Timeout of a move, which waits for a worker to start on another branch, in seconds.
-MOVE_TIMEOUT_S = 60.0
+MOVE_TIMEOUT_S = 125.0
 
 IDEMPOTENCY_KEY_CHARS_MAX = 255
 

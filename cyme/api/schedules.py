@@ -15,7 +15,6 @@ from cyme.api.inputs import DryRunParameters, Flag, ListParameters, SchedulePara
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, cooperatively, path_of, reply
 from cyme.api.task_actions import TaskSentReply
-from cyme.features.schedules.beat import READ_S
 from cyme.features.schedules.runs import PastRun
 from cyme.models.access import Clearance
 from cyme.models.names import NAME_CHARS_MAX
@@ -179,7 +178,7 @@ class SchedulesResource(Resource):
     def take_over(self, req: ApiRequest, app: str) -> Sequence[TakenOverReply]:
         """Continue beat's schedule from where beat stopped, and follow its later changes."""
         taken = self._service.beat_schedules.take_over(
-            app, dry_run=req.given["dry_run"], caller=req.caller, timeout_s=READ_S
+            app, dry_run=req.given["dry_run"], **req.call
         )
         return [reply(TakenOverReply, each) for each in taken]
 

@@ -25,7 +25,7 @@ from gevent.util import wrap_errors
 from cyme.application.locations import targets_of
 from cyme.errors import UnusableBroker, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
-from cyme.interpreter.programs import Interpreter
+from cyme.interpreter.programs import Interpreter, are_unchanged
 from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource, application_of
 from cyme.models.parameters import uncontrolled
@@ -117,7 +117,7 @@ class ApplicationLoader:
         is_complete = source in self._checked or source not in self._incomplete
         cleared = self._doubted.get(known.broker_url if known else None, {source})
         is_trusted = is_complete and source in cleared
-        if known is not None and is_trusted and in_thread(lambda: _is_current(known)):
+        if known is not None and is_trusted and in_thread(lambda: are_unchanged(known.files)):
             return known
         try:
             answer = self._ask(source)
@@ -145,7 +145,9 @@ class ApplicationLoader:
         targets = targets_of(
             WorkerSpec(workdir=source.workdir, python=source.python, env=source.env)
         )
+        began = time.monotonic()
         answer, output, status = _run_reader(self._interpreter, source)
+        took_s = round(time.monotonic() - began, 1)
         self._write(source, ".out", output[-OUTPUT_CHARS_MAX:])
         if status is None:
             raise WorkerStartFailed(
@@ -171,7 +173,7 @@ class ApplicationLoader:
             )
         environment = str(Path(source.python).parent.parent)
         files = _as_named(_as_named(data["files"], workdir), environment)
-        return {**data, "files": files, "targets": targets}
+        return {**data, "files": files, "targets": targets, "load_took_s": took_s}
 
     # --- stored settings ------------------------------------------------------------------------
 
@@ -223,16 +225,6 @@ def _as_named(files: Sequence[tuple[str, int]], directory: str) -> list[tuple[st
         (str(Path(directory, path.removeprefix(real))) if path.startswith(real) else path, moment)
         for path, moment in files
     ]
-
-
-def _is_current(application: Application) -> bool:
-    for path, changed_ns in application.files:
-        try:
-            if os.stat(path).st_mtime_ns != changed_ns:  # noqa: PTH116 - thousands of them
-                return False
-        except OSError:
-            return False
-    return True
 
 
 def _last_line(output: str, status: int) -> str:

@@ -23,7 +23,7 @@ from gevent.pool import Group
 from cyme.brokers.interfaces import BrokerView, Control
 from cyme.brokers.keys import broker_key
 from cyme.brokers.measures import BrokerMeasures
-from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded
+from cyme.errors import AWAIT_LOAD, BrokerUnavailable, DeadlineExceeded, Overloaded
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
@@ -201,6 +201,9 @@ class BrokerMonitor:
                     nodes, with_limits=with_limits and bool(nodes), timeout_s=timeout_s
                 )
         except BrokerUnavailable as exc:
+            if nodes and exc.suggests(AWAIT_LOAD):  # nobody was asked, so nobody missed the poll
+                self._poll((), timeout_s)
+                return
             self._failures += 1
             self._failed_in_row += 1
             if self.view.up and self._failed_in_row < ATTEMPTS:

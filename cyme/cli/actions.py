@@ -26,7 +26,7 @@ _NAMED_IN_APP = frozenset({kinds.QUEUES, kinds.SCHEDULES})
 
 #: The HTTP status of a write that created nothing.
 _NOTHING_NEW = 200
-MOVE_TIMEOUT_S = 75.0
+MOVE_TIMEOUT_S = 140.0
 
 
 def create(

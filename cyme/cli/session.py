@@ -16,7 +16,7 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.client.addresses import address_of
-from cyme.client.calls import TIMEOUT_S, Calls
+from cyme.client.calls import LOAD_TIMEOUT_S, TIMEOUT_S, Calls
 from cyme.client.errors import ConnectionFailed, Timeout, Unavailable
 from cyme.client.messages import path_of
 
@@ -58,7 +58,13 @@ class Session:
         chosen = self.chosen
         addresses = [address_of(url) for url in chosen.need_urls()]
         connections = Connections(addresses, chosen.tokens, ca=chosen.ca)
-        return Calls(connections, timeout_s=self.timeout_s, retry_after_s_max=GRACE_S)
+        return Calls(
+            connections,
+            timeout_s=self.timeout_s,
+            retry_after_s_max=GRACE_S,
+            load_timeout_s=LOAD_TIMEOUT_S,
+            on_loading=lambda: self.info("Waiting for the application to load."),
+        )
 
     @cached_property
     def client(self) -> Client:

@@ -6,7 +6,7 @@ import json
 import logging
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from cyme.client.errors import (
@@ -19,12 +19,16 @@ from cyme.client.errors import (
 )
 from cyme.client.info import Info, plain
 from cyme.client.messages import Deadline, Opened, Reply, Request, Transport, query_of
-from cyme.errors import REPEAT
+from cyme.errors import AWAIT_LOAD, REPEAT
 
 logger = logging.getLogger(__name__)
 
 TIMEOUT_S = 30.0
 RETRIES = 2
+#: A branch gives up on an application that has not loaded after this many seconds.
+LOAD_TIMEOUT_S = 600.0
+#: The pause between two requests that wait for a load, in seconds. The branch waits for it too.
+LOAD_PAUSE_S = 0.1
 
 #: The first retry delay in seconds, if the branch names none. It doubles with each attempt.
 PAUSE_S_FIRST = 0.1
@@ -42,6 +46,8 @@ class Calls:
         transport: Carries the requests.
         retries: How many times to retry a call that is safe to repeat.
         retry_after_s_max: If a branch asks for a longer wait than this, the call raises its error.
+        load_timeout_s: For this long, a call begins anew if its application is still loading.
+        on_loading: Called once when a call waits for that.
     """
 
     def __init__(
@@ -51,11 +57,14 @@ class Calls:
         timeout_s: float = TIMEOUT_S,
         retries: int = RETRIES,
         retry_after_s_max: float = math.inf,
+        load_timeout_s: float = 0.0,
+        on_loading: Callable[[], None] = lambda: None,
     ) -> None:
         self.transport = transport
         self.timeout_s = timeout_s
         self._retries = retries
         self._retry_after_s_max = retry_after_s_max
+        self._load_timeout_s, self._on_loading = load_timeout_s, on_loading
 
     def ask(
         self,
@@ -90,7 +99,7 @@ class Calls:
         request = Request(
             method, path, query_of(query or {}), fields, body, is_idempotent, is_quick
         )
-        return self._until_answered(request, Deadline(timeout_s or self.timeout_s))
+        return self._until_loaded(request, timeout_s or self.timeout_s)
 
     def value(self, method: str, path: str, **options: Any) -> Any:
         """Make a request like ``ask``, and return the parsed JSON of the answer."""
@@ -126,6 +135,19 @@ class Calls:
             opened.close()
         raise error_of(opened.status, opened.headers, body, request=str(request), url=opened.url)
 
+    def _until_loaded(self, request: Request, timeout_s: float) -> Reply:
+        until, is_first = time.monotonic() + self._load_timeout_s, True
+        while True:
+            try:
+                return self._until_answered(request, Deadline(timeout_s))
+            except ClientError as exc:
+                if not exc.suggests(AWAIT_LOAD) or time.monotonic() >= until:
+                    raise
+            if is_first:
+                self._on_loading()
+            is_first = False
+            time.sleep(LOAD_PAUSE_S)
+
     def _until_answered(self, request: Request, deadline: Deadline) -> Reply:
         pause_s = PAUSE_S_FIRST
         was_sent = False
@@ -139,9 +161,10 @@ class Calls:
                     wait_s = pause_s
                 else:
                     wait_s = math.inf if exc.retry_after_s is None else exc.retry_after_s
-                    did_nothing = any(each.action == REPEAT.action for each in exc.remedies)
-                    is_safe = request.is_idempotent or did_nothing
+                    is_safe = request.is_idempotent or exc.suggests(REPEAT)
                     may_repeat = is_safe and wait_s <= self._retry_after_s_max
+                    # The deadline could end before the load, and the request still take effect.
+                    may_repeat &= not exc.suggests(AWAIT_LOAD)
                 left_s = math.inf if deadline.timeout_s is None else deadline.left_s() or 0.0
                 if not may_repeat or attempt == self._retries or wait_s >= left_s:
                     raise

@@ -13,7 +13,7 @@ from cyme.client.alerts import AlertTargets
 from cyme.client.apps import Apps
 from cyme.client.arguments import EventFilters, StreamFilters, TaskFilters
 from cyme.client.branches import Branch, Move, Tokens, moves
-from cyme.client.calls import RETRIES, TIMEOUT_S, Calls, list_of, object_of
+from cyme.client.calls import LOAD_TIMEOUT_S, RETRIES, TIMEOUT_S, Calls, list_of, object_of
 from cyme.client.events import Event, Row
 from cyme.client.info import Info
 from cyme.client.instances import Instances
@@ -47,6 +47,7 @@ class Client(Apps):
         retries: How many times to retry a call that is safe to repeat.
         transport: Carries the requests in place of HTTP; the URLs, tokens and ``ca`` are then
             ignored.
+        load_timeout_s: For this long, a call begins anew if its application is still loading.
     """
 
     def __init__(
@@ -59,11 +60,15 @@ class Client(Apps):
         timeout_s: float = TIMEOUT_S,
         retries: int = RETRIES,
         transport: Transport | None = None,
+        load_timeout_s: float = LOAD_TIMEOUT_S,
     ) -> None:
         if transport is None:
             others = [urls] if isinstance(urls, str) else urls
             transport = _connections([url, *others], token, ca)
-        super().__init__(Calls(transport, timeout_s=timeout_s, retries=retries), ())
+        calls = Calls(
+            transport, timeout_s=timeout_s, retries=retries, load_timeout_s=load_timeout_s
+        )
+        super().__init__(calls, ())
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str] | None = None, **options: Any) -> Self:

@@ -38,7 +38,7 @@ START_TIMEOUT_S = 60.0
 _PATH_OF_ALL = 2
 
 #: A branch allows a minute for a move, because a worker must start on another branch.
-MOVE_TIMEOUT_S = 70.0
+MOVE_TIMEOUT_S = 135.0
 
 
 class Placement(TypedDict, total=False):

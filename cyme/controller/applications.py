@@ -21,6 +21,8 @@ from cyme.application.settings import SettingInUse, doubts, left_to_do, settings
 from cyme.brokers.urls import settled
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
+    AWAIT_LOAD,
+    REPEAT,
     CymeError,
     DeadlineExceeded,
     NotFound,
@@ -191,7 +193,8 @@ class Applications(UseCases):
         try:
             failure = loading.get(timeout=timeout_s)
         except gevent.Timeout:
-            raise DeadlineExceeded(_still_loading(spec)) from None
+            error = DeadlineExceeded(_still_loading(spec))
+            raise error.suggesting(REPEAT, AWAIT_LOAD) from None
         if failure is not None:
             raise failure
         return self._known.of_spec(spec)

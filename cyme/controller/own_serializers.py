@@ -17,7 +17,14 @@ from cyme.brokers.keys import broker_key
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import OWN_PYTHON, Applications
 from cyme.controller.use_cases import UseCases
-from cyme.errors import BrokerUnavailable, CymeError, NotFound, NotSupported
+from cyme.errors import (
+    AWAIT_LOAD,
+    BrokerUnavailable,
+    CymeError,
+    NotFound,
+    NotSupported,
+    still_loading,
+)
 from cyme.greenlets.detached import DetachedCalls
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import App, Broker, Instance
@@ -59,12 +66,14 @@ class OwnSerializers(UseCases):
         try:
             if (done := self._calls.make(call, WAIT_S)) is not None:
                 return done
-            why = "The application is still loading."
         except NotSupported:
             raise
         except CymeError as exc:
-            why = exc.detail
-        raise BrokerUnavailable(f"The app {app.name!r} accepts only its own serializer. {why}")
+            if not exc.suggests(AWAIT_LOAD):
+                raise BrokerUnavailable(
+                    f"The app {app.name!r} accepts only its own serializer. {exc.detail}"
+                ) from exc
+        raise still_loading(f"The application of {app.name!r} has to serialize the message")
 
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:
         """Return the app, or instance, whose application has the options of a broker."""

@@ -16,7 +16,7 @@ import fcntl
 import os
 import signal
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -180,6 +180,14 @@ def _inheritable(inherited: Mapping[str, str]) -> dict[str, str]:
         # the kernel shows, and with it the marker.
         "SPT_NOENV": "1",
     }
+
+
+def are_unchanged(files: Iterable[tuple[str, int]]) -> bool:
+    """Return whether files still have the times that a program reported, in nanoseconds."""
+    try:
+        return all(os.stat(path).st_mtime_ns == moment for path, moment in files)  # noqa: PTH116 - thousands of them
+    except OSError:
+        return False
 
 
 def check_paths(python: str, workdir: str) -> None:

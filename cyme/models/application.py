@@ -121,6 +121,7 @@ class Application:
     targets: Targets = field(default=(), repr=False, compare=False)  # when it was loaded
     #: The tasks that only one entry of its ``beat_schedule`` sends.
     single_beat_tasks: tuple[str, ...] = field(default=(), compare=False)
+    load_took_s: float = field(default=0.0, compare=False)  # 0 if an earlier Cyme loaded it
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -186,6 +187,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         packages=tuple(map(tuple, data.get("packages", ()))),
         arguments=tuple(sorted(data.get("arguments", {}).items())),
         targets=tuple(map(tuple, data.get("targets", ()))),
+        load_took_s=data.get("load_took_s", 0.0),
         has_own_tasks=data["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in data["files"]),
     )

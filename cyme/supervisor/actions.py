@@ -226,7 +226,7 @@ class ActionRunner:
             )
         finally:
             managed.loading, managed.loads_long = None, False
-        managed.memory = decide.preloaded(managed.memory, self._clock.monotonic() - began)
+        managed.memory = decide.loaded(managed.memory, self._clock.monotonic() - began)
         if managed.launch != launch:
             raise _Withheld("its settings changed while its application was loaded")
         return why
@@ -330,6 +330,8 @@ class ActionRunner:
                 raise
         finally:
             managed.loading, managed.loads_long = None, False
+        if managed.application is not None:  # its worker needs as long, also at the first start
+            managed.memory = decide.loaded(managed.memory, managed.application.load_took_s)
         if has_news:
             self._check(managed, starts=True)
             control = self._brokers.control(managed.broker)

@@ -17,6 +17,8 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from uuid import uuid4
 
+import gevent
+
 from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import DROP_S, connect, connection_to, leave
@@ -27,7 +29,7 @@ from cyme.brokers.connection.declarations import (
     declared,
     is_broadcast,
 )
-from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
+from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
@@ -36,7 +38,13 @@ from cyme.brokers.control.mailbox import (
     questions,
 )
 from cyme.brokers.relay import Relay
-from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
+from cyme.errors import (
+    BrokerRefused,
+    BrokerUnavailable,
+    DeadlineExceeded,
+    NotSupported,
+    still_loading,
+)
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import Report, RunningTasks
@@ -46,6 +54,10 @@ TIMEOUT_S = 2.0
 POLLS_MAX = 10
 #: The timeout of a clean disconnect. Redis answers the last blocking read within a second.
 CLOSE_TIMEOUT_S = 1.5
+#: A command waits at least this long for an application's own serializer, in seconds. A check of
+#: the broker waits only for an immediate error.
+SERIALIZER_S = 3.0
+GLANCE_S = 0.1
 
 
 class CeleryControl:
@@ -192,11 +204,10 @@ class CeleryControl:
         if self._relay is not None:
             ask_by_relay(self._relay, self._broker, commands, timeout_s)
             return
-        try:
-            serialize = serializer_for(self._broker, self._serialize)
-        except NotSupported as exc:
-            # The workers are unreachable, as in an outage, and the reason is shown.
-            raise BrokerUnavailable(exc.detail) from exc
+        self._try_serializer(commands, timeout_s)
+
+        def serialize(body: object) -> Serialized:
+            return self._serialize(body, self._broker)
 
         def connect() -> None:
             if self._line is None:
@@ -210,3 +221,18 @@ class CeleryControl:
             self._line.ask(commands, left_s, max(left_s, self._timeout_s))
 
         self._calls.make(ask, timeout_s, connect=connect)
+
+    def _try_serializer(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+        """Wait for an application with its own serializer, which is not the time of the broker.
+
+        A check of the broker alone only begins the load, so a worker can start beside it.
+        """
+        is_needed = any(each.nodes or each.is_for_all for each in commands)
+        late = still_loading("The application has to serialize the command")
+        wait_s = max(timeout_s, SERIALIZER_S) if is_needed else GLANCE_S
+        try:
+            with gevent.Timeout(wait_s, late if is_needed else False):
+                self._serialize({}, self._broker)
+        except NotSupported as exc:
+            # The workers are unreachable, as in an outage, and the reason is shown.
+            raise BrokerUnavailable(exc.detail) from exc

@@ -27,14 +27,15 @@ from cyme.brokers.connection.calls import is_login_refused
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.tasks.polling import PolledResults
 from cyme.errors import (
-    REPEAT,
     STILL_LOADING,
     BrokerUnavailable,
     InvalidRequest,
     NotSupported,
     WorkerStartFailed,
+    still_loading,
 )
-from cyme.interpreter.programs import Interpreter, Program
+from cyme.greenlets.threads import in_thread
+from cyme.interpreter.programs import Interpreter, Program, are_unchanged
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import (
@@ -67,6 +68,7 @@ NEW_S = 10.0
 
 REASON_CHARS_MAX = 1000
 
+_REPORT = "report what it sends"
 _READY = b'{"ready": null}\n'
 _NOTHING = b'{"error": "its interpreter ended without a word"}'
 
@@ -114,6 +116,7 @@ class ApplicationTasks:
         self._started_at = 0.0  # or when it finished loading the application
         self._is_loading = False
         self._has_failed = False  # to use its broker
+        self._files: Sequence[tuple[str, int]] = ()  # that it loaded, and when they had changed
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
         answer = self._ask({"ids": list(task_ids)}, ANSWER_S)
@@ -121,6 +124,7 @@ class ApplicationTasks:
         return {each: json.dumps(meta).encode() for each, meta in answer["found"].items()}
 
     def absence(self, reason: object) -> BrokerUnavailable:
+        reason = STILL_LOADING if self._is_loading and self._is_running else reason
         return _unavailable(
             f"The results of the application {self._source.celery_app!r} cannot be read", reason
         )
@@ -231,11 +235,15 @@ class ApplicationTasks:
         self, requests: Sequence[TaskRequest], *, timeout_s: float
     ) -> Sequence[Preparation]:
         question = {"prepare": [asdict(request) for request in requests]}
+        prepared = self._request_anew(question, timeout_s)["prepared"]
+        if any(each.get("refused") == "name" for each in prepared):  # it may be in a new module
+            again = self._request(_REPORT, question, timeout_s, loaded_s_max=NEW_S)
+            prepared = again["prepared"]
         return [
             Preparation(None, str(each["refused"]), str(each["why"]))
             if "refused" in each
             else Preparation(json.dumps(each))
-            for each in self._request_anew(question, timeout_s)["prepared"]
+            for each in prepared
         ]
 
     def beat_schedule(
@@ -271,9 +279,12 @@ class ApplicationTasks:
     def _request_anew(
         self, question: Mapping[str, object], timeout_s: float, *, is_new: bool = True
     ) -> Mapping[str, Any]:
-        """Ask for a long-lived answer. With ``is_new``, reload first so the code is current."""
-        loaded_s_max = 0.0 if is_new else inf
-        return self._request("report what it sends", question, timeout_s, loaded_s_max=loaded_s_max)
+        """Ask for a long-lived answer. With ``is_new``, reload first if the code has changed."""
+        loaded_s_max = inf
+        if is_new:
+            is_current = in_thread(lambda: are_unchanged(self._files))
+            loaded_s_max = LOADED_S_MAX if is_current else 0.0
+        return self._request(_REPORT, question, timeout_s, loaded_s_max=loaded_s_max)
 
     def _request(
         self, what: str, question: Mapping[str, object], timeout_s: float, **how: Any
@@ -304,9 +315,13 @@ class ApplicationTasks:
             RuntimeError: The application cannot be loaded, or the request fails.
             OSError: The branch has no file descriptor left.
         """
+        deadline = time.monotonic() + timeout_s
         if not self._turn.acquire(timeout=timeout_s):
-            raise RuntimeError("it is still busy with an earlier request")
+            raise RuntimeError(
+                STILL_LOADING if self._is_loading else "it is still busy with an earlier request"
+            )
         try:
+            timeout_s = max(deadline - time.monotonic(), min(timeout_s, SEND_S_MIN))
             if not self._is_loading and time.monotonic() - self._started_at > loaded_s_max:
                 self.close()
             line = json.dumps(question).encode() + b"\n"
@@ -340,6 +355,9 @@ class ApplicationTasks:
         if self._is_loading:
             ready = self._loaded(process, timeout_s)
             if not ready or "error" in json.loads(ready):
+                return ready
+            self._files = json.loads(ready).get("files", ())
+            if line == _READY:
                 return ready
         left_s = max(deadline - time.monotonic(), min(timeout_s, SEND_S_MIN))
         return self._exchange(process, line, left_s)
@@ -390,5 +408,5 @@ class ApplicationTasks:
 def _unavailable(what: str, reason: object) -> BrokerUnavailable:
     text = str(reason).rstrip(".")
     if text == STILL_LOADING:
-        return BrokerUnavailable(f"{what}: {text}.", 1.0, reason=text).suggesting(REPEAT)
+        return still_loading(what)
     return BrokerUnavailable(f"{what}: {text}.", reason=text)

@@ -283,14 +283,14 @@ class CeleryTaskGateway:
 
     def serialize_by_application(self, code: AppCode, body: str, *, timeout_s: float) -> Serialized:
         resident = self._residents.get(self._serializer, code.app)
-        application = resident.updated(code.source, code.version, timeout_s)
+        application = resident.updated(code.source, code.version, timeout_s, is_urgent=True)
         return application.serialize(body, timeout_s=timeout_s)
 
     def at_broker(
         self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
     ) -> Mapping[str, object]:
         resident = self._residents.get(self._broker_client, code.app)
-        application = resident.updated(code.source, code.version, timeout_s)
+        application = resident.updated(code.source, code.version, timeout_s, is_urgent=True)
         return application.at_broker(request, timeout_s=timeout_s)
 
     def prepare_by_application(

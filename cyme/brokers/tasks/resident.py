@@ -13,7 +13,7 @@ from typing import Final
 from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.tasks.application import ApplicationTasks
-from cyme.errors import STILL_LOADING, BrokerUnavailable
+from cyme.errors import STILL_LOADING, BrokerUnavailable, still_loading
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
 
@@ -23,6 +23,8 @@ logger = logging.getLogger(__name__)
 RETRY_S: Final = 60.0
 #: The same delay when no earlier code runs. Each try takes a second or more of CPU time.
 ALONE_RETRY_S: Final = 10.0
+#: A caller that can do with the earlier code waits this long for new code, once, in seconds.
+BRIEF_S: Final = 3.0
 
 
 class ResidentApplication:
@@ -49,22 +51,29 @@ class ResidentApplication:
         return self.updated(source, version, timeout_s)
 
     def updated(
-        self, source: ApplicationSource, version: Hashable, timeout_s: float
+        self,
+        source: ApplicationSource,
+        version: Hashable,
+        timeout_s: float,
+        *,
+        is_urgent: bool = False,
     ) -> ApplicationTasks:
         """Return the interpreter with the newest code that loads. ``version`` identifies code.
+
+        An urgent caller gets the earlier interpreter while a slow application loads.
 
         Raises:
             BrokerUnavailable: No interpreter runs, and the application cannot be loaded.
         """
         if not self._loading.acquire(timeout=timeout_s):
-            raise BrokerUnavailable(f"The application {source.celery_app!r} is still loading.")
+            raise still_loading(f"The application {source.celery_app!r} cannot be used yet")
         try:
-            return self._updated(source, (source, version), timeout_s)
+            return self._updated(source, (source, version), timeout_s, is_urgent=is_urgent)
         finally:
             self._loading.release()
 
     def _updated(
-        self, source: ApplicationSource, code: Hashable, timeout_s: float
+        self, source: ApplicationSource, code: Hashable, timeout_s: float, *, is_urgent: bool
     ) -> ApplicationTasks:
         earlier = self._current if self._current is not None and self._current.is_loaded else None
         broken, retry_at, why = self._broken
@@ -75,13 +84,12 @@ class ResidentApplication:
                 return earlier
         elif is_broken:
             raise BrokerUnavailable(why)
-        if self._next is not None and self._next[0] != code:
-            self._next[1].close()
-            self._next = None
-        _, new = self._next or (code, self._start(source))
-        self._next = None
+        begun, wait_s = self._take_begun(code), timeout_s
+        if is_urgent and earlier is not None:
+            wait_s = min(timeout_s, 0.0 if begun else BRIEF_S)
+        new = begun or self._start(source)
         try:
-            new.load(timeout_s=timeout_s)
+            new.load(timeout_s=wait_s)
         except BrokerUnavailable as exc:
             if exc.reason == STILL_LOADING:  # a large application outlasts its first caller
                 self._next = code, new
@@ -98,6 +106,14 @@ class ResidentApplication:
         if replaced is not None:
             replaced.close_when_idle(timeout_s)
         return new
+
+    def _take_begun(self, code: Hashable) -> ApplicationTasks | None:
+        """Return the interpreter that has begun to load some code. One with other code ends."""
+        (its_code, begun), self._next = self._next or (code, None), None
+        if begun is not None and its_code != code:
+            begun.close()
+            return None
+        return begun
 
     @property
     def is_idle(self) -> bool:

@@ -28,7 +28,7 @@ from cyme.features.releases.rules.task_comparison import (
     TaskRun,
 )
 from cyme.models import releases
-from cyme.models.application import ApplicationSource
+from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import (
     App,
     Instance,
@@ -68,6 +68,7 @@ class _Work:
     """The work of this branch for one release. Times are monotonic seconds."""
 
     release: tuple[int, float]  # its number and its start
+    earlier_took_s: float = 0.0  # the latest load of the application before the release
     began_at: float = 0.0
     check: CodeCheck | None = None
     checked: frozenset[WorkerSpec] = frozenset()  # the own settings of the instances in that check
@@ -118,7 +119,10 @@ class ReleaseChecks(UseCases):
             raise Conflict(f"Release {release.number} has advanced or was replaced.")
         work = self._works.get(app.name)
         if work is None or work.release != (release.number, release.created_at):
-            work = self._works[app.name] = _Work(release=(release.number, release.created_at))
+            work = self._works[app.name] = _Work(
+                release=(release.number, release.created_at),
+                earlier_took_s=(self._records.application(None, app) or Application()).load_took_s,
+            )
         instances = self._instances(app)
         back_s = self._broker_back_s(release, instances)
         workers = tuple(
@@ -131,7 +135,7 @@ class ReleaseChecks(UseCases):
                 self._pool.spawn(self._run_gate, app, release, instance, work)
             if instance.name == release.hung and worker.blocking_pid is not None:
                 self._supervisor.end_earlier_worker(instance.name, worker.blocking_pid)
-        check = self._check(app, release, work)
+        check = replace(self._check(app, release, work), earlier_took_s=work.earlier_took_s)
         return BranchReport(
             check=check if release.state is ReleaseState.CHECKING else replace(check, packages=()),
             workers=workers,

@@ -16,7 +16,14 @@ from typing import Final
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
-from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest, WorkerStartFailed
+from cyme.errors import (
+    AWAIT_LOAD,
+    BrokerUnavailable,
+    Conflict,
+    CymeError,
+    InvalidRequest,
+    WorkerStartFailed,
+)
 from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
 from cyme.features.schedules.rules.timetable import LATE_S_MAX, last_due
 from cyme.features.schedules.use_cases import Schedules
@@ -116,6 +123,8 @@ class BeatSchedules(UseCases):
             self._applications.at(app, self.follow_beat_here, timeout_s=READ_S)
         except CymeError as exc:
             logger.info("cannot compare the schedules of %s now: %s", app.name, exc.detail)
+            if exc.suggests(AWAIT_LOAD):
+                return
             if isinstance(exc, WorkerStartFailed | Conflict):
                 self._retry_at[app.name] = self._clock.monotonic() + RETRY_S
             if app.follows_beat and isinstance(
@@ -160,11 +169,16 @@ class BeatSchedules(UseCases):
         self, app: App, *, is_new: bool, dry_run: bool, caller: Caller, timeout_s: float
     ) -> Sequence[TakenOver]:
         """Read beat's entries, unless they and the code are unchanged, and store them."""
+        deadline = self._deadlines.after(timeout_s)
         source = self._applications.sender_of(app, timeout_s)
         loaded = self._records.application(None, app)
         _, known = self._read.get(app.name, (None, ""))
         beat = self._gateway.beat_schedule(
-            source, known, is_new=is_new, is_dry_run=dry_run, timeout_s=timeout_s
+            source,
+            known,
+            is_new=is_new,
+            is_dry_run=dry_run,
+            timeout_s=self._deadlines.left_s(deadline),
         )
         if beat.refusal:
             # Schedules from before stay. Nothing else would send their runs.

@@ -84,7 +84,7 @@ class TaskSending(UseCases):
             raise InvalidRequest.of(
                 "eta", "cannot be combined with countdown; send only one of them"
             )
-        record = self._find.app(app)
+        record, deadline = self._find.app(app), self._deadlines.after(timeout_s)
         self._applications.insist_on(record, timeout_s)
         now = self._clock.wall()
         source = self._applications.source_of(record)
@@ -107,7 +107,8 @@ class TaskSending(UseCases):
             self._check_name(record, name, timeout_s)
             if queue is not None:
                 self._find.destination(app, queue)  # or a typo would create a queue
-            request = replace(request, id=self._send_by_application(record, request, timeout_s))
+            left_s = self._deadlines.left_s(deadline)
+            request = replace(request, id=self._send_by_application(record, request, left_s))
         self._record(app, request, caller)
         return request.id
 

@@ -25,10 +25,11 @@ _NOT_OWN = ("__main__", "__mp_main__", "celery", "cyme", "sitecustomize", "userc
 
 
 class LoadedFiles:
-    """Notes the files that this process opens, from ``watch`` on."""
+    """Notes the files that this process opens, from ``watch`` until ``moments``."""
 
     def __init__(self) -> None:
         self._began_ns = 0
+        self._is_watching = True  # an audit hook cannot be removed
         self._read: dict[str, None] = {}
         self._written: set[str] = set()
 
@@ -37,6 +38,8 @@ class LoadedFiles:
         sys.addaudithook(self._note)
 
     def _note(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if not self._is_watching:
+            return
         if event == "open" and (path := _configuration(arguments[0])):
             if arguments[2] & os.O_ACCMODE == os.O_RDONLY:
                 self._read[path] = None
@@ -50,7 +53,7 @@ class LoadedFiles:
 
         A file that changed after loading began has 0, as it is not known which content was read.
         """
-        installed = _installed()
+        self._is_watching, installed = False, _installed()
         roots = tuple(path + os.sep for path in installed)
         modules = [_attribute(module, "__file__") for module in list(sys.modules.values())]
         # A file that the application writes as it loads would be new each time.

@@ -86,8 +86,8 @@ def loading(memory: Memory) -> Decision:
     )
 
 
-def preloaded(memory: Memory, waited_s: float) -> Memory:
-    """Return the memory after a start has waited for a fork server to load the application."""
+def loaded(memory: Memory, waited_s: float) -> Memory:
+    """Return the memory after the settings reader or a fork server has loaded the application."""
     return replace(memory, load_took_s=max(memory.load_took_s, memory.start_took_s, waited_s))
 
 

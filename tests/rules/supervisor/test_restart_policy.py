@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.supervisor.rules.decide import preloaded
+from cyme.supervisor.rules.decide import loaded
 from cyme.supervisor.rules.restart_policy import charged, why_not_forked
 from cyme.supervisor.rules.state import CLEAN, Memory, RestartPolicy, RestartRecord
 
@@ -72,5 +72,5 @@ def test_the_successor_of_a_worker_that_never_answered_starts_cold(record, ran_b
 
 
 def test_the_longest_load_is_remembered():
-    memory = preloaded(Memory(start_took_s=5.0), waited_s=40.0)
-    assert preloaded(memory, waited_s=0.1).load_took_s == 40.0
+    memory = loaded(Memory(start_took_s=5.0), waited_s=40.0)
+    assert loaded(memory, waited_s=0.1).load_took_s == 40.0

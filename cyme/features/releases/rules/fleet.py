@@ -23,6 +23,7 @@ class CodeCheck:
     packages: tuple[tuple[str, str, str], ...] = ()
     lost_tasks: tuple[str, ...] = ()  # the earlier code has them, and the new code does not
     lost_arguments: tuple[tuple[str, str], ...] = ()  # of tasks, if a limit counts by them
+    earlier_took_s: float = 0.0  # how long the application needed for its latest load before this
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

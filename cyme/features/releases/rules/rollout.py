@@ -152,6 +152,7 @@ class _Rollout:
         if self.release.start_timeout_s is not None:
             return self.release.start_timeout_s
         took = [check.took_s for check in self.fleet.checks.values() if check.has_ended]
+        took += [check.earlier_took_s for check in self.fleet.checks.values()]
         took += [each.start_took_s for each in self.workers.values()]
         return max(START_TIMEOUT_S, START_FACTOR * max(took, default=0.0))
 
@@ -245,7 +246,7 @@ class _Rollout:
             return self._start_timeout_s
         starts = (each.start_took_s for each in self.workers.values())
         check = self.fleet.reports[self.owners[worker.instance]].check
-        took_s = max(worker.start_took_s or max(starts), check.took_s)
+        took_s = max(worker.start_took_s or max(starts), check.took_s, check.earlier_took_s)
         return max(IDLE_START_TIMEOUT_S, IDLE_START_FACTOR * took_s)
 
     def _first(self) -> Release:

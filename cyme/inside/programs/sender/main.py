@@ -10,7 +10,7 @@ application's own output goes to standard error.
 These requests change nothing:
 
 ``{"ready": null}``
-    ``{}``, once the application is loaded.
+    ``{}``, once the application is loaded. The answer that follows the load has its ``files``.
 ``{"logins": name}``
     ``{}``, or ``{"failed": why}`` if a server that sending this task needs cannot be used.
 ``{"ids": [id]}``
@@ -55,6 +55,7 @@ from collections.abc import Callable
 from typing import Any, TextIO
 
 from cyme.inside.loading import load
+from cyme.inside.programs.loaded_files import LoadedFiles
 from cyme.inside.programs.sender.beat_schedulers import beat_schedule
 from cyme.inside.programs.sender.broker import at_broker
 from cyme.inside.programs.sender.chords import reopen
@@ -110,9 +111,14 @@ def serve(requests: TextIO, output: TextIO, name: str, *arguments: str) -> None:
         if not line:
             return
         try:
-            app = app or loaded(name, list(arguments))
             [(question, asked)] = json.loads(line).items()
-            answer = ANSWERS[question](app, asked)
+            answer: dict[str, Any] = {}
+            if app is None:
+                files = LoadedFiles()
+                files.watch()
+                app = loaded(name, list(arguments))
+                answer["files"] = files.moments()
+            answer.update(ANSWERS[question](app, asked))
         except (Exception, SystemExit) as exc:  # noqa: BLE001 - any exception is the answer
             traceback.print_exc()
             answer = {"error": last_line(exc)}
