@@ -99,7 +99,7 @@ class Run:
         raise BenchmarkFailed(f"Waited {waited_s:.0f} s in vain for {what}.")
 
     def start(
-        self, *arguments: str | Path, variables: Mapping[str, str] | None = None
+        self, *arguments: str | Path, variables: Mapping[str, str] | None = None, cwd: Path = ROOT
     ) -> psutil.Popen:
         """Start a Python program with pipes for input and output; ``end`` kills it."""
         environment = {name: value for name, value in os.environ.items() if name[:5] != "CYME_"}
@@ -109,7 +109,7 @@ class Run:
         with (self.directory / "log").open("ab") as log:
             process = psutil.Popen(
                 [sys.executable, *arguments],
-                cwd=ROOT,
+                cwd=cwd,
                 env={**environment, **(variables or {}), DIRECTORY_VARIABLE: str(self.directory)},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
@@ -118,6 +118,12 @@ class Run:
             )
         self._started.append(process)
         return process
+
+    def stop(self, process: psutil.Popen) -> None:
+        """End a started program with TERM. Its status then is no failure."""
+        process.terminate()
+        process.communicate(timeout=TIMEOUT_S)
+        self._started.remove(process)
 
     def branches(self, *ids: str) -> list[Branch]:
         """Start the branches of a cluster, and return them by id when they know each other."""

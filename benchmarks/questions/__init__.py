@@ -6,6 +6,7 @@ from benchmarks.questions import (
     api,
     branch,
     cluster,
+    dev,
     limits,
     memory,
     releases,
@@ -33,6 +34,10 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     warm_starts.preload: {
         "Cyme, s beside celery multi, s": "median <= 0.15",
         "Cyme, MiB beside celery multi, MiB": "median <= 0.6",
+    },
+    dev.dev: {
+        "later with an import that sleeps, s": "median <= 3",
+        "later with an import that computes, s": "median <= 3",
     },
     api.forward: {
         "what forwarding adds to a GET, ms": "median <= 2",

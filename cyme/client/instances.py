@@ -37,7 +37,7 @@ START_TIMEOUT_S = 60.0
 #: Segments of the path of an instance whose app is not known.
 _PATH_OF_ALL = 2
 
-#: A branch allows a minute for a move, because a worker must start on another branch.
+#: A branch allows two minutes for a move, because a worker must start on another branch.
 MOVE_TIMEOUT_S = 135.0
 
 

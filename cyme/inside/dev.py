@@ -36,6 +36,9 @@ def read_file() -> dict[str, Any]:
 
 
 def on_worker_init(sender: Any, **_: object) -> None:
+    # Not on import: the sender imports this module too, and may run tasks eagerly.
+    signals.task_prerun.connect(on_prerun)
+    signals.task_postrun.connect(on_postrun)
     sender.quiet = True  # the command prints its own banner
     for name in _CHATTY:
         logging.getLogger(name).setLevel(logging.WARNING)
@@ -100,8 +103,4 @@ def _open_log() -> int:
 # command changes this file at each save, so that new modules count too.
 read_file()
 
-# The sender imports this module too, and may run tasks eagerly.
-if "CYME_WORKER" in os.environ:
-    signals.worker_init.connect(on_worker_init)
-    signals.task_prerun.connect(on_prerun)
-    signals.task_postrun.connect(on_postrun)
+signals.worker_init.connect(on_worker_init)

@@ -7,7 +7,8 @@ Laws:
 * a program gets the variables that a worker inherits, and those of its application;
 * without a ``workdir``, it runs in the branch's directory;
 * it leads a process group, which also has the processes that the application starts;
-* the group ends with the program, and both end with the branch, even if the branch is killed.
+* the group ends with the program, and both end with the branch, even if the branch is killed,
+  unless the program has become a worker.
 """
 
 from __future__ import annotations
@@ -16,9 +17,10 @@ import fcntl
 import os
 import signal
 import time
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import gevent
 from gevent.event import Event
@@ -26,6 +28,7 @@ from gevent.pool import Group
 
 from cyme.errors import WorkerStartFailed
 from cyme.interpreter.children import Child, spawn
+from cyme.models.application import ApplicationSource
 
 #: The script that runs workers and programs in an application's interpreter.
 COMMAND = Path(__file__).resolve().parents[1] / "tasks" / "bin" / "celery"
@@ -47,6 +50,17 @@ _BRANCH_ONLY = frozenset(
 _BRANCH_PREFIX = "CYME_"
 
 
+class ForkedSender(NamedTuple):
+    """A sender that had nothing to load, and the files that its fork server has loaded."""
+
+    program: Program
+    files: Sequence[tuple[str, int]]
+
+
+#: Forks the sender of an application, on a socket; returns None if it has not loaded that one.
+ForkSender = Callable[[ApplicationSource, int], ForkedSender | None]
+
+
 class Interpreter:
     """Starts programs in the interpreters of applications, and ends them.
 
@@ -60,6 +74,7 @@ class Interpreter:
         self._inherited = _inheritable(environment)
         self._watchers = Group()
         self._is_stopped = False
+        self._offers: list[ForkSender] = []
 
     def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
         """Return the environment of a program or a worker that has some variables of its own."""
@@ -98,11 +113,28 @@ class Interpreter:
                 output_fd=output_fd,
                 error_fd=error_fd,
             )
-            program = Program(child)
+            return self.watch(child)
         except OSError as exc:
             raise WorkerStartFailed(f"{python!r} cannot be executed: {exc.strerror}.") from exc
+
+    def watch(self, child: Child) -> Program:
+        """Treat a child that leads a process group as a program, or raise ``OSError``."""
+        program = Program(child)
         self._watchers.spawn(program.watch)
         return program
+
+    @contextmanager
+    def offering(self, fork: ForkSender) -> Iterator[None]:
+        """Let ``fork_sender`` use a fork server within a block."""
+        self._offers.append(fork)
+        try:
+            yield
+        finally:
+            self._offers.remove(fork)
+
+    def fork_sender(self, source: ApplicationSource, fd: int) -> ForkedSender | None:
+        """Fork the sender of an application, if a fork server offers that."""
+        return next(filter(None, (fork(source, fd) for fork in list(self._offers))), None)
 
     def stop(self, timeout_s: float) -> None:
         """End all programs that still run, and start no more."""
@@ -120,7 +152,7 @@ class Program:
     def __init__(self, child: Child) -> None:
         self.pid, self.ended = child.pid, child.ended
         self._child = child
-        self._is_gone = Event()
+        self._is_gone, self._is_released = Event(), Event()
         try:
             self._lifeline = _lifeline(child.pid)
         except OSError:
@@ -129,16 +161,28 @@ class Program:
 
     def end(self) -> None:
         """Kill the program, and wait until its process group has ended."""
-        self._child.abandon()
-        self._is_gone.wait(2 * GRACE_S)
+        if not self._is_released.is_set():
+            self._child.abandon()
+            self._is_gone.wait(2 * GRACE_S)
+
+    def release(self) -> Child:
+        """Let the process and its group outlive the branch, as a worker does."""
+        if not self.ended.ready():
+            self._is_released.set()
+            for fd in self._lifeline:
+                fcntl.fcntl(fd, fcntl.F_SETFL, 0)
+            for fd in self._lifeline:
+                os.close(fd)
+        return self._child
 
     def watch(self) -> None:
         """Wait for the end of the program, or of this greenlet, and end the process group."""
         try:
-            self.ended.wait()
+            gevent.wait([self.ended, self._is_released], count=1)
         finally:
-            self._child.abandon()
-            self._end_group()
+            if not self._is_released.is_set():
+                self._child.abandon()
+                self._end_group()
 
     def _end_group(self) -> None:
         deadline = time.monotonic() + GRACE_S

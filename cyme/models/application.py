@@ -122,6 +122,8 @@ class Application:
     #: The tasks that only one entry of its ``beat_schedule`` sends.
     single_beat_tasks: tuple[str, ...] = field(default=(), compare=False)
     load_took_s: float = field(default=0.0, compare=False)  # 0 if an earlier Cyme loaded it
+    #: Whether its load opens a port or starts a process, so that no fork server is of any use.
+    needs_cold_start: bool = field(default=False, compare=False)
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -187,6 +189,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         packages=tuple(map(tuple, data.get("packages", ()))),
         arguments=tuple(sorted(data.get("arguments", {}).items())),
         targets=tuple(map(tuple, data.get("targets", ()))),
+        needs_cold_start=data.get("needs_cold_start", False),
         load_took_s=data.get("load_took_s", 0.0),
         has_own_tasks=data["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in data["files"]),

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from math import inf
 
+from cyme.models.application import ApplicationSource
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Launch:
@@ -34,6 +36,8 @@ class CodeVersion:
     release: int = 0  # the latest release that brought new code to the same directory
     files: tuple[tuple[str, int], ...] = ()  # the application's own files, and when they changed
     not_before: float = -inf  # the load must not have begun earlier, in monotonic seconds
+    source: ApplicationSource | None = None
+    needs_cold_start: bool = False  # see ``Application``
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,6 +60,9 @@ ANSWER_TIMEOUT_S = 2.0
 #: An application that does not load is tried again after this long, in seconds.
 LEARN_PERIOD_S = timer_s(60.0)
 
+#: If an application's settings are not there after this many seconds, it is being loaded.
+HEAD_START_S = 0.1
+
 #: The limit on concurrent actions. Further ones block the loop, as intended backpressure.
 ACTIONS_MAX = 200
 
@@ -169,12 +172,12 @@ class ActionRunner:
     def _start(self, managed: ManagedInstance) -> None:
         """Start the worker, and report any failure to the rules."""
         try:
-            self._follow_application(managed)
-            self._try_out_queues(managed)
-            self._await_predecessor(managed)
-            self._check(managed, starts=True)
-            self._kill_leftovers(managed)  # it may have died while no branch was there to see it
             with ExitStack() as stack:
+                self._read_settings(managed, stack)
+                self._try_out_queues(managed)
+                self._await_predecessor(managed)
+                self._check(managed, starts=True)
+                self._kill_leftovers(managed)  # it may have died while no branch saw it
                 why_cold = self._preload(managed, stack)
                 self._check(managed, starts=True)
                 assert managed.launch is not None  # the check above ensures it
@@ -202,6 +205,22 @@ class ActionRunner:
                 managed.forked = process
                 self._instances.touch_pending()
 
+    def _read_settings(self, managed: ManagedInstance, stack: ExitStack) -> None:
+        """Follow the application. If that takes a load, a fork server loads it at the same time."""
+
+        def begin() -> None:
+            guess, source, known = managed.guess, managed.source, managed.application
+            is_futile = why_not_forked(managed.memory) or (known and known.needs_cold_start)
+            if guess is not None and source is not None and not is_futile:
+                stack.enter_context(self._workers.head_start(guess, source))
+
+        timer = gevent.spawn_later(HEAD_START_S, begin) if managed.guess else None
+        try:
+            self._follow_application(managed)
+        finally:
+            if timer is not None:
+                timer.kill()
+
     def _preload(self, managed: ManagedInstance, stack: ExitStack) -> str:
         """Prepare a warm start, if that is wanted; return why the worker has to start cold."""
         launch, memory = managed.launch, managed.memory
@@ -215,6 +234,8 @@ class ActionRunner:
             release=releases.revision_for(release, managed.name).code if release else 0,
             files=application.files if application else (),
             not_before=managed.restart_asked_at,
+            source=managed.fallback or source,
+            needs_cold_start=bool(application and application.needs_cold_start),
         )
         began = self._clock.monotonic()
         case = Situation(managed.desired, ObservedState(), self._policy, managed.name, began)

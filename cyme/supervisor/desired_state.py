@@ -15,18 +15,21 @@ from cyme.application.launch import (
     explicit_spec,
     launch_of,
     pool_of,
+    settings_in,
     source_of,
 )
 from cyme.application.released import as_named, digest_with_code, released_app, wanted_spec
 from cyme.errors import InvalidRequest
 from cyme.models.policies import value_of
-from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release
+from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, WorkerSpec
 from cyme.models.restart_order import RestartOrder, restart_strategy
 from cyme.models.scaling import MARK, Mark
+from cyme.models.workers import Launch
 from cyme.store.records import RecordStore
 from cyme.store.scaling import mark_of
 from cyme.supervisor.managed_instance import ManagedInstance
 from cyme.supervisor.rules.state import DesiredState
+from cyme.worker_protocol import local_channel
 
 
 def follow_record(
@@ -54,7 +57,7 @@ def follow_record(
         **{each.name: _declaration(each) for each in queues},
     }
     allowed = managed.memory.allowed(declared)
-    launch, why_not = None, "" if spec.is_enabled else "it is not enabled"
+    launch, guess, why_not = None, None, "" if spec.is_enabled else "it is not enabled"
     try:
         if source is None or application is not None:
             queues_allowed = [queue for queue in queues if queue.name in allowed]
@@ -64,6 +67,8 @@ def follow_record(
                 digest = launch_of(record, named, queues_allowed, defaults, application).digest
             digest = digest_with_code(digest, records.release(record.app), record.name)
             launch = replace(launch, digest=digest, preload=bool(spec.preload))
+        if spec.preload and fallback is None:
+            guess = launch or _guess(record, replace(spec, broker=current.broker), defaults)
     except InvalidRequest as exc:
         # A newer Cyme knows more options than an older one that reads its records.
         why_not = exc.detail
@@ -102,9 +107,16 @@ def follow_record(
     is_changed = managed.desired.digest != digest_before  # a release may have mended the code
     if is_changed or (source, fallback) != (managed.source, managed.fallback):
         managed.learn_at, managed.loaded_at, managed.load_error = 0.0, -inf, ""
-    managed.fallback = fallback
+    managed.fallback, managed.guess = fallback, guess
     managed.record, managed.broker = record, broker
     managed.source, managed.application, managed.launch = source, application, launch
+
+
+def _guess(record: Instance, spec: WorkerSpec, defaults: WorkerDefaults) -> Launch:
+    """Return a launch without the defaults and the broker that the application may decide on."""
+    launch = launch_of(record, spec, (), defaults)
+    env = {name: value for name, value in launch.env.items() if name != local_channel.VARIABLE}
+    return replace(launch, config=tuple(settings_in(spec.extra_config or "")), env=env)
 
 
 def _scaled(desired: DesiredState, mark: Mark, direct: Queue) -> DesiredState:

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 from typing import Protocol
 
 from cyme.application.locations import Links
+from cyme.models.application import ApplicationSource
 from cyme.models.records import Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.stacks import Thread
@@ -21,6 +22,12 @@ class Workers(Protocol):
         """Set the callback that gets the instance's name when a worker started here exits.
 
         It is called in the hub at once, and must not block.
+        """
+
+    def head_start(self, guess: Launch, source: ApplicationSource) -> AbstractContextManager[None]:
+        """Let a fork server load an application already, for a ``preloaded`` within the block.
+
+        ``guess`` stands in for the launch, which depends on settings that are still being read.
         """
 
     def preloaded(

@@ -102,6 +102,8 @@ class ManagedInstance:
     #: The launch of its worker, without quarantined queues. While it is unknown, it is None and no
     #: worker starts.
     launch: Launch | None = None
+    #: With ``preload``, what a fork server can load while the application's settings are read.
+    guess: Launch | None = None
     queues: Mapping[str, Queue] = field(default_factory=dict)  # that it consumes from, as declared
     #: The broker and the queues that passed the last check. Reset when a worker exits by itself.
     fitting: tuple[Broker, Mapping[str, Queue]] | None = None

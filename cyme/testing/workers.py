@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from cyme.application.locations import Links
 from cyme.errors import WorkerStartFailed
+from cyme.models.application import ApplicationSource
 from cyme.models.records import Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import (
@@ -69,6 +70,7 @@ class FakeWorkers:
         self.obstacles: dict[str, str] = {}  # instances of which that is known beforehand
         self.hazard = ""  # why no application can be forked
         self.preloads: list[tuple[str, CodeVersion, float]] = []  # instances and their timeouts
+        self.head_starts: list[tuple[Launch, ApplicationSource]] = []
         self.probes = 0  # how often ``obstacle`` was called
         self.launches: list[Launch] = []  # every start that was tried
         self.signalled: list[tuple[str, str]] = []  # instances, and signals that reached them
@@ -84,6 +86,11 @@ class FakeWorkers:
 
     def notify(self, on_exit: Callable[[str], object]) -> None:
         """Do nothing: the supervisor observes the processes when a test advances the clock."""
+
+    @contextmanager
+    def head_start(self, guess: Launch, source: ApplicationSource) -> Iterator[None]:
+        self.head_starts.append((guess, source))
+        yield
 
     @contextmanager
     def preloaded(self, launch: Launch, version: CodeVersion, timeout_s: float) -> Iterator[str]:

@@ -4,9 +4,12 @@ from functools import partial
 
 import gevent
 import pytest
+from gevent.event import Event
 
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers import monitor as module
+from cyme.brokers.connection.serializers import by_stock_serializer
+from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.monitor import BROKERS_MAX, IDLE_CLOSE_S, RETRY_S_MAX, Brokers
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded
 from cyme.events.log import Journal
@@ -63,6 +66,27 @@ def has_polled(controls, count):
 
 def urls(brokers):
     return {broker.url for broker, _ in brokers.views()}
+
+
+@pytest.mark.redis
+def test_an_application_that_loads_its_serializer_is_no_outage_and_no_missed_poll(redis_url):
+    loaded, clock = Event(), SystemClock()
+
+    def serialize(body, broker):
+        loaded.wait()
+        return by_stock_serializer(body, broker)
+
+    control_of = partial(CeleryControl, branch_id="b", serialize=serialize)
+    brokers, broker = Brokers(control_of, clock, Journal(clock), interval_s=0.1), Broker(redis_url)
+    try:
+        monitor = brokers.watch_of(broker)
+        monitor.watch(module.Watched(nodes=("w@b",)))
+        eventually(lambda: monitor.view.up is not None, 30)
+        assert (monitor.view.up, brokers.take_answers()) == (True, {})
+        loaded.set()
+        eventually(brokers.take_answers, 30)
+    finally:
+        brokers.stop(5)
 
 
 # --- as long as they are used --------------------------------------------------------------------

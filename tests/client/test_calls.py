@@ -57,6 +57,16 @@ def test_a_request_that_did_nothing_is_sent_again_whatever_it_is():
         assert len(server.asked) == 2
 
 
+@pytest.mark.parametrize("status", [503, 504])
+def test_a_call_outlasts_its_timeout_and_its_retries_while_the_application_loads(status):
+    loading = responds({"detail": "It loads.", "remedies": [{"action": "await-load"}]}, status)
+    with serving(*[loading] * 12, responds({})) as server:
+        Client(server.url, retries=0, timeout_s=1).retry("u1")
+        assert len(server.asked) == 13
+    with serving(loading) as server, pytest.raises(ClientError, match="It loads"):
+        Client(server.url, load_timeout_s=0.2).retry("u1")
+
+
 def test_an_unnamed_instance_is_created_once_however_often_it_is_tried():
     made = responds({"name": "x", "app": "foo"}, 201)
     with serving(closes, made) as server:

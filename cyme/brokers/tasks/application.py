@@ -356,7 +356,7 @@ class ApplicationTasks:
             ready = self._loaded(process, timeout_s)
             if not ready or "error" in json.loads(ready):
                 return ready
-            self._files = json.loads(ready).get("files", ())
+            self._files = [*self._files, *json.loads(ready).get("files", ())]
             if line == _READY:
                 return ready
         left_s = max(deadline - time.monotonic(), min(timeout_s, SEND_S_MIN))
@@ -390,6 +390,10 @@ class ApplicationTasks:
         ours, theirs = socket.socketpair()
         with theirs:
             os.set_blocking(theirs.fileno(), True)  # gevent's sockets never block
+            if forked := self._interpreter.fork_sender(source, theirs.fileno()):
+                self._files = forked.files
+                return _Sender(forked.program, ours, ours.makefile("rb"))
+            self._files = ()
             try:
                 program = self._interpreter.start(
                     source.python or sys.executable,

@@ -66,7 +66,6 @@ class DevBranch:
         kept = {name: value for name, value in environ.items() if not name.startswith("CYME_")}
         self._environ = {**kept, FILE_VARIABLE: str(self._file)}
         self._process: subprocess.Popen[bytes] | None = None
-        self._reading: subprocess.Popen[bytes] | None = None
 
     @contextmanager
     def reserved(self) -> Iterator[None]:
@@ -95,11 +94,8 @@ class DevBranch:
         """Write the file of ``cyme.inside.dev``, so that the branch loads the application again."""
         replace_file(self._file, json.dumps({"terminal": terminal}))
 
-    def start(self, port: int | None, app: Mapping[str, object]) -> registry.RunningBranch:
-        """Start the branch, and return it when it is ready.
-
-        Meanwhile the settings of ``app`` are read. Create that app only after ``has_read_ahead``.
-        """
+    def start(self, port: int | None) -> registry.RunningBranch:
+        """Start the branch, and return it when it is ready."""
         options = (
             f"127.0.0.1:{_free_port(port)}",
             *("--id", _ID, "--instance-dir", str(self.directory), "--stop-workers-at-exit"),
@@ -107,10 +103,8 @@ class DevBranch:
             *("--log-size", "0"),  # the command and the worker keep the log open
         )
         self.directory.mkdir(mode=0o700, exist_ok=True)
-        reader = [sys.executable, "-m", "cyme.branch.read_ahead", str(self.directory)]
         with (self.home / "branch.log").open("wb") as log:
             self._process = self._spawn(self._command(*options), log)
-            self._reading = self._spawn([*reader, json.dumps(app)], log)
         deadline = time.monotonic() + START_S
         while (running := self._registered()) is None:
             self.check()
@@ -118,9 +112,6 @@ class DevBranch:
                 raise CommandFailed(f"The branch did not start in {START_S:g} s.", Exit.TIMED_OUT)
             time.sleep(POLL_S)
         return running
-
-    def has_read_ahead(self) -> bool:
-        return self._reading is None or self._reading.poll() is not None
 
     def check(self) -> None:
         """Raise ``CommandFailed`` if the branch has ended."""
@@ -134,8 +125,6 @@ class DevBranch:
 
     def end_loads(self) -> None:
         """End the programs that load the application. They may hang in code that has changed."""
-        if self._reading is not None:
-            self._reading.kill()  # its reader ends with it
         for each in self._marked():
             with suppress(psutil.Error):
                 if any(word.startswith("cyme.inside.programs.") for word in each.cmdline()):
@@ -154,8 +143,7 @@ class DevBranch:
             self._process.kill()  # first, or it would start the others again
             self._kill()
             with suppress(subprocess.TimeoutExpired):
-                for each in filter(None, (self._process, self._reading)):
-                    each.wait(KILL_S)
+                self._process.wait(KILL_S)
                 subprocess.run(  # noqa: S603 - Cyme's own program
                     self._command("broker", "stop"),
                     cwd=self.home,

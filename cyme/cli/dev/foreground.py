@@ -15,7 +15,7 @@ from typing import Final
 from cyme.branch import registry
 from cyme.cli import environment
 from cyme.cli.dev.branch import STOP_S, DevBranch
-from cyme.cli.dev.loop import DevLoop, app_parameters
+from cyme.cli.dev.loop import DevLoop
 from cyme.cli.dev.project import find_application, find_python
 from cyme.cli.dev.saves import Saves
 from cyme.cli.dev.transcript import Transcript
@@ -62,7 +62,7 @@ def run_dev(
         if is_root:
             transcript.fact("mind", "tasks run as root, and every local user can send them")
         branch.renew_file(terminal)
-        running = branch.start(port, app_parameters(found, python, terminal))
+        running = branch.start(port)
         transcript.fact("page", f"{running.url}/admin/")
         client = stack.enter_context(Client(str(running.url), token=running.token))
         DevLoop(

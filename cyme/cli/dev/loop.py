@@ -4,6 +4,7 @@ Laws:
 
 * A save stops the worker before the new code is loaded, so old code does not run on unnoticed.
   Tasks wait in their queues while the code does not load.
+* A start or a reload waits for one load: the worker's fork server loads beside the settings reader.
 * Celery needs over two seconds to end even an idle worker. So the next worker is a new instance and
   does not wait for that, unless the app's restart order is ``stop-first``.
 * A save interrupts every wait, and the worker's lines appear during every wait.
@@ -44,8 +45,6 @@ STARTING_POLL_S: Final = 0.1
 RUNNING_POLL_S: Final = 1.0
 #: The command explains a wait for the worker that takes longer than this, in seconds.
 PATIENCE_S: Final = 3.0
-#: The same for the first load of the application.
-SLOW_LOAD_S: Final = 15.0
 #: The time for an interrupted request to end, in seconds.
 INTERRUPTED_S: Final = 20.0
 
@@ -86,10 +85,10 @@ class DevLoop:
 
     _facts: dict[str, str] = field(default_factory=dict)
     _request: futures.Future[Any] | None = None
-    _has_app: bool = False
     _count: int = 0  # of instances so far
-    _exists: bool = False  # whether the latest of them does
+    _needs_instance: bool = True  # whether the next worker is that of a new instance
     _is_expected: bool = False  # whether a worker should run
+    _has_process: bool = False
     _is_running: bool = False
     _pid: int | None = None  # of the latest worker that ran
     _reason: str = ""
@@ -108,33 +107,19 @@ class DevLoop:
     def run(self) -> None:
         """Run until an exception ends it, such as ``KeyboardInterrupt``."""
         self._began = time.monotonic()
+        parameters = app_parameters(self.found, self.python, self.terminal)
+        self.calls.ask("PUT", path_of(self.app), members=parameters)
         while True:
             try:
-                if not self._has_app:
-                    self._create_app()
                 self._start()
                 self._wait_until(lambda: False)
             except _Saved as saved:
                 self.transcript.note(f"{saved} changed; reloading")
                 self._stop()
 
-    def _create_app(self) -> None:
-        """Create the app when its settings are stored, or the branch would load it once more."""
-        explain_at = time.monotonic() + SLOW_LOAD_S
-        self._wait_until(lambda: self.branch.has_read_ahead() or time.monotonic() > explain_at)
-        if not self.branch.has_read_ahead():
-            self.transcript.note("The application is still loading.", Paint.BUSY)
-            self._wait_until(self.branch.has_read_ahead)  # the loader has the deadline
-        parameters = app_parameters(self.found, self.python, self.terminal)
-        self.calls.ask("PUT", path_of(self.app), members=parameters)
-        self._has_app = True
-
     def _stop(self) -> None:
         self._began, self._is_expected, self._is_running = time.monotonic(), False, False
-        if self._exists:  # the new code may lack its queues, and the branch would refuse them
-            self._put_instance({"is_enabled": False, "queues": []})
-        if not self.branch.has_read_ahead():
-            self.branch.end_loads()
+        self._disable()
         # The next request would share the load that this one waits for.
         while self._request and not self._request.done():
             self.branch.end_loads()
@@ -143,37 +128,43 @@ class DevLoop:
                 break
         self.branch.renew_file(self.terminal)
 
+    def _disable(self) -> None:
+        # The next code may lack the instance's queues, and the branch would refuse them.
+        self._put_instance({"is_enabled": False, "queues": []})
+
     def _start(self) -> None:
+        if self._needs_instance:
+            self._next_instance()
+        self._put_instance({"is_enabled": True})  # its worker loads while the settings are read
         application = self._load()
+        if application["error"]:  # the two loads may have been in each other's way
+            self._disable()
+            application = self._load()
         if application["error"]:
             self._show_failure(application["error"])
             return
+        self._needs_instance = application["restart_order"] == "start-first"
         settings = {each["name"]: each for each in application["settings"]}
         self._show_broker(settings["broker_url"])
-        is_first = not self._count
-        if is_first or (self._exists and application["restart_order"] == "start-first"):
-            self._next_instance()
         own = [each["name"] for each in application["queues"]]
         try:
             self._consume(own, [*self.found.queues, *self.queues], _limits(settings))
         except ConnectionFailed:
             raise
         except ClientError as exc:
+            self._disable()
             self.transcript.note(f"The worker cannot start: {error_text(exc)}", Paint.BAD)
             return
+        self._has_process, self._poll_at = False, 0.0
         self._is_expected, self._explain_at = True, time.monotonic() + PATIENCE_S
-        # This loads the application once more, which slows the worker's own load. So the worker
-        # goes first, unless its first task would be a periodic one.
-        awaits_beat = is_first and any("beat_schedule" in each for each in application["doubts"])
-        if not awaits_beat or self._send_schedules(own):
-            self._wait_until(lambda: self._is_running)
-            if error := self._send_schedules(own):
-                self.transcript.note(f"Periodic tasks are not sent: {error}", Paint.BUSY)
+        self._wait_until(lambda: self._has_process)  # its fork server has the sender loaded too
+        if error := self._send_schedules(own):
+            self.transcript.note(f"Periodic tasks are not sent: {error}", Paint.BUSY)
 
     def _next_instance(self) -> None:
-        if self._exists:  # its worker still finishes its tasks
+        if self._count:  # its worker still finishes its tasks
             self.calls.ask("DELETE", self._instance, headers={"Prefer": "respond-async"})
-        self._count, self._exists = self._count + 1, False
+        self._count, self._needs_instance = self._count + 1, False
         self.transcript.add(self.branch.log_of(f"dev-{self._count}"))
 
     def _load(self) -> Mapping[str, Any]:
@@ -192,7 +183,6 @@ class DevLoop:
         for name in queues[len(own) :]:
             self.calls.ask("PUT", path_of(self.app, "queues", name))
         self._put_instance({"is_enabled": True, "queues": queues, **limits})
-        self._exists = True
         self._show("queues", ", ".join(queues))
 
     def _send_schedules(self, own: Sequence[str]) -> str:
@@ -250,6 +240,7 @@ class DevLoop:
         worker = self.calls.value("GET", self._instance)
         now, state = time.monotonic(), worker["state"]
         pid = next(iter(worker["pids"]), None)
+        self._has_process = pid is not None and state in {"starting", "running"}
         if state == "running" and (pid != self._pid or self._reason):
             took = "again" if self._is_running else f"after {now - self._began:.1f} s"
             self.transcript.note(f"The worker is ready {took}.")
@@ -298,6 +289,7 @@ def app_parameters(found: Found, python: str, terminal: str | None) -> Mapping[s
         "workdir": str(found.workdir),
         "python": python,
         "show_arguments": True,
+        "preload": True,
         "arguments": f"--include={MODULE} --without-mingle -E",
         # A debugger needs the terminal for itself, and the main thread.
         **({"pool": "solo", "max_concurrency": 1} if terminal else {}),

@@ -22,6 +22,7 @@ _RECORD: Final = re.compile(r"\[\d{4}-\d\d-\d\d [\d:,]+: (\w+)/([^\]]*)\] ?(.*)"
 _TASK_ID: Final = re.compile(r"\[[0-9a-f-]{36}\]")
 _LIFE_OF_WORKER: Final = re.compile(
     r"\S+@\S+ ready\.|worker: Warm shutdown \(MainProcess\)|Requeuing undeliverable message .*"
+    r"|The worker is forked from process \d+\.|The worker was not started: .*"
 )
 _FRAME: Final = re.compile(r' {2}File "([^"]*)"')
 _OF_MACHINERY: Final = re.compile(

@@ -270,6 +270,13 @@ def single_beat_tasks(app: Any) -> list[str]:
     return sorted(each for each in tasks if tasks.count(each) == 1)
 
 
+def has_children() -> bool:
+    try:
+        return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
+    except ChildProcessError:
+        return False
+
+
 def check_result_backend(app: Any) -> None:
     """Raise an error if the parameter result_backend names none that the application has."""
     from celery.app.backends import by_url  # noqa: PLC0415 - Celery may be missing
@@ -318,6 +325,7 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         ],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
+        "needs_cold_start": bool(loaded.ports) or has_children(),
         "beat_periods_s": beat_periods_s(app),
         "single_beat_tasks": single_beat_tasks(app),
         "arguments": task_arguments(app),

@@ -7,7 +7,8 @@ Laws:
   began to load;
 * a server ends ``LIFE_S`` after it has loaded, when no instance uses it, and with its branch;
 * the end of a server affects no worker;
-* a server that fails to load or to fork leads to a cold start, and never to a failed one.
+* a server that fails to load or to fork leads to a cold start, and never to a failed one;
+* a server that must not fork becomes the worker itself if it can, so its load is not wasted.
 """
 
 from __future__ import annotations
@@ -19,20 +20,22 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import gevent
 from gevent import socket
-from gevent.event import Event
+from gevent.event import AsyncResult, Event
 from gevent.pool import Group
 
 from cyme.application.environment import MARKER, command_line
 from cyme.errors import WorkerStartFailed
-from cyme.inside.programs.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
+from cyme.inside.programs.fork_server import FLAG, HEAD_START, RESERVE, TITLE_BYTES_MAX
 from cyme.interpreter.children import Child, inherit_orphans
-from cyme.interpreter.programs import Interpreter, Program
+from cyme.interpreter.programs import ForkedSender, Interpreter, Program
+from cyme.models.application import ApplicationSource
+from cyme.models.pools import PATCHING_POOLS
 from cyme.models.workers import CodeVersion, Launch
 from cyme.text.masking import masked_text, secrets_of
 
@@ -43,9 +46,11 @@ logger = logging.getLogger(__name__)
 LIFE_S = 600.0
 SERVERS_MAX = 16
 FORK_TIMEOUT_S = 10.0
+#: For this many seconds after its load, a server forks the application's sender too.
+FRESH_S = 10.0
 #: One start tries at most this many servers.
 ATTEMPTS_MAX = 3
-REASON_CHARS_MAX = 500
+REASON_CHARS_MAX = 1800
 
 #: These differ between the workers of one server. Celery reads them after the imports.
 _OWN_OPTIONS = frozenset(
@@ -74,13 +79,34 @@ class _Shared:
     release: int
     files: tuple[tuple[str, int], ...]
 
+    @property
+    def pools(self) -> frozenset[str]:
+        """The pools that patch the standard library before the application is loaded."""
+        return PATCHING_POOLS.intersection(self.command)
+
+    def can_become(self, real: _Shared) -> bool:
+        """Return whether a server that was started for this guess can serve the real launch."""
+
+        def fixed(each: _Shared) -> object:
+            included = [word for word in each.command if word.startswith("--include=")]
+            return each.command[0], each.workdir, each.pools, included
+
+        settings = self.command[self.command.index("--") + 1 :] if "--" in self.command else ()
+        is_part = {*settings} <= {*real.command} and dict(self.env).keys() <= dict(real.env).keys()
+        return is_part and fixed(self) == fixed(real)
+
 
 class Fork:
-    """A forked process that waits to become a worker. It ends if it is closed before that."""
+    """A loaded process that waits to become a worker. It does not if it is closed before that.
 
-    def __init__(self, launch: Launch, channel: socket.socket, pid: int, server_pid: int) -> None:
+    Attributes:
+        why_cold: Why the process is the server itself, and no fork of it; else empty.
+    """
+
+    def __init__(self, launch: Launch, channel: socket.socket, pid: int, server: _Server) -> None:
         self._launch, self._channel = launch, channel
-        self._pid, self._server_pid = pid, server_pid
+        self._pid, self._server = pid, server
+        self.why_cold = _masked(server.refusal, launch)
 
     def become_worker(self, directory: Path, log_fd: int) -> Child:
         """Let the process run the worker, or raise ``OSError``."""
@@ -92,12 +118,16 @@ class Fork:
             "title": " ".join(command),
             "directory": None if launch.workdir else str(directory),
         }
-        with suppress(OSError):
-            os.write(log_fd, f"The worker is forked from process {self._server_pid}.\n".encode())
-        child = Child(self._pid)
+        if self.why_cold:
+            child = self._server.release()
+        else:
+            line = f"The worker is forked from process {self._server.pid}.\n"
+            with suppress(OSError):
+                os.write(log_fd, line.encode())
+            child = Child(self._pid)
         try:
             _send_file(self._channel, log_fd)
-            self._channel.sendall(json.dumps(identity).encode() + b"\n")
+            _send(self._channel, identity)
             _receive(self._channel)
         except BaseException:
             child.abandon()
@@ -106,19 +136,27 @@ class Fork:
 
     def close(self) -> None:
         self._channel.close()
+        self._server.is_taken = False
 
 
 class _Server:
-    """One fork server. It stays known after a refusal, so that later starts need not load again."""
+    """One fork server. It stays known after a refusal, so that later starts need not load again.
 
-    def __init__(self, shared: _Shared) -> None:
+    A server with a head start begins with a guess, and is usable only after ``complete``.
+    """
+
+    def __init__(
+        self, shared: _Shared, source: ApplicationSource | None, interpreter: Interpreter
+    ) -> None:
         self.began_at = time.monotonic()
         self.instances: set[str] = set()
-        self._shared = shared
-        self._settled, self._retired = Event(), Event()
-        self._refusal = ""
-        self._channel: socket.socket | None = None  # while it can fork
-        self._pid = 0
+        self.shared, self._source, self._interpreter = shared, source, interpreter
+        self.refusal = ""
+        self.is_taken = False  # by the one start that a server with a refusal can serve
+        self._settled, self._retired, self._released = Event(), Event(), Event()
+        self._completed: AsyncResult[float] = AsyncResult()  # with the timeout of the load
+        self._channel: socket.socket | None = None  # while it answers requests
+        self._program: Program | None = None
 
     def retire(self) -> None:
         self._retired.set()
@@ -127,40 +165,67 @@ class _Server:
     def is_retired(self) -> bool:
         return bool(self._retired.is_set())
 
-    def run(self, interpreter: Interpreter, variables: Mapping[str, str], timeout_s: float) -> None:
+    @property
+    def pid(self) -> int:
+        return self._program.pid if self._program else 0
+
+    def complete(self, shared: _Shared, timeout_s: float) -> None:
+        self.shared = shared
+        self._completed.set(timeout_s)
+
+    def release(self) -> Child:
+        """Return the process, which is no server any more."""
+        assert self._program is not None
+        self._channel = None
+        self._released.set()
+        return self._program.release()
+
+    def run(self, guess: _Shared | None, reserve: str) -> None:
         """Run the process from its start to its end."""
+        shared = guess or self.shared
+        variables = {**dict(shared.env), RESERVE: reserve, **({HEAD_START: "1"} if guess else {})}
         try:
-            with self._process(interpreter, variables) as (child, channel, output_fd):
-                self._refusal = self._await_load(child, channel, output_fd, timeout_s)
-                if not self._refusal and not self.is_retired:
-                    self._channel, self._pid = channel, child.pid
-                    self._settled.set()
-                    gevent.wait([self._retired, child.ended], timeout=LIFE_S, count=1)
-                    self.retire()
-                    channel.close()
-                    child.ended.wait(FORK_TIMEOUT_S)  # it answers the requests that it has
+            with self._process(shared, variables) as (child, channel, output_fd):
+                self._program = child
+                if self._await_load(guess, channel, output_fd):
+                    self._serve(child, channel)
         except OSError as exc:
-            self._refusal = f"the fork server could not be started ({exc.strerror or exc})"
+            self.refusal = f"the fork server could not be started ({exc.strerror or exc})"
         except WorkerStartFailed as exc:
-            self._refusal = f"the fork server could not be started ({exc.detail})"
+            self.refusal = f"the fork server could not be started ({exc.detail})"
         finally:
             self._channel = None
             self._settled.set()
         self._retired.wait(LIFE_S)
         self.retire()
 
+    def _serve(self, child: Program, channel: socket.socket) -> None:
+        self._channel = channel
+        self._settled.set()
+        ends = [self._retired, self._released, child.ended]
+        if self.refusal:  # the application's threads and locks must not stay without a worker
+            gevent.wait(ends, timeout=FORK_TIMEOUT_S, count=1)
+        else:
+            with self._interpreter.offering(self._fork_sender):
+                gevent.wait(ends, timeout=min(FRESH_S, LIFE_S), count=1)
+            gevent.wait(ends, timeout=max(0.0, LIFE_S - FRESH_S), count=1)
+            self.retire()
+        self._channel = None
+        channel.close()
+        gevent.wait(ends[1:], timeout=FORK_TIMEOUT_S, count=1)  # it answers its requests
+
     @contextmanager
     def _process(
-        self, interpreter: Interpreter, variables: Mapping[str, str]
+        self, shared: _Shared, variables: Mapping[str, str]
     ) -> Iterator[tuple[Program, socket.socket, int]]:
-        python, _, *arguments = self._shared.command
+        python, _, *arguments = shared.command
         ours, theirs = socket.socketpair()
         with ours, theirs, os.fdopen(os.memfd_create("output")) as output:
-            child = interpreter.start(
+            child = self._interpreter.start(
                 python,
                 [FLAG.ljust(TITLE_BYTES_MAX), *arguments],
                 variables=variables,
-                workdir=self._shared.workdir,
+                workdir=shared.workdir,
                 input_fd=theirs.fileno(),
                 output_fd=output.fileno(),
                 error_fd=output.fileno(),
@@ -171,32 +236,59 @@ class _Server:
             finally:
                 child.end()  # its workers have left its process group
 
-    def _await_load(
-        self, child: Program, channel: socket.socket, output_fd: int, timeout_s: float
-    ) -> str:
-        """Return why the server cannot fork; empty if it can, or if it was retired meanwhile."""
-        answer = gevent.spawn(_receive_if_open, channel)
-        try:
-            ready = gevent.wait([answer, self._retired], timeout=timeout_s, count=1)
-        finally:
-            answer.kill()
+    def _await_load(self, guess: _Shared | None, channel: socket.socket, output_fd: int) -> bool:
+        """Note any refusal, and return whether the server answers requests."""
+        gevent.wait([self._completed, self._retired], count=1)  # ``head_start`` sets one of them
         if self.is_retired:
-            return ""
+            return False
+        if guess is not None:
+            variables = dict(set(self.shared.env) - set(guess.env))
+            with suppress(ConnectionError):  # its answer explains that
+                _send(channel, {"arguments": self.shared.command[2:], "variables": variables})
+        timeout_s, receiving = self._completed.get(), gevent.spawn(_receive_if_open, channel)
+        try:
+            ready = gevent.wait([receiving, self._retired], timeout=timeout_s, count=1)
+        finally:
+            receiving.kill()
+        answer = receiving.value
+        if self._retired in ready:
+            return False
         if not ready:
-            return f"the fork server did not load the application within {timeout_s:.0f} s"
-        if answer.value is None:
+            self.refusal = f"the fork server did not load the application within {timeout_s:.0f} s"
+        elif guess is not None and (answer is None or "outdated" in answer):
+            logger.info(
+                "a head start was in vain: %s", answer["outdated"] if answer else "it ended"
+            )
+            self.retire()
+        elif answer is None:
             size = os.fstat(output_fd).st_size
             output = os.pread(output_fd, 65_536, max(0, size - 65_536)).decode(errors="replace")
             last = output.strip().rpartition("\n")[2]
-            return f"the fork server ended as it loaded the application{last and ': '}{last}"
-        if answer.value["pid"] != child.pid:
-            return "its python is a script that runs the interpreter as a child, not by exec"
-        return str(answer.value["hazard"])
+            self.refusal = (
+                f"the fork server ended as it loaded the application{last and ': '}{last}"
+            )
+        elif answer["pid"] != self.pid:
+            self.refusal = (
+                "its python is a script that runs the interpreter as a child, not by exec"
+            )
+        else:
+            self.refusal = str(answer["hazard"])
+            return bool(answer["can_work"])
+        return False
 
     def fork(self, launch: Launch) -> Fork:
         self._settled.wait()  # ``run`` has the deadline
-        if self._refusal:
-            raise NotForked(self._refusal)
+        if self.refusal and (self._channel is None or self.is_taken):
+            raise NotForked(self.refusal)
+        self.is_taken = True
+        try:
+            return Fork(launch, *self._request(), self)
+        except BaseException:
+            self.is_taken = False
+            raise
+
+    def _request(self) -> tuple[socket.socket, int]:
+        """Return the socket and the pid of a process that waits for its identity."""
         if self._channel is None or self.is_retired:
             raise _Unusable("the fork server ended")
         ours, theirs = socket.socketpair()
@@ -212,7 +304,23 @@ class _Server:
             if isinstance(exc, OSError):
                 raise _Unusable(f"the fork server did not fork ({exc.strerror or exc})") from exc
             raise
-        return Fork(launch, ours, answer["pid"], self._pid)
+        return ours, answer["pid"]
+
+    def _fork_sender(self, source: ApplicationSource, fd: int) -> ForkedSender | None:
+        # A sender's variables include the broker of its workers, if the application names none.
+        own, python = self._source, source.python or sys.executable
+        if own is None or self.shared.pools or replace(source, python=python, env=own.env) != own:
+            return None
+        if not {*own.env} <= {*source.env} <= {*own.env, *self.shared.env}:
+            return None
+        with suppress(_Unusable, OSError):
+            channel, pid = self._request()
+            with channel:
+                program = self._interpreter.watch(Child(pid))
+                _send_file(channel, fd)
+                _send(channel, {"sender": [source.celery_app, *source.arguments]})
+            return ForkedSender(program, self.shared.files)
+        return None
 
 
 class ForkServers:
@@ -225,22 +333,45 @@ class ForkServers:
     def __init__(self, root: Path, interpreter: Interpreter) -> None:
         self._root, self._interpreter = root, interpreter
         self._servers: dict[_Shared, _Server] = {}
+        self._head_starts: dict[ApplicationSource, _Server] = {}
+        self._refusals: dict[str, str] = {}  # the latest of each instance
         self._greenlets = Group()
+
+    @contextmanager
+    def head_start(self, guess: Launch, source: ApplicationSource) -> Iterator[None]:
+        """Start a server that ``fork`` may complete within a block."""
+        if source in self._head_starts or len(self._head_starts) >= SERVERS_MAX:
+            yield
+            return
+        shared = self._shared(guess, CodeVersion())
+        server = self._head_starts[source] = _Server(shared, source, self._interpreter)
+        self._greenlets.spawn(self._run, server, shared)
+        try:
+            yield
+        finally:
+            if self._head_starts.get(source) is server:
+                self._head_starts.pop(source).retire()
+
+    def _shared(self, launch: Launch, version: CodeVersion) -> _Shared:
+        env = {name: value for name, value in launch.env.items() if name not in _OWN_VARIABLES}
+        command = _split(command_line(launch, self._root))[0]
+        return _Shared(
+            command, tuple(sorted(env.items())), launch.workdir, version.release, version.files
+        )
 
     def fork(self, launch: Launch, version: CodeVersion, timeout_s: float) -> Fork:
         """Return a process that has loaded the application of a launch, whose links are resolved.
 
         Raises:
-            NotForked: No server can fork the worker.
+            NotForked: No server can fork the worker, or become it.
         """
-        env = {name: value for name, value in launch.env.items() if name not in _OWN_VARIABLES}
-        command = _split(command_line(launch, self._root))[0]
-        shared = _Shared(
-            command, tuple(sorted(env.items())), launch.workdir, version.release, version.files
-        )
-        why = ""
+        shared = self._shared(launch, version)
+        why = self._refusals.pop(launch.instance, "")
+        if why and version.needs_cold_start:  # another load would only delay the worker
+            self._refusals[launch.instance] = why
+            raise NotForked(_masked(why, launch))
         for _ in range(ATTEMPTS_MAX):
-            server = self._server(shared, version.not_before, timeout_s)
+            server = self._server(shared, version, timeout_s)
             server.instances.add(launch.instance)
             self.forget(launch.instance, but=server)
             try:
@@ -250,12 +381,13 @@ class ForkServers:
                 server.retire()
                 why = str(exc)
             except NotForked as exc:
-                why = str(exc)
+                why = self._refusals[launch.instance] = str(exc)
                 break
-        raise NotForked(masked_text(why, secrets_of(launch.env))[:REASON_CHARS_MAX])
+        raise NotForked(_masked(why, launch))
 
     def forget(self, instance: str, but: _Server | None = None) -> None:
         """Note that an instance needs its server no more, and end the server if it was the last."""
+        self._refusals.pop(instance, None)
         for server in self._servers.values():
             if server is not but and instance in server.instances:
                 server.instances.remove(instance)
@@ -265,26 +397,42 @@ class ForkServers:
     def stop(self, timeout_s: float) -> None:
         self._greenlets.kill(timeout=timeout_s)
 
-    def _server(self, shared: _Shared, not_before: float, timeout_s: float) -> _Server:
+    def _server(self, shared: _Shared, version: CodeVersion, timeout_s: float) -> _Server:
         if (known := self._servers.get(shared)) is not None:
-            if known.began_at >= not_before and not known.is_retired:
+            if known.began_at >= version.not_before and not known.is_retired:
                 return known
             self._servers.pop(shared).retire()
         if len(self._servers) >= SERVERS_MAX:
             self._servers.pop(next(iter(self._servers))).retire()
-        server = self._servers[shared] = _Server(shared)
-        self._greenlets.spawn(self._run, shared, server, timeout_s)
+        server = self._take_head_start(shared, version)
+        if server is None:
+            server = _Server(shared, version.source, self._interpreter)
+            self._greenlets.spawn(self._run, server, None)
+        server.complete(shared, timeout_s)
+        self._servers[shared] = server
         return server
 
-    def _run(self, shared: _Shared, server: _Server, timeout_s: float) -> None:
-        reserve = " " * (len(os.fsencode(self._root)) + _MARKER_EXTRA_BYTES)
+    def _take_head_start(self, shared: _Shared, version: CodeVersion) -> _Server | None:
+        server = self._head_starts.pop(version.source, None) if version.source else None
+        if server and not (
+            server.began_at >= version.not_before and server.shared.can_become(shared)
+        ):
+            server.retire()
+            return None
+        return server
+
+    def _run(self, server: _Server, guess: _Shared | None) -> None:
         inherit_orphans(is_on=True)
         try:
-            server.run(self._interpreter, {**dict(shared.env), RESERVE: reserve}, timeout_s)
+            server.run(guess, " " * (len(os.fsencode(self._root)) + _MARKER_EXTRA_BYTES))
         finally:
-            if self._servers.get(shared) is server:
-                del self._servers[shared]
+            if self._servers.get(server.shared) is server:
+                del self._servers[server.shared]
             inherit_orphans(is_on=len(self._greenlets) > 1)
+
+
+def _masked(why: str, launch: Launch) -> str:
+    return masked_text(why, secrets_of(launch.env))[:REASON_CHARS_MAX]
 
 
 def _split(command: Sequence[str]) -> tuple[tuple[str, ...], list[str]]:
@@ -305,6 +453,10 @@ def _split(command: Sequence[str]) -> tuple[tuple[str, ...], list[str]]:
 def _send_file(channel: socket.socket, fd: int) -> None:
     attached = (socket.SOL_SOCKET, socket.SCM_RIGHTS, fd.to_bytes(4, sys.byteorder))
     channel.sendmsg([b"."], [attached])
+
+
+def _send(channel: socket.socket, message: object) -> None:
+    channel.sendall(json.dumps(message).encode() + b"\n")
 
 
 def _receive(channel: socket.socket) -> Any:

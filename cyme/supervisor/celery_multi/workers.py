@@ -20,7 +20,7 @@ import os
 import shutil
 import signal
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
@@ -33,6 +33,7 @@ from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.children import spawn
 from cyme.interpreter.programs import Interpreter, check_paths
+from cyme.models.application import ApplicationSource
 from cyme.models.names import check_name
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
 from cyme.store.shared_files import share
@@ -94,6 +95,9 @@ class CeleryMulti:
 
     # --- start ----------------------------------------------------------------------------------
 
+    def head_start(self, guess: Launch, source: ApplicationSource) -> AbstractContextManager[None]:
+        return self._fork_servers.head_start(resolved_launch(guess), source)
+
     @contextmanager
     def preloaded(self, launch: Launch, version: CodeVersion, timeout_s: float) -> Iterator[str]:
         try:
@@ -104,7 +108,7 @@ class CeleryMulti:
             with closing(fork):
                 self._forks[launch.instance] = fork
                 try:
-                    yield ""
+                    yield fork.why_cold
                 finally:
                     del self._forks[launch.instance]
             return

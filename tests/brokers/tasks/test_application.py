@@ -157,7 +157,7 @@ while not os.path.exists("go"):
     for _ in range(2):
         with pytest.raises(BrokerUnavailable, match="still being loaded") as caught:
             shop.send(request(), timeout_s=0.1)
-        assert [each.action for each in caught.value.remedies] == ["repeat"]
+        assert [each.action for each in caught.value.remedies] == ["repeat", "await-load"]
     assert not shop.is_loaded
     first = shop._process
     (tmp_path / "go").touch()
@@ -208,3 +208,20 @@ def test_what_the_task_does_not_take_is_refused(shop):
         pytest.raises(BrokerUnavailable, match="not report what it sends: it is still"),
     ):
         shop.beat_schedule("", is_new=True, is_dry_run=False, timeout_s=0.0)
+
+
+def test_the_entries_of_beat_are_read_without_a_load_while_the_code_is_unchanged(load, tmp_path):
+    shop = load('open("loads", "a").write("x")' + APPLICATION, BROKER="memory://")
+
+    def loads():
+        shop.beat_schedule("", is_new=True, is_dry_run=True, timeout_s=60)
+        return len((tmp_path / "loads").read_text())
+
+    assert (loads(), loads()) == (1, 1)
+    os.utime(tmp_path / "shop.py", (1, 1))
+    assert loads() == 2
+
+
+def test_a_result_is_not_reported_as_unreadable_while_the_application_loads(load):
+    with pytest.raises(BrokerUnavailable, match="still being loaded"):
+        load("import time; time.sleep(99)").results.outcome("a", timeout_s=0.5)

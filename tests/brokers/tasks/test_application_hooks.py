@@ -15,6 +15,7 @@ from cyme.models.prepared_tasks import RunRequest, has_body, plan_of, prepared_t
 from cyme.models.tasks import TaskRequest
 from tests.brokers.tasks import test_application_beat
 from tests.brokers.tasks.test_application_beat import DJANGO, ROWS, beat, entries_of
+from tests.waiting import eventually
 
 django = test_application_beat.django
 
@@ -229,6 +230,23 @@ def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time
         resident.loaded(source, 1, 0.1)
     assert resident.loaded(source, 1, 60).is_loaded
     assert acts() == ["loaded"]
+
+
+@pytest.mark.rare
+def test_an_urgent_caller_gets_the_earlier_code_while_new_code_loads(load, request, monkeypatch):
+    code = "import os, time\nwhile os.path.exists('slow'): time.sleep(0.05)\n"
+    source, clock = load(SHOP + code)._source, SystemClock()
+    resident = ResidentApplication(
+        lambda own_source: ApplicationTasks(own_source, Interpreter(Path("/"), {}), clock), clock
+    )
+    request.addfinalizer(resident.stop)
+    earlier = resident.updated(source, 1, 60)
+    (slow := Path(source.workdir, "slow")).touch()
+    monkeypatch.setattr("cyme.brokers.tasks.resident.BRIEF_S", 0.1)
+    for _ in range(2):
+        assert resident.updated(source, 2, 3600, is_urgent=True) is earlier
+    slow.unlink()
+    eventually(lambda: resident.updated(source, 2, 60, is_urgent=True) is not earlier, 60)
 
 
 @pytest.mark.rare

@@ -73,6 +73,7 @@ def test_code_that_hangs_while_it_loads_fails_a_deploy_and_only_delays_a_change(
     assert "still loading after 36 s" in next_step(deploy(), fleet(checks=checks)).reason
     assert waits(deploy(start_timeout_s=90.0), checks=checks)
     assert waits(deploy(), checks=checks, w1={"start_took_s": 20.0})
+    assert waits(deploy(), checks={"b2": CodeCheck(took_s=36.0, earlier_took_s=30.0)})
     assert waits(change()[1], checks=checks)
 
 

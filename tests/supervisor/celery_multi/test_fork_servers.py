@@ -12,6 +12,7 @@ import gevent
 import psutil
 import pytest
 
+from cyme.models.application import ApplicationSource
 from cyme.models.workers import CodeVersion, ProcessState
 from cyme.supervisor.celery_multi import fork_servers
 from tests.launches import launch
@@ -71,10 +72,10 @@ class Shop:
         wanted = launch(self.ground.broker_url, instance=name, **more)
         return replace(wanted, config=(("task_time_limit", "(int)99"),))
 
-    def start(self, name, **more):
+    def start(self, name, why_cold="", version=None, **more):
         wanted = self.launch(name, **more)
-        with self.multi.preloaded(wanted, CodeVersion(), WAIT_S) as why:
-            assert why == ""
+        with self.multi.preloaded(wanted, version or CodeVersion(), WAIT_S) as why:
+            assert why_cold in why if why_cold else why == ""
             return self.multi.start(wanted)
 
     def why_cold(self, name="w", timeout_s=WAIT_S, version=None, **more):
@@ -183,7 +184,7 @@ def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
             "importing prices (imported at {directory}/sample_app.py, line 5) starts a thread",
         ),
         (
-            "import os, redis\nr = redis.from_url(os.environ['CELERY_BROKER_URL']); r.ping()",
+            "import os, redis\nr = redis.from_url(os.environ['CELERY_BROKER_URL']); c = r.client()",
             "importing prices (at {directory}/prices.py, line 2) opens a connection to ",
         ),
         ("import multiprocessing; lock = multiprocessing.Lock()", "line 5) creates memory that"),
@@ -202,7 +203,7 @@ def test_a_refusal_is_remembered_until_the_code_changes(shop):
     shop.write("import os; ends = os.pipe()")
     assert "opens a pipe" in shop.why_cold("w1") == shop.why_cold("w2")
     (server,) = shop.servers()
-    eventually(lambda: not lives(server), WAIT_S)
+    eventually(lambda: not lives(server), WAIT_S)  # no worker has taken its place
     shop.write("")
     assert shop.why_cold("w1", version=CodeVersion(files=(("prices.py", 2),))) == ""
 
@@ -240,3 +241,86 @@ def test_a_script_that_stays_the_parent_prevents_a_fork(shop, tmp_path):
     script.write_text(f'#!/bin/sh\n{PYTHON} "$@"\nexit $?\n')
     script.chmod(0o755)
     assert "is a script" in shop.why_cold(python=str(script))
+
+
+THREAD = "import threading as t; t.Thread(target=t.Event().wait, name='tick', daemon=True).start()"
+
+
+@pytest.mark.rare
+def test_a_refusal_names_all_its_causes_with_their_remedies(shop):
+    shop.write(f"{THREAD}\nout = open('out', 'w')")
+    thread, file = shop.why_cold().split("; ")
+    assert thread.endswith("starts the thread 'tick': start it in a handler of worker_init")
+    assert file.endswith("/out for writing: open it on first use")
+
+
+@pytest.mark.rare
+def test_idle_connections_and_the_thread_of_an_allocator_prevent_no_fork(shop):
+    shop.write(
+        "import _thread, os, redis, time\n"
+        "cache = redis.from_url(os.environ['CELERY_BROKER_URL']); cache.ping()\n"
+        "def allocate():\n"
+        "    open('/proc/thread-self/comm', 'wb', buffering=0).write(b'jemalloc_bg_thd')\n"
+        "    named.release(); time.sleep(99)\n"
+        "named = _thread.allocate_lock(); named.acquire()\n"
+        "_thread.start_new_thread(allocate, ()); named.acquire()"
+    )
+    assert shop.why_cold() == ""
+
+
+def test_a_server_that_must_not_fork_becomes_the_worker_and_outlives_its_branch(shop, ground):
+    shop.write(f"{THREAD}; PRICE = 1")
+    assert "tick" in shop.why_cold()  # a start that is called off leaves the server to the next
+    worker = shop.start("w", why_cold="tick")
+    assert "tick" in shop.why_cold("w2")
+    ground.multi.stop(5)
+    ground.multi._interpreter.stop(5)
+    assert [shop.report("w")["loaded_by"]] == [worker.pid] == shop.servers()
+    assert ground.branch().find("w").pid == worker.pid
+    ground.multi.signal("w", worker, "TERM")
+    eventually(lambda: ground.ended, WAIT_S)
+    assert ground.multi.observe(worker).exit_status == 0
+
+
+@pytest.mark.rare
+def test_an_application_with_a_port_gets_no_second_fork_server(shop):
+    shop.write("import socket; server = socket.create_server(('127.0.0.1', 9100))")
+    for number in range(2):
+        version = CodeVersion(release=number, needs_cold_start=True)
+        assert "opens a socket on a port" in shop.why_cold(version=version)
+    assert len(shop.servers()) == 1
+
+
+@pytest.mark.parametrize(
+    ("code", "loads"),
+    [
+        ("PRICE = 1", 1),
+        pytest.param("import os; PRICE = len(os.getenv('LATE', ''))", 2, marks=pytest.mark.rare),
+        pytest.param(
+            "import fcntl; f = open('x', 'a'); fcntl.flock(f, 2); PRICE = 1",
+            2,
+            marks=pytest.mark.rare,
+        ),
+    ],
+    ids=["plain", "variable", "lock"],
+)
+def test_a_head_start_counts_unless_the_guess_has_mattered(shop, ground, code, loads):
+    shop.write(code)
+    source = ApplicationSource(celery_app="sample_app", python=PYTHON)
+    with ground.multi.head_start(replace(shop.launch("w"), config=()), source):
+        eventually((shop.directory / "loads").exists, WAIT_S)
+        why_cold = "locks the file" if "flock" in code else ""
+        shop.start("w", why_cold, CodeVersion(source=source), env={"LATE": "x"})
+    report = shop.report("w")
+    assert (report["price"], report["env"]["LATE"], len(shop.servers())) == (1, "x", loads)
+    assert "task_time_limit=(int)99" in report["argv"]
+
+
+@pytest.mark.rare
+def test_a_head_start_that_no_worker_needs_ends(shop, ground):
+    source = ApplicationSource(celery_app="sample_app", python=PYTHON)
+    with ground.multi.head_start(shop.launch("w"), source):
+        (server,) = eventually(
+            lambda: (shop.directory / "loads").exists() and shop.servers(), WAIT_S
+        )
+    eventually(lambda: not lives(server), WAIT_S)

@@ -47,11 +47,13 @@ def pause(word):
     return word
 """
 BEAT = 'app.conf.beat_schedule = {"sum": {"task": "shop.add", "schedule": 1, "args": (2, 3)}}\n'
-NOTE_PARENT = """
-import psutil
-if "cyme.inside.programs.reader" in psutil.Process().cmdline():
-    with open("../readers", "a") as file:
-        print(psutil.Process().parent().cmdline(), file=file)
+#: A load ends only when a second one has begun.
+MEET = """
+import os
+with open("../loads", "a") as file:
+    file.write("x")
+while os.path.getsize("../loads") % 2:
+    time.sleep(0.05)
 """
 
 
@@ -110,13 +112,12 @@ def dev(room):
 
 
 def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
-    dev.start({"shop.py": SHOP + BEAT + NOTE_PARENT})
+    dev.start({"shop.py": SHOP + BEAT + MEET})
     dev.shows(r"application +shop:app \(from shop.py\)")
     dev.shows(r"info +shop.add: adding\n(.*\n)*?.*SUCCESS +shop.add\(2, 3\) in [\d.]+ s: 5\n")
     assert "redis://" not in dev.output  # a file is no place for the broker's password
     dev.interrupt()
-    (reader,) = (dev.room / "readers").read_text().splitlines()
-    assert "read_ahead" in reader  # the branch has used these settings, and has not read them again
+    assert (dev.room / "loads").read_text() == "xx"  # for the settings, and for all the rest
     assert {each.name for each in dev.project.iterdir()} <= {"shop.py", "__pycache__"}
 
 

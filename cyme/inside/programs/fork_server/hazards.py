@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import wraps
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 
 from cyme import inside
 from cyme.inside.programs.fork_server.identity import UUID
@@ -35,6 +35,28 @@ _CYME = os.path.dirname(inside.__path__[0]) + os.sep
 
 #: The event loop of gevent has these, and makes new ones after a fork.
 _LOOP_FILES = ("anon_inode:[eventpoll]", "anon_inode:[eventfd]")
+
+#: The allocator of pyarrow and Polars starts this thread, and works without it after a fork.
+_HARMLESS_THREADS = ("jemalloc_bg_thd",)
+
+_START_LATER = "start it in a handler of worker_init"
+_CREATE_LATER = "create it in a handler of worker_init"
+_OPEN_LATER = "open it on first use"
+
+
+class Hazard(NamedTuple):
+    """One reason against a fork.
+
+    Attributes:
+        is_lock: Whether it may block other processes that load the application.
+        needs_cold_start: Whether even the process that has it cannot be a worker. A child has the
+            server's output and variables, and a server binds no port that was asked for.
+    """
+
+    cause: str
+    remedy: str
+    is_lock: bool = False
+    needs_cold_start: bool = False
 
 
 class Hazards:
@@ -52,10 +74,10 @@ class Hazards:
         # An audit hook could not be removed, and would slow down every worker.
         with ExitStack() as stack:
             bootstrap = importlib.import_module("importlib._bootstrap")
-            stack.enter_context(_wrapped(bootstrap, "_load_unlocked", self._import))
-            stack.enter_context(_wrapped(threading.Thread, "start", self._call))
-            stack.enter_context(_wrapped(socket.socket, "__init__", self._call))
-            stack.enter_context(_wrapped(tempfile.TemporaryDirectory, "__init__", self._call))
+            stack.enter_context(wrapped(bootstrap, "_load_unlocked", self._import))
+            stack.enter_context(wrapped(threading.Thread, "start", self._call))
+            stack.enter_context(wrapped(socket.socket, "__init__", self._call))
+            stack.enter_context(wrapped(tempfile.TemporaryDirectory, "__init__", self._call))
             yield
 
     def _import(self, original: Callable[..., Any], spec: Any) -> Any:
@@ -94,41 +116,51 @@ class Hazards:
         """Return the descriptors that the application has opened."""
         return [int(kind) for kind, _ in _open_files() - self._before]
 
-    def first(self) -> str:
-        """Return why this process must not be forked; empty if it may."""
+    def has_lock(self) -> bool:
+        """Return whether the application has locked a file."""
+        found = (_file_hazard(int(fd), target) for fd, target in _open_files() - self._before)
+        return any(each and each.is_lock for each in found)
+
+    def all(self) -> list[Hazard]:
+        """Return every reason why this process must not be forked."""
         # Some libraries stop their threads before a fork, as NumPy's OpenBLAS does.
         if child := posix.fork():
             with suppress(ChildProcessError):
                 posix.waitpid(child, 0)
         else:
             os._exit(0)
-        for key, action in self._found():
-            return f"{self._origins.get(key, 'loading the application')} {action}"
-        return ""
+        found = (
+            each._replace(cause=f"{self._origins.get(key, 'loading the application')} {each.cause}")
+            for key, each in self._found()
+        )
+        return list(dict.fromkeys(found))
 
-    def _found(self) -> Iterator[tuple[object, str]]:
-        for thread in threading.enumerate():  # with gevent and eventlet these are greenlets
-            if id(thread) in self._origins:
-                yield id(thread), f"starts the thread {thread.name!r}"
-        for resource in sorted(_threads() - self._before):
-            yield resource, "starts a thread"
+    def _found(self) -> Iterator[tuple[object, Hazard]]:
+        named = [each for each in threading.enumerate() if id(each) in self._origins]
+        for thread in named:  # with gevent and eventlet these are greenlets
+            yield id(thread), Hazard(f"starts the thread {thread.name!r}", _START_LATER)
+        known = {("thread", str(getattr(each, "native_id", ""))) for each in named}
+        for resource in sorted(_threads() - self._before - known):
+            if _name_of_thread(resource[1]) not in _HARMLESS_THREADS:
+                yield resource, Hazard("starts a thread", _START_LATER)
         for resource in sorted(_children() - self._before):
-            yield resource, "starts a process"
+            yield resource, Hazard("starts a process", _START_LATER, needs_cold_start=True)
         loop = list(_LOOP_FILES) if _has_gevent_loop() else []
         for resource in sorted(_open_files() - self._before):
             if resource[1] in loop:
                 loop.remove(resource[1])
-            elif action := _file_hazard(int(resource[0]), resource[1]):
-                yield resource, action
+            elif hazard := _file_hazard(int(resource[0]), resource[1]):
+                yield resource, hazard
         for resource in sorted(_shared_memory() - self._before):
-            yield resource, "creates memory that processes share, as multiprocessing.Lock does"
+            cause = "creates memory that processes share, as multiprocessing.Lock does"
+            yield resource, Hazard(cause, _CREATE_LATER)
         if signal.getitimer(signal.ITIMER_REAL)[0]:
-            yield None, "sets an alarm"
+            yield None, Hazard("sets an alarm", "set it in a handler of worker_init")
         yield from _private_objects()
 
 
 @contextmanager
-def _wrapped(owner: Any, name: str, wrapper: Callable[..., Any]) -> Iterator[None]:
+def wrapped(owner: Any, name: str, wrapper: Callable[..., Any]) -> Iterator[None]:
     """Route the calls of a function through ``wrapper(original, ...)`` within a block."""
     original, is_active = getattr(owner, name), True
 
@@ -175,6 +207,12 @@ def _threads() -> set[tuple[str, str]]:
     return {("thread", name) for name in os.listdir("/proc/self/task")}
 
 
+def _name_of_thread(native_id: str) -> str:
+    with suppress(OSError), open(f"/proc/self/task/{native_id}/comm") as file:
+        return file.read().strip()
+    return ""
+
+
 def _children() -> set[tuple[str, str]]:
     try:
         with open(f"/proc/self/task/{os.getpid()}/children", "rb", buffering=0) as file:
@@ -201,46 +239,53 @@ def _has_gevent_loop() -> bool:
     return hubs is not None and hubs.get_hub_if_exists() is not None
 
 
-def _file_hazard(fd: int, target: str) -> str:
+def _file_hazard(fd: int, target: str) -> Hazard | None:
     """Describe an open file that workers cannot share; return nothing if they can."""
     found = os.fstat(fd)
     if stat.S_ISSOCK(found.st_mode):
         return _socket_hazard(fd)
     if not target.startswith("/") or stat.S_ISFIFO(found.st_mode):
         kind = "an event loop" if target in _LOOP_FILES else target
-        return f"opens {'a pipe' if target.startswith('pipe:') else kind}"
+        return Hazard(f"opens {'a pipe' if target.startswith('pipe:') else kind}", _OPEN_LATER)
     with open(f"/proc/self/fdinfo/{fd}", "rb") as file:
         if b"\nlock:" in file.read():
-            return f"locks the file {target}"
+            return Hazard(f"locks the file {target}", _OPEN_LATER, is_lock=True)
     if os.path.samestat(found, os.fstat(1)) or target in ("/dev/null", "/dev/urandom"):
-        return ""
+        return None
     if stat.S_ISCHR(found.st_mode):
-        return f"opens the device {target}"
+        return Hazard(f"opens the device {target}", _OPEN_LATER)
     flags = fcntl.fcntl(fd, fcntl.F_GETFL)
     is_shareable = flags & os.O_APPEND or flags & os.O_ACCMODE == os.O_RDONLY
-    return "" if is_shareable else f"opens the file {target} for writing"
+    return None if is_shareable else Hazard(f"opens the file {target} for writing", _OPEN_LATER)
 
 
-def _socket_hazard(fd: int) -> str:
+def _socket_hazard(fd: int) -> Hazard:
     copy = _socket.socket(fileno=posix.dup(fd))
     try:
         peer = copy.getpeername()
     except OSError:
-        return "opens a socket"
+        own = copy.getsockname()
+        if copy.family in (socket.AF_INET, socket.AF_INET6) and own[1]:
+            remedy = "open it in a handler of worker_init"
+            return Hazard("opens a socket on a port", remedy, needs_cold_start=True)
+        peer = ""
     finally:
         copy.close()
-    address = f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else peer
-    return f"opens a connection to {address}" if address else "opens a socket"
+    if address := f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else peer:
+        return Hazard(f"opens a connection to {address}", "connect on first use")
+    return Hazard("opens a socket", _OPEN_LATER)
 
 
-def _private_objects() -> Iterator[tuple[object, str]]:
+def _private_objects() -> Iterator[tuple[object, Hazard]]:
     """Yield the objects that are meant for one process."""
     queue, broadcast = sys.modules["kombu.entity"].Queue, sys.modules["kombu.common"].Broadcast
     for each in gc.get_objects():
         kind = type(each)  # ``isinstance`` would evaluate lazy objects, such as Django's
         if kind is tempfile.TemporaryDirectory and os.path.isdir(each.name):
-            yield id(each), "creates a TemporaryDirectory, which the first worker to end removes"
+            cause = "creates a TemporaryDirectory, which the first worker to end removes"
+            yield id(each), Hazard(cause, _CREATE_LATER)
         elif issubclass(kind, queue) and not issubclass(kind, broadcast):
             is_own = UUID.search(each.name) or str(os.getpid()) in each.name
             if is_own and (each.auto_delete or each.exclusive):
-                yield None, f"names the queue {each.name!r} for one process"
+                cause = f"names the queue {each.name!r} for one process"
+                yield None, Hazard(cause, "use a Broadcast queue")

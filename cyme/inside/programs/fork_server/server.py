@@ -14,20 +14,26 @@ import os
 import posix
 import sys
 import traceback
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 from typing import Any, NoReturn
 
 from cyme.inside.loading import preload
-from cyme.inside.programs.fork_server.hazards import Hazards
+from cyme.inside.programs.fork_server import HEAD_START
+from cyme.inside.programs.fork_server.connections import close_connections
+from cyme.inside.programs.fork_server.hazards import Hazard, Hazards
+from cyme.inside.programs.fork_server.head_start import HeadStart
 from cyme.inside.programs.fork_server.identity import Identity, Inheritance, set_title
 from cyme.inside.programs.fork_server.loaded_code import LoadedCode
+
+#: A refusal names at most this many hazards.
+NAMED_MAX = 8
 
 _FD_BYTES = array.array("i").itemsize
 
 
 def serve(run: Callable[[], Any]) -> None:
-    """Serve the branch. Return only in a forked worker, whose ``sys.argv`` is then complete.
+    """Serve the branch. Return only in a worker, whose ``sys.argv`` is then complete.
 
     Args:
         run: Runs Celery's command.
@@ -37,8 +43,13 @@ def serve(run: Callable[[], Any]) -> None:
     with open(os.devnull, "rb") as nothing:
         posix.dup2(nothing.fileno(), 0)
     try:
-        inheritance, code = _load(branch, run)
-        worker = _fork_on_request(branch, code)
+        inheritance, code, may_fork = _load(branch, run)
+        while True:
+            worker = _await_request(branch, code, may_fork=may_fork)
+            if _become_worker(worker, inheritance, is_forked=may_fork):
+                break
+            if may_fork:
+                _end(0)
     except SystemExit as exc:  # the command has printed the error, unless this carries a text
         sys.stderr.write(exc.code if isinstance(exc.code, str) else "")
         _end(1)
@@ -46,39 +57,55 @@ def serve(run: Callable[[], Any]) -> None:
         traceback.print_exc()
         _end(1)
     branch.close()
-    _become_worker(worker, inheritance)
 
 
-def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, LoadedCode]:
+def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, LoadedCode, bool]:
+    """Load the application. The last value is whether this process may fork."""
     hazards = Hazards()
     with hazards.traced():
+        if os.environ.pop(HEAD_START, ""):
+            _load_ahead(branch, run, hazards)
         app = preload(run)
-    _close_connections()
+    close_connections()
     gc.collect()
-    hazard = hazards.first()
+    found = hazards.all()
     inheritance, code = Inheritance(app, hazards.files()), LoadedCode()
     try:
         set_title(f"cyme fork server for {sys.argv[sys.argv.index('-A') + 1]}")
     except OSError as exc:
-        hazard = hazard or f"this system does not let a process change its title ({exc.strerror})"
-    _send(branch, pid=os.getpid(), hazard=hazard)
-    if hazard:
+        cause = f"this system does not let a process change its title ({exc.strerror})"
+        found.append(Hazard(cause, "turn preload off", needs_cold_start=True))
+    can_work = not any(each.needs_cold_start for each in found)
+    _send(branch, pid=os.getpid(), hazard=_described(found), can_work=can_work)
+    if not can_work:
         _end(0)
     # The collector writes to each object that it visits, which would copy the shared pages.
     gc.freeze()
-    return inheritance, code
+    return inheritance, code, not found
 
 
-def _close_connections() -> None:
-    """Close Django's connections, as Celery does anyway when a worker starts."""
-    if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
-        sys.modules["django.db"].connections.close_all()
-        if "django.core.cache" in sys.modules:
-            sys.modules["django.core.cache"].close_caches()
+def _load_ahead(branch: _socket.socket, run: Callable[[], Any], hazards: Hazards) -> None:
+    head_start = HeadStart()
+    with head_start.traced():
+        app = preload(run)
+    close_connections()
+    # The process that reads the settings may be waiting for a lock.
+    why = "the application locks a file" if hazards.has_lock() else ""
+    if not why and (late := head_start.complete(app, **_receive(branch) or _end(0))):
+        why = f"the application has read {late} before it was set"
+    if why:
+        _send(branch, outdated=why)
+        _end(0)
 
 
-def _fork_on_request(branch: _socket.socket, code: LoadedCode) -> _socket.socket:
-    """Return in each child, with the child's own socket to the branch."""
+def _described(hazards: Sequence[Hazard]) -> str:
+    named = [f"{each.cause}: {each.remedy}" for each in hazards[:NAMED_MAX]]
+    more = [f"and {len(hazards) - NAMED_MAX} more"] if len(hazards) > NAMED_MAX else []
+    return "; ".join([*named, *more])
+
+
+def _await_request(branch: _socket.socket, code: LoadedCode, *, may_fork: bool) -> _socket.socket:
+    """Return the socket of a request: in a child, or here if this process may not fork."""
     while True:
         if (fd := _receive_file(branch)) is None:
             _end(0)
@@ -87,33 +114,60 @@ def _fork_on_request(branch: _socket.socket, code: LoadedCode) -> _socket.socket
         if changed := code.changed():
             with suppress(OSError):
                 _send(worker, changed=changed)
+        elif not may_fork:
+            return worker
         elif parent := posix.fork():
             with suppress(ChildProcessError):  # the application may ignore SIGCHLD
                 posix.waitpid(parent, 0)
         elif posix.fork():
             os._exit(0)  # the branch inherits the orphan, and so learns how the worker ends
         else:
+            branch.close()
+            os.setsid()
             return worker
         worker.close()
 
 
-def _become_worker(branch: _socket.socket, inheritance: Inheritance) -> None:
-    try:
-        os.setsid()
-        _send(branch, pid=os.getpid())
-        if (output_fd := _receive_file(branch)) is None:
-            _end(0)
-        inheritance.redirect_output(output_fd)
-        line = b""
-        while not line.endswith(b"\n"):
-            line += branch.recv(65_536) or _end(0)
-        Identity(**json.loads(line)).assume()
-        inheritance.make_private()
+def _become_worker(branch: _socket.socket, inheritance: Inheritance, *, is_forked: bool) -> bool:
+    """Assume the identity that the branch sends; return False if it sends none."""
+    with closing(branch):
+        try:
+            _send(branch, pid=os.getpid())
+            if (fd := _receive_file(branch)) is None or (order := _receive(branch)) is None:
+                return False
+        except ConnectionError:
+            return False
+        if "sender" in order:
+            _run_sender(fd, inheritance, order["sender"])
+        inheritance.redirect_output(fd)
+        Identity(**order).assume()
+        if is_forked:
+            inheritance.make_private()
         _send(branch)
-    except BaseException:  # noqa: BLE001 - a hook of the application may raise anything
-        traceback.print_exc()
-        _end(1)
-    branch.close()
+    return True
+
+
+def _run_sender(fd: int, inheritance: Inheritance, arguments: Sequence[str]) -> NoReturn:
+    from cyme.inside.programs.sender import main  # noqa: PLC0415 - workers do not need it
+
+    inheritance.redirect_output(posix.open(os.devnull, os.O_WRONLY))
+    inheritance.make_private()
+    set_title(f"cyme sender for {arguments[0]}")
+    posix.dup2(fd, 0)
+    posix.dup2(fd, 1)
+    posix.close(fd)
+    main.main(*arguments)
+    _end(0)
+
+
+def _receive(peer: _socket.socket) -> Any:
+    """Return the next message; None if the peer has closed the socket."""
+    line = b""
+    while not line.endswith(b"\n"):
+        if not (more := peer.recv(65_536)):
+            return None
+        line += more
+    return json.loads(line)
 
 
 def _send(peer: _socket.socket, **message: object) -> None:
