@@ -34,8 +34,8 @@ def dev(run: Run) -> None:
     The application needs five seconds to load, and its task is due every second.
     """
     run.branches("one")  # for its broker
-    by_cyme = ("-m", "cyme.cli", "dev", "--port", "0", "--python", sys.executable)
-    by_cyme += ("--state-dir", str(run.directory / "dev"))
+    state = ("--state-dir", str(run.directory / "dev"))
+    by_cyme = ("-m", "cyme.cli", "dev", "--port", "0", "--python", sys.executable, *state)
     by_celery = ("-m", "celery", "-A", "shop", "worker", "-B")
 
     def first_task_s(name: str, load: str, command: tuple[str, ...]) -> float:

@@ -229,7 +229,7 @@ class Applications(UseCases):
         instances = self._records.instances_of(app)
         users = (None, *instances) if instance is None else [self._records.instance(instance)]
         deadline = self._deadlines.after(SERIALIZERS_S)
-        with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
+        with suppress(WorkerStartFailed):  # the judge refuses the change then
             for user in users:
                 spec = as_deployed(self._records, explicit_spec(user, record), user, record)
                 if spec.celery_app is None or self._records.application(user, record) is not None:
@@ -251,15 +251,20 @@ class Applications(UseCases):
             return
         # Code that has failed is loaded in the background, so that a later request sees a repair.
         has_failed = learning.has_failed(learning.source(wanted_spec(self._records, None, record)))
-        with suppress(WorkerStartFailed, DeadlineExceeded):
-            self.insist_on(record, 0.0 if has_failed else QUEUE_S)
+        waits: list[Remedy] = []
+        try:
+            with suppress(WorkerStartFailed):
+                self.insist_on(record, 0.0 if has_failed else QUEUE_S)
+        except DeadlineExceeded:
+            waits = [] if has_failed else [AWAIT_LOAD]
         if self._is_unknown(record):
             end = self._find.slip_of_queue(record, name) or "."
             end += (
                 f" The application {record.spec.celery_app!r} has not loaded, so the queues that "
                 "it declares are unknown."
             )
-            raise NotFound.of("queue", name, Remedy("declare-queue", app, name), end)
+            error = NotFound.of("queue", name, Remedy("declare-queue", app, name), end)
+            raise error.suggesting(*error.remedies, *waits)
 
     def _ask_others(self, app: App, instance: Instance | None, known: Iterable[Instance]) -> bool:
         """Ask the owners of the instances; return whether one of them knew the application."""

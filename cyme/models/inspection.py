@@ -135,3 +135,5 @@ class Inspection:
     redis: RedisInfo = RedisInfo()
     failure: str = ""  # why the broker could not be asked, in words; empty if it could
     rabbitmq_version: tuple[int, ...] = ()  # major and minor; empty for other brokers
+    #: Whether no worker was asked, because the application with their serializer is loading.
+    is_loading: bool = False

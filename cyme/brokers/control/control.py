@@ -17,8 +17,6 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from uuid import uuid4
 
-import gevent
-
 from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import DROP_S, connect, connection_to, leave
@@ -29,7 +27,7 @@ from cyme.brokers.connection.declarations import (
     declared,
     is_broadcast,
 )
-from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
+from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer, is_ready
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
@@ -228,11 +226,10 @@ class CeleryControl:
         A check of the broker alone only begins the load, so a worker can start beside it.
         """
         is_needed = any(each.nodes or each.is_for_all for each in commands)
-        late = still_loading("The application has to serialize the command")
         wait_s = max(timeout_s, SERIALIZER_S) if is_needed else GLANCE_S
         try:
-            with gevent.Timeout(wait_s, late if is_needed else False):
-                self._serialize({}, self._broker)
+            if not is_ready(self._broker, self._serialize, wait_s) and is_needed:
+                raise still_loading("The application has to serialize the command")
         except NotSupported as exc:
             # The workers are unreachable, as in an outage, and the reason is shown.
             raise BrokerUnavailable(exc.detail) from exc

@@ -23,7 +23,7 @@ from kombu import Connection
 from cyme.brokers.answers import QUESTIONS, answer_of
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
-from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
+from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer, is_ready
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
@@ -51,6 +51,8 @@ YIELD_S = 0.2
 
 #: An inspection waits this much longer for the visibility timeouts of queues, in seconds.
 TIMEOUTS_S = 0.5
+#: It waits this long for an application that has to serialize its commands, in seconds.
+SERIALIZER_S = 1.5
 
 
 class CeleryInspections:
@@ -76,7 +78,7 @@ class CeleryInspections:
         if self._relay is not None and broker.kind.has_queue_timeouts:
             with suppress(CymeError):
                 workers = _with_queue_timeouts(workers, self._relay, broker)
-        return replace(found or Inspection(), workers=workers)
+        return replace(found or Inspection(), workers=workers, is_loading=asked[0].is_unsent)
 
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
@@ -109,7 +111,14 @@ class CeleryInspections:
         if self._relay is not None and broker.kind.is_relayed:
             ask_by_relay(self._relay, broker, commands, timeout_s)
             return None
-        serialize = serializer_for(broker, self._serialize)
+        if not is_ready(broker, self._serialize, SERIALIZER_S):  # only the broker can be asked
+            for each in commands:
+                each.is_unsent = True
+            commands = []
+
+        def serialize(body: object) -> Serialized:
+            return self._serialize(body, broker)
+
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
             connection.transport_options["on_blocked"] = _refuse

@@ -63,6 +63,7 @@ class PendingCommand:
     nodes: frozenset[str]
     is_for_all: bool = False
     collects_all: bool = False
+    is_unsent: bool = False  # because the application that serializes it is still loading
     answers: dict[str, object] = field(default_factory=dict)
     asked_at: float = field(default_factory=time.monotonic)
 

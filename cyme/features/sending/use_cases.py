@@ -39,7 +39,7 @@ WAIT_PART_S: Final = 10.0
 LOOK_S: Final = 0.25
 
 #: Timeout for an application to load, in seconds.
-LOAD_S: Final = 30.0
+LOAD_S: Final = 60.0
 
 #: A worker stores a result before it sends the event, but the event may arrive this many seconds
 #: before the result.

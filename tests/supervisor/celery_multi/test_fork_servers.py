@@ -320,7 +320,6 @@ def test_a_head_start_counts_unless_the_guess_has_mattered(shop, ground, code, l
 def test_a_head_start_that_no_worker_needs_ends(shop, ground):
     source = ApplicationSource(celery_app="sample_app", python=PYTHON)
     with ground.multi.head_start(shop.launch("w"), source):
-        (server,) = eventually(
-            lambda: (shop.directory / "loads").exists() and shop.servers(), WAIT_S
-        )
+        eventually((shop.directory / "loads").exists, WAIT_S)
+        (server,) = eventually(shop.servers, WAIT_S)
     eventually(lambda: not lives(server), WAIT_S)

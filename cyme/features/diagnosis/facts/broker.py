@@ -489,7 +489,8 @@ def _gaps(asked: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
     gaps = []
     if silent:
         names = listed([node.partition("@")[0] for node in silent])
-        gaps.append(f"the state of {names} (no answer in time)")
+        why = "the application is still loading" if inspection.is_loading else "no answer in time"
+        gaps.append(f"the state of {names} ({why})")
     if len(asked) > WORKERS_MAX:
         gaps.append(
             f"the state of {len(asked) - WORKERS_MAX} more workers (only {WORKERS_MAX} were asked)"

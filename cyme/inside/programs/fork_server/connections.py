@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import gc
 import sys
+from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
 #: The module and the name of each class of connection pools, and how to close the idle connections
 #: of one. Django's own Redis cache and django-redis leave theirs open when a cache is closed.
-_POOLS = (
+_POOLS: tuple[tuple[str, str, Callable[[Any], object]], ...] = (
     ("redis.connection", "ConnectionPool", lambda pool: pool.disconnect(inuse_connections=False)),
     ("valkey.connection", "ConnectionPool", lambda pool: pool.disconnect(inuse_connections=False)),
     ("sqlalchemy.pool", "QueuePool", lambda pool: pool.dispose()),
