@@ -251,6 +251,9 @@ WELL = {
         worker(has={"rate_limits": {"mail": "10/m", "x": "?"}}, seen=(*SIX, reserved(name="x")))
     ),
     "the only worker is starting": facts(replace(down(InstanceState.STARTING), state_s=3.0)),
+    "the only worker loads a slow application": facts(
+        replace(down(InstanceState.STARTING), state_s=70.0, loading_s=60.0)
+    ),
     "tasks wait for their ETA": idle(worker("w1", active(60.0), scheduled(9.0))),
     "the worker knows the task by now": idle(not_run=(unrun("NotRegistered('mail')"),)),
     "the apps have their own queues by now": idle(

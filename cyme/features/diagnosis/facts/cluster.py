@@ -38,6 +38,9 @@ EVENTS_S: Final = 0.8
 
 FLOORS_MAX: Final = 20_000
 
+#: A start may load its application this often: for the settings, and in the worker.
+LOADS_OF_START: Final = 2
+
 
 class ClusterFactFinder(UseCases):
     _statuses: InstanceStatuses
@@ -102,6 +105,7 @@ class ClusterFactFinder(UseCases):
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
         """Return the facts of a worker that come from its record and its supervisor."""
         now, status = self._clock.wall(), fresh.status
+        application = self._records.application(instance, self._records.app(instance.app))
         return WorkerFacts(
             instance=instance.name,
             app=instance.app,
@@ -109,6 +113,7 @@ class ClusterFactFinder(UseCases):
             state=status.state,
             reason=status.reason,
             state_s=max(0.0, now - status.since) if status.since else 0.0,
+            loading_s=LOADS_OF_START * application.load_took_s if application else 0.0,
             lost_branch=instance.owner if self._peers.is_absent(instance.owner) else "",
             is_reported=status.state is not InstanceState.UNKNOWN or bool(status.since),
             heard_s=fresh.age_s or 0.0,

@@ -169,7 +169,7 @@ def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _is_well(worker: WorkerFacts) -> bool:
     if worker.state in STARTING:
-        return not worker.failures and worker.state_s <= START_S
+        return not worker.failures and worker.state_s <= START_S + worker.loading_s
     if worker.state is InstanceState.STOPPED:
         return not worker.is_enabled
     return worker.state is InstanceState.STOPPING

@@ -143,7 +143,8 @@ def not_running(case: Case) -> Verdict:
 
 def _is_coming(worker: WorkerFacts) -> bool:
     restarts = worker.state is InstanceState.STOPPING and worker.is_enabled
-    return (restarts or worker.state in _COMING) and worker.state_s < SETTLED_S
+    is_in_time = worker.state_s < SETTLED_S + worker.loading_s
+    return (restarts or worker.state in _COMING) and is_in_time
 
 
 def no_consumer(case: Case) -> Verdict:

@@ -71,6 +71,7 @@ class WorkerFacts:
         queues: The queues that it should consume from, its direct one included.
         state: The state of the instance, as its supervisor reports it.
         state_s: How long it has been in that state, in seconds.
+        loading_s: How much of a start its application may need to load, in seconds.
         lost_branch: Its branch if that has failed; else empty.
         heard_s: The age of the reported state, in seconds.
         changed_s: Seconds since the instance was changed, which is when its worker was updated.
@@ -93,6 +94,7 @@ class WorkerFacts:
     state: InstanceState = InstanceState.RUNNING
     reason: str = ""
     state_s: float = 0.0
+    loading_s: float = 0.0
     is_reported: bool = True  # whether its branch has reported a state since it got the instance
     lost_branch: str = ""
     heard_s: float = 0.0
