@@ -294,7 +294,12 @@ def test_an_application_with_a_port_gets_no_second_fork_server(shop):
 @pytest.mark.parametrize(
     ("code", "loads"),
     [
-        ("PRICE = 1", 1),
+        ("import os; copy = dict(os.environ); PRICE = 1", 1),
+        pytest.param(
+            "import fcntl; f = open('x', 'a+'); fcntl.flock(f, fcntl.LOCK_SH); PRICE = 1",
+            1,
+            marks=pytest.mark.rare,
+        ),
         pytest.param("import os; PRICE = len(os.getenv('LATE', ''))", 2, marks=pytest.mark.rare),
         pytest.param(
             "import fcntl; f = open('x', 'a'); fcntl.flock(f, 2); PRICE = 1",
@@ -302,15 +307,17 @@ def test_an_application_with_a_port_gets_no_second_fork_server(shop):
             marks=pytest.mark.rare,
         ),
     ],
-    ids=["plain", "variable", "lock"],
+    ids=["plain", "shared lock", "variable", "lock"],
 )
 def test_a_head_start_counts_unless_the_guess_has_mattered(shop, ground, code, loads):
     shop.write(code)
     source = ApplicationSource(celery_app="sample_app", python=PYTHON)
-    with ground.multi.head_start(replace(shop.launch("w"), config=()), source):
+    guess = replace(shop.launch("w", env={"CYME_RESULT_BACKEND": "rpc://"}), config=())
+    env = {"LATE": "x", "CYME_RESULT_BACKEND": ground.broker_url}
+    with ground.multi.head_start(guess, source):
         eventually((shop.directory / "loads").exists, WAIT_S)
         why_cold = "locks the file" if "flock" in code else ""
-        shop.start("w", why_cold, CodeVersion(source=source), env={"LATE": "x"})
+        shop.start("w", why_cold, CodeVersion(source=source), env=env)
     report = shop.report("w")
     assert (report["price"], report["env"]["LATE"], len(shop.servers())) == (1, "x", loads)
     assert "task_time_limit=(int)99" in report["argv"]

@@ -48,14 +48,14 @@ class Hazard(NamedTuple):
     """One reason against a fork.
 
     Attributes:
-        is_lock: Whether it may block other processes that load the application.
+        is_exclusive: Whether it may block other processes that load the application.
         needs_cold_start: Whether even the process that has it cannot be a worker. A child has the
             server's output and variables, and a server binds no port that was asked for.
     """
 
     cause: str
     remedy: str
-    is_lock: bool = False
+    is_exclusive: bool = False
     needs_cold_start: bool = False
 
 
@@ -115,11 +115,6 @@ class Hazards:
     def files(self) -> list[int]:
         """Return the descriptors that the application has opened."""
         return [int(kind) for kind, _ in _open_files() - self._before]
-
-    def has_lock(self) -> bool:
-        """Return whether the application has locked a file."""
-        found = (_file_hazard(int(fd), target) for fd, target in _open_files() - self._before)
-        return any(each and each.is_lock for each in found)
 
     def all(self) -> list[Hazard]:
         """Return every reason why this process must not be forked."""
@@ -248,8 +243,10 @@ def _file_hazard(fd: int, target: str) -> Hazard | None:
         kind = "an event loop" if target in _LOOP_FILES else target
         return Hazard(f"opens {'a pipe' if target.startswith('pipe:') else kind}", _OPEN_LATER)
     with open(f"/proc/self/fdinfo/{fd}", "rb") as file:
-        if b"\nlock:" in file.read():
-            return Hazard(f"locks the file {target}", _OPEN_LATER, is_lock=True)
+        locks = [line for line in file if line.startswith(b"lock:")]
+    if locks:
+        is_exclusive = any(b" WRITE " in line for line in locks)
+        return Hazard(f"locks the file {target}", _OPEN_LATER, is_exclusive=is_exclusive)
     if os.path.samestat(found, os.fstat(1)) or target in ("/dev/null", "/dev/urandom"):
         return None
     if stat.S_ISCHR(found.st_mode):

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
+from cyme.inside.programs.fork_server import HEAD_START
 from cyme.inside.programs.fork_server.hazards import wrapped
 
 #: These read a variable again at each use, or read it for their caller.
@@ -21,15 +22,16 @@ _FORWARDING = ("os", "collections.abc", "_collections_abc")
 
 
 class HeadStart:
-    """Notes the variables that the application reads."""
+    """Notes the variables that the application reads, if this server has a head start."""
 
     def __init__(self) -> None:
+        self.is_given = bool(os.environ.pop(HEAD_START, ""))
         self._read: set[str] = set()
 
-    @contextmanager
-    def traced(self) -> Iterator[None]:
-        with wrapped(type(os.environ), "__getitem__", self._get):
-            yield
+    def traced(self) -> AbstractContextManager[None]:
+        if not self.is_given:
+            return nullcontext()
+        return wrapped(type(os.environ), "__getitem__", self._get)
 
     def _get(self, original: Any, variables: Any, name: Any) -> Any:
         frame: Any = sys._getframe(2)  # noqa: SLF001 - it is documented; 1 is the wrapper's
@@ -45,7 +47,8 @@ class HeadStart:
         Returns:
             The name of a variable that comes too late, else nothing.
         """
-        late = self._read.intersection(variables)
+        # Many libraries copy all variables, and only Cyme uses its own ones, when a worker starts.
+        late = {name for name in self._read.intersection(variables) if not name.startswith("CYME_")}
         if "CYME_SETS_BROKER" in variables and app.conf.broker_read_url:
             late.add("CYME_SETS_BROKER")  # only a broker that is missing can be added later
         if late:

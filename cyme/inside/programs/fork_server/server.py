@@ -19,7 +19,6 @@ from contextlib import closing, suppress
 from typing import Any, NoReturn
 
 from cyme.inside.loading import preload
-from cyme.inside.programs.fork_server import HEAD_START
 from cyme.inside.programs.fork_server.connections import close_connections
 from cyme.inside.programs.fork_server.hazards import Hazard, Hazards
 from cyme.inside.programs.fork_server.head_start import HeadStart
@@ -43,7 +42,7 @@ def serve(run: Callable[[], Any]) -> None:
     with open(os.devnull, "rb") as nothing:
         posix.dup2(nothing.fileno(), 0)
     try:
-        inheritance, code, may_fork = _load(branch, run)
+        inheritance, code, may_fork = _load(branch, run, HeadStart())
         while True:
             worker = _await_request(branch, code, may_fork=may_fork)
             if _become_worker(worker, inheritance, is_forked=may_fork):
@@ -59,17 +58,20 @@ def serve(run: Callable[[], Any]) -> None:
     branch.close()
 
 
-def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, LoadedCode, bool]:
+def _load(
+    branch: _socket.socket, run: Callable[[], Any], head_start: HeadStart
+) -> tuple[Inheritance, LoadedCode, bool]:
     """Load the application. The last value is whether this process may fork."""
     hazards = Hazards()
-    with hazards.traced():
-        if os.environ.pop(HEAD_START, ""):
-            _load_ahead(branch, run, hazards)
+    with hazards.traced(), head_start.traced():
         app = preload(run)
     close_connections()
     gc.collect()
     found = hazards.all()
     inheritance, code = Inheritance(app, hazards.files()), LoadedCode()
+    if head_start.is_given:
+        _complete(branch, head_start, app, found)
+        preload(run)  # imports the driver of a broker that has just been named
     try:
         set_title(f"cyme fork server for {sys.argv[sys.argv.index('-A') + 1]}")
     except OSError as exc:
@@ -84,13 +86,12 @@ def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, 
     return inheritance, code, not found
 
 
-def _load_ahead(branch: _socket.socket, run: Callable[[], Any], hazards: Hazards) -> None:
-    head_start = HeadStart()
-    with head_start.traced():
-        app = preload(run)
-    close_connections()
+def _complete(
+    branch: _socket.socket, head_start: HeadStart, app: Any, hazards: Sequence[Hazard]
+) -> None:
+    """Wait for the real launch of a head start, or end if the load is of no use."""
     # The process that reads the settings may be waiting for a lock.
-    why = "the application locks a file" if hazards.has_lock() else ""
+    why = "the application locks a file" if any(each.is_exclusive for each in hazards) else ""
     if not why and (late := head_start.complete(app, **_receive(branch) or _end(0))):
         why = f"the application has read {late} before it was set"
     if why:
@@ -152,7 +153,7 @@ def _run_sender(fd: int, inheritance: Inheritance, arguments: Sequence[str]) -> 
 
     inheritance.redirect_output(posix.open(os.devnull, os.O_WRONLY))
     inheritance.make_private()
-    set_title(f"cyme sender for {arguments[0]}")
+    set_title(f"cyme sender {arguments[0]}")
     posix.dup2(fd, 0)
     posix.dup2(fd, 1)
     posix.close(fd)
