@@ -140,8 +140,19 @@ def test_a_typo_does_not_wait_for_an_application_that_does_not_load(town, monkey
     for reply in (slow, failed, again):
         assert reply.status_code == 404
         assert "has not loaded" in reply.text
+    assert ["await-load" in each.text for each in (slow, failed, again)] == [True, False, False]
     assert client.get("/shop/queues/q").status_code == 200
     house.code.hangs.set()
+
+
+def test_a_take_over_does_nothing_while_the_application_loads(town, monkeypatch):
+    monkeypatch.setattr("cyme.api.operations.CALL_TIMEOUT_S", 0.01)
+    house = town["b1"]
+    house.code.hangs = AsyncResult()
+    reply = api_of(house).post("/shop/schedules/take-over")
+    assert (reply.status_code, "await-load" in reply.text) == (504, True)
+    house.code.hangs.set()
+    assert not house.service.find.app("shop").follows_beat
 
 
 def test_unknown_applications_are_fetched_but_not_loaded_for_a_diagnosis(napping):

@@ -25,7 +25,7 @@ from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.state import Decision
 from cyme.testing.brokers import FakeControl
 from tests.launches import by_spec
-from tests.supervisor.world import ADMIN, APP, BRANCH, BROKER, OTHER_BROKER, running
+from tests.supervisor.world import ADMIN, APP, BRANCH, BROKER, OTHER_BROKER, POLICY, running
 from tests.waiting import eventually
 
 
@@ -225,6 +225,23 @@ def test_an_application_that_hangs_while_it_is_loaded_holds_up_no_other(world, h
     assert {world.status(name).reason for name in stuck} == {decide.LOADS}
     assert decide.LOADS in {status.reason for _, status in world.statuses}
     running(world, "well")
+
+
+def test_only_preload_begins_to_load_a_worker_before_the_settings_are_known(world, hanging):
+    world.put("cold", celery_app="hangs", env={"ITS": "own"})
+    world.put("warm", celery_app="hangs", preload=True)
+    world.pass_time(1)
+    ((guess, _),) = eventually(lambda: world.workers.head_starts)
+    assert (guess.instance, guess.config, {*guess.env}) == ("warm", (), {"CYME_RESULT_BACKEND"})
+
+
+def test_a_first_worker_has_twice_as_long_to_start_as_its_application_took_to_load(world):
+    slow = Application(load_took_s=2 * POLICY.start_timeout_s)
+    world.records.application, world.load = by_spec(lambda _: slow), lambda _: slow
+    world.workers.boot_s = 3 * POLICY.start_timeout_s
+    world.put("w1", celery_app="shop")
+    world.pass_time(world.workers.boot_s + 10)
+    assert (world.state("w1"), len(world.workers.launches)) == (InstanceState.RUNNING, 1)
 
 
 def test_few_applications_that_hang_are_loaded_at_a_time(world, hanging, monkeypatch):

@@ -9,6 +9,7 @@ from celery import Celery
 
 from cyme.brokers.answers import answer_of
 from cyme.brokers.control.inspection import CeleryInspections
+from cyme.errors import still_loading
 from cyme.interpreter.programs import Interpreter
 from cyme.models.inspection import NEEDS_PASSWORD, Holding, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
@@ -193,3 +194,11 @@ def test_what_is_strange_is_not_known():
     )
     assert answer.tasks[0].eta is None
     assert answer.rate_limits == {"mail": "10/m"}
+
+
+def test_no_worker_is_asked_while_the_application_with_its_serializer_loads(url):
+    def serialize(_body, _broker):
+        raise still_loading("It")
+
+    found = CeleryInspections("test", serialize).inspect(Broker(url), ["w@b"], timeout_s=5.0)
+    assert (found.failure, found.workers, found.is_loading) == ("", {}, True)
