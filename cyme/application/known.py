@@ -170,7 +170,7 @@ class KnownApplications:
         good = self._answering_for(source)
         if good is None:
             # Most options change no answer, and those that are new can be checked at once.
-            is_new = source.options and self.known(source) is None
+            is_new = spec.arguments and source.options and self.known(source) is None
             return self.of_spec(replace(spec, arguments=None)) if is_new else self.known(source)
         return self.known(self._source(good.spec) or source) or good.application
 
