@@ -22,6 +22,8 @@ from cyme.brokers.interfaces import Inspections
 from cyme.brokers.urls import absolute_url, settled
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
+    AWAIT_LOAD,
+    REPEAT,
     CymeError,
     DeadlineExceeded,
     NotFound,
@@ -204,7 +206,8 @@ class Applications(UseCases):
         try:
             failure = loading.get(timeout=timeout_s)
         except gevent.Timeout:
-            raise DeadlineExceeded(_still_loading(spec)) from None
+            error = DeadlineExceeded(_still_loading(spec))
+            raise error.suggesting(REPEAT, AWAIT_LOAD) from None
         if failure is not None:
             raise failure
         return self._known.of_spec(spec)
@@ -239,7 +242,7 @@ class Applications(UseCases):
         instances = self._records.instances_of(app)
         users = (None, *instances) if instance is None else [self._records.instance(instance)]
         deadline = self._deadlines.after(SERIALIZERS_S)
-        with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
+        with suppress(WorkerStartFailed):  # the judge refuses the change then
             for user in users:
                 spec = as_deployed(self._records, explicit_spec(user, record), user, record)
                 if (
@@ -264,15 +267,20 @@ class Applications(UseCases):
             return
         # Code that has failed is loaded in the background, so that a later request sees a repair.
         has_failed = learning.has_failed(learning.source(wanted_spec(self._records, None, record)))
-        with suppress(WorkerStartFailed, DeadlineExceeded):
-            self.insist_on(record, 0.0 if has_failed else QUEUE_S)
+        waits: list[Remedy] = []
+        try:
+            with suppress(WorkerStartFailed):
+                self.insist_on(record, 0.0 if has_failed else QUEUE_S)
+        except DeadlineExceeded:
+            waits = [] if has_failed else [AWAIT_LOAD]
         if self._is_unknown(record):
             end = self._find.slip_of_queue(record, name) or "."
             end += (
                 f" The application {record.spec.application_name!r} has not loaded, so the queues "
                 "that it declares are unknown."
             )
-            raise NotFound.of("queue", name, Remedy("declare-queue", app, name), end)
+            error = NotFound.of("queue", name, Remedy("declare-queue", app, name), end)
+            raise error.suggesting(*error.remedies, *waits)
 
     def _ask_others(self, app: App, instance: Instance | None, known: Iterable[Instance]) -> bool:
         """Ask the owners of the instances; return whether one of them knew the application."""

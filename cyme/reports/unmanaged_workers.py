@@ -94,7 +94,7 @@ class UnmanagedWorkers(UseCases):
         app = self._records.app(self._watched_app or "")
         if app is None:
             return ()
-        has_application = app.spec.celery_app is not None
+        has_application = app.spec.application_name is not None
         has_queues = bool(self._records.queues_of(app.name))
         return [*self._coverage.blind_spots(has_application=has_application, has_queues=has_queues)]
 

@@ -30,9 +30,10 @@ from cyme.brokers.connection.declarations import (
 from cyme.brokers.connection.serializers import (
     DecoderOf,
     Serialize,
+    Serialized,
     by_stock_serializer,
+    is_ready,
     no_decoder,
-    serializer_for,
 )
 from cyme.brokers.control.mailbox import (
     Mailbox,
@@ -42,7 +43,13 @@ from cyme.brokers.control.mailbox import (
 )
 from cyme.brokers.control.sessions import Sessions
 from cyme.brokers.interfaces import OwnWorkers, ReturnedTasks
-from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
+from cyme.errors import (
+    BrokerRefused,
+    BrokerUnavailable,
+    DeadlineExceeded,
+    NotSupported,
+    still_loading,
+)
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import Report, RunningTasks
@@ -52,6 +59,10 @@ TIMEOUT_S = 2.0
 POLLS_MAX = 10
 #: The timeout of a clean disconnect. Redis answers the last blocking read within a second.
 CLOSE_TIMEOUT_S = 1.5
+#: A command waits at least this long for an application's own serializer, in seconds. A check of
+#: the broker waits only for an immediate error.
+SERIALIZER_S = 3.0
+GLANCE_S = 0.1
 
 
 class CeleryControl:
@@ -203,12 +214,11 @@ class CeleryControl:
         return answer
 
     def _ask(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
-        try:
-            serialize = serializer_for(self._broker, self._serialize)
-        except NotSupported as exc:
-            # The workers are unreachable, as in an outage, and the reason is shown.
-            raise BrokerUnavailable(exc.detail) from exc
+        self._try_serializer(commands, timeout_s)
         decode = self._decoder_of(self._broker)
+
+        def serialize(body: object) -> Serialized:
+            return self._serialize(body, self._broker)
 
         def connect() -> None:
             if self._line is None:
@@ -224,3 +234,17 @@ class CeleryControl:
             self._line.ask(commands, left_s, max(left_s, self._timeout_s))
 
         self._calls.make(ask, timeout_s, connect=connect)
+
+    def _try_serializer(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+        """Wait for an application with its own serializer, which is not the time of the broker.
+
+        A check of the broker alone only begins the load, so a worker can start beside it.
+        """
+        is_needed = any(each.nodes or each.is_for_all for each in commands)
+        wait_s = max(timeout_s, SERIALIZER_S) if is_needed else GLANCE_S
+        try:
+            if not is_ready(self._broker, self._serialize, wait_s) and is_needed:
+                raise still_loading("The application has to serialize the command")
+        except NotSupported as exc:
+            # The workers are unreachable, as in an outage, and the reason is shown.
+            raise BrokerUnavailable(exc.detail) from exc

@@ -23,7 +23,7 @@ from kombu import Connection
 from cyme.brokers.answers import QUESTIONS, answer_of
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
-from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
+from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer, is_ready
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
@@ -48,6 +48,9 @@ T = TypeVar("T")
 BEGIN_S = 0.02
 YIELD_S = 0.2
 
+#: It waits this long for an application that has to serialize its commands, in seconds.
+SERIALIZER_S = 1.5
+
 
 class CeleryInspections:
     """The ``Inspections`` port."""
@@ -66,7 +69,8 @@ class CeleryInspections:
             found = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
-        return replace(found or Inspection(), workers=_answers(asked))
+        workers, is_loading = _answers(asked), asked[0].is_unsent
+        return replace(found or Inspection(), workers=workers, is_loading=is_loading)
 
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
@@ -96,7 +100,14 @@ class CeleryInspections:
         timeout_s: float,
     ) -> T | None:
         """Ask workers, all at a time, and then do something with any connection."""
-        serialize = serializer_for(broker, self._serialize)
+        if not is_ready(broker, self._serialize, SERIALIZER_S):  # only the broker can be asked
+            for each in commands:
+                each.is_unsent = True
+            commands = []
+
+        def serialize(body: object) -> Serialized:
+            return self._serialize(body, broker)
+
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
             connection.transport_options["on_blocked"] = _refuse

@@ -30,7 +30,7 @@ class ResidentBrokerClients:
         self, code: AppCode, request: Mapping[str, object], *, timeout_s: float
     ) -> Mapping[str, object]:
         resident = self._residents.get(self._resident, code.app)
-        application = resident.updated(code.source, code.version, timeout_s)
+        application = resident.updated(code.source, code.version, timeout_s, is_urgent=True)
         return application.at_broker(request, timeout_s=timeout_s)
 
     def _resident(self, _channel: str) -> ResidentApplication:

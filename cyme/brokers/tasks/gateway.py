@@ -263,14 +263,14 @@ class CeleryTaskGateway:
 
     def serialize_by_application(self, code: AppCode, body: str, *, timeout_s: float) -> Serialized:
         resident = self._residents.get(self._serializer, code.app)
-        application = resident.updated(code.source, code.version, timeout_s)
+        application = resident.updated(code.source, code.version, timeout_s, is_urgent=True)
         return application.serialize(body, timeout_s=timeout_s)
 
     def decode_by_application(
         self, code: AppCode, message: Serialized, *, timeout_s: float
     ) -> object:
         resident = self._residents.get(self._serializer, code.app)
-        application = resident.updated(code.source, code.version, timeout_s)
+        application = resident.updated(code.source, code.version, timeout_s, is_urgent=True)
         return application.decode(message, timeout_s=timeout_s)
 
     def prepare_by_application(
