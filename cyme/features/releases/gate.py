@@ -5,7 +5,7 @@ A gate shows nothing about the release if the broker was down meanwhile, so it i
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from uuid import uuid4
@@ -34,7 +34,7 @@ from cyme.models.records import (
     Instance,
     Release,
 )
-from cyme.models.tasks import TaskRequest, TaskState
+from cyme.models.tasks import TaskOutcome, TaskRequest, TaskState
 from cyme.reports.tasks import TaskReports
 from cyme.supervisor.interfaces import Machine
 from cyme.worker_protocol.local_channel import RUN_COMMAND
@@ -145,5 +145,13 @@ class Gate(UseCases):
         with suppress(CymeError):
             outcome = self._tasks.outcome(app.name, task_id, timeout_s=RESULT_S)
             if outcome.state.is_final:
-                return outcome.state, (outcome.traceback or "").strip().rpartition("\n")[2]
+                return outcome.state, _error_of(outcome)
         return state, ""
+
+
+def _error_of(outcome: TaskOutcome) -> str:
+    """Return the exception of a failed task. A traceback from events does not end with it."""
+    if outcome.state is not TaskState.FAILURE or not isinstance(outcome.result, Mapping):
+        return (outcome.traceback or "").strip().rpartition("\n")[2]
+    kind, message = (str(outcome.result.get(each) or "") for each in ("exc_type", "exc_message"))
+    return message if message.startswith(kind) else ": ".join(filter(None, (kind, message)))
