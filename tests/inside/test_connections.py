@@ -8,6 +8,7 @@ import redis
 
 from cyme.inside.worker import connections
 from cyme.inside.worker.connections import TakingTurns
+from cyme.worker_protocol.additions import DISABLED_VARIABLE
 from tests.inside.test_slots import WAIT_S, started
 from tests.system.marks import rare
 from tests.waiting import eventually
@@ -20,8 +21,10 @@ def answers(worker):
 
 
 @pytest.mark.parametrize("pool", ["gevent", *map(rare, ("eventlet", "prefork", "threads", "solo"))])
-def test_a_worker_uses_three_connections_or_four_with_greenlets(redis_url, tmp_path, pool):
-    def most_while_it_runs(batch):
+def test_a_worker_uses_three_connections_or_four_with_threads_or_greenlets(
+    redis_url, tmp_path, pool
+):
+    def count_while_it_runs(batch):
         seen = []
 
         def has_run():
@@ -35,13 +38,14 @@ def test_a_worker_uses_three_connections_or_four_with_greenlets(redis_url, tmp_p
         worker.release(batch)  # all running tasks are acknowledged at once
         eventually(has_run, WAIT_S)
         assert answers(worker)
-        return max(*seen, worker.proxy.open_connections)
+        assert max(seen) <= max(counts) + 1  # the worker renews its mark over a brief connection
+        eventually(lambda: worker.proxy.open_connections in counts)
 
-    slots, counts = (30, {3, 4}) if pool in ("gevent", "eventlet") else (2, {3})
+    slots, counts = (2, {3}) if pool in ("prefork", "solo") else (30, {3, 4})
     with started(redis_url, tmp_path, "-P", pool, "-c", str(slots), "-E") as worker:
-        assert most_while_it_runs("a") in counts
+        count_while_it_runs("a")
         worker.reconnect()
-        assert most_while_it_runs("b") in counts
+        count_while_it_runs("b")
 
 
 @pytest.mark.rare
@@ -56,7 +60,10 @@ def test_a_pool_of_greenlets_answers_after_its_subscription_was_closed(redis_url
 
 @pytest.mark.rare
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
-def test_a_message_that_was_taken_and_not_recorded_runs_once(redis_url, tmp_path, pool):
+def test_a_message_that_was_taken_and_not_recorded_runs_once(
+    redis_url, tmp_path, pool, monkeypatch
+):
+    monkeypatch.setenv(DISABLED_VARIABLE, "reliable-fetch")  # which has no such moment
     options = ("-P", pool, "-c", "2", "--without-heartbeat")
     with started(redis_url, tmp_path, *options) as worker, redis.from_url(redis_url) as client:
         worker.release("a")

@@ -183,7 +183,7 @@ class CeleryControl:
             if self._line is None:  # the next poll connects
                 return ()
             self._line.catch_up()
-            return self._sessions.tend(self._line.connection, own)
+            return self._sessions.tend(self._line.channel, own)
 
         return self._calls.make(tend, timeout_s)
 

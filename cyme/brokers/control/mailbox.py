@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Any
 from uuid import uuid4
 
 from kombu import Connection, Consumer, Exchange, Producer, Queue
@@ -142,6 +143,11 @@ class Mailbox:
         self._consumer.consume()
         if self.connection.transport.driver_type == "redis":
             self._list = ListReader(channel, self._replies.name)
+
+    @property
+    def channel(self) -> Any:
+        """The channel of an open mailbox. On Redis, another one would keep a socket of its own."""
+        return self._replies.channel
 
     def close(self, timeout_s: float) -> None:
         """Disconnect, and leave nothing behind where the broker still answers."""

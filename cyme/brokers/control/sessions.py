@@ -28,12 +28,12 @@ class Sessions:
         self._observer = Observer()
         self._refused_until = 0.0
 
-    def tend(self, connection: Connection, own: OwnWorkers) -> list[ReturnedTasks]:
+    def tend(self, channel: Any, own: OwnWorkers) -> list[ReturnedTasks]:
         """Close the sessions of dead workers, and renew those of the branch's blocked workers."""
         returned: list[ReturnedTasks] = []
         if time.monotonic() >= self._refused_until:
             try:
-                returned.extend(self._tend(_store_on(connection), own))
+                returned.extend(self._tend(SessionStore(channel, channel.pool), own))
             except redis.ResponseError:  # the workers have no sessions either, or Redis is full
                 self._refused_until = time.monotonic() + REFUSED_S
         return returned
@@ -53,15 +53,16 @@ class Sessions:
 
 def fetch_refusal(connection: Connection) -> str:
     """Return what the reliable fetch cannot do on a Redis, and why; empty if it is whole."""
+    channel = connection.default_channel
     try:
-        _store_on(connection).check()
+        SessionStore(channel, channel.pool).check()
     except redis.ResponseError as exc:
         return (
             "The tasks of a dead worker wait for the visibility timeout, and a longer task runs "
             f"twice. Redis refuses a step of a script on the keys unacked.cyme*: {_first(exc)}."
         )
     try:
-        client: Any = redis.Redis(connection_pool=connection.default_channel.pool)
+        client: Any = redis.Redis(connection_pool=channel.pool)
         client.execute_command("CLIENT", "TRACKING", "OFF")
     except redis.ResponseError as exc:
         return (
@@ -74,8 +75,3 @@ def fetch_refusal(connection: Connection) -> str:
 def _first(error: Exception) -> str:
     """Return an error of Redis without the arguments and the script that it quotes."""
     return str(error).partition(", with args")[0].partition(" script: ")[0].rstrip(". ")
-
-
-def _store_on(connection: Connection) -> SessionStore:
-    channel = connection.default_channel
-    return SessionStore(channel, channel.pool)

@@ -8,7 +8,7 @@ Laws:
 
 * the shared connection is in a pool of redis-py, which never gives it to two callers at once;
 * the consumer never waits for a turn, because that would slow a pool of greenlets by a quarter. So
-  such a pool opens a fourth connection when it is busy;
+  such a pool, or one of threads, opens a fourth connection when it is busy;
 * a reconnect of the consumer replaces the shared connection;
 * tasks send over their own connections, as many as the application's settings allow;
 * channels with another URL or other options, and the processes of the pool, share nothing.

@@ -196,3 +196,15 @@ def test_whatever_an_event_contains_it_is_one_or_a_value_error(changes):
     except ValueError:
         return
     assert len(events) <= 1
+
+
+@pytest.mark.parametrize(
+    "who",
+    [{"hostname": "w2@b2", "worker": "w1@b1"}, {"hostname": "w1@b1"}],
+    ids=["from the next worker", "from the branch"],
+)
+def test_a_return_names_the_dead_worker(who):
+    returned = {"type": "task-returned", "uuid": "u1", "reason": "ended", "deaths": 2}
+    (event,) = events_of({**returned, **who})
+    assert (event.kind, event.deaths) == (TaskEventKind.REQUEUED, 2)
+    assert event.returned == "the worker w1@b1 ended"
