@@ -188,6 +188,9 @@ class BrokerFactFinder(UseCases):
             ),
         )
 
+    def _not_cancelled(self, tasks: Iterable[TroubledTask]) -> tuple[TroubledTask, ...]:
+        return tuple(each for each in tasks if each.uuid not in self._cancelled)
+
     def _drops_after(self, asked: Asked, info: RedisInfo, queues: Iterable[QueueFacts]) -> Drops:
         before = self._drops.get(asked.key, Drops())
         depth = sum(each.depth or 0 for each in queues) if asked.is_about_all else before.depth
@@ -229,13 +232,9 @@ class BrokerFactFinder(UseCases):
             queues=tuple(_with_done(each, workers, by_node, now) for each in queues),
             instances=asked.instances,
             workers=tuple(workers),
-            tasks=tuple(seen.troubled(tasks, now)),
+            tasks=self._not_cancelled(seen.troubled(tasks, now)),
             lost=tuple(seen.lost(tasks, now)),
-            stranded=tuple(
-                each
-                for each in seen.stranded(inspection.unacknowledged, tasks, now)
-                if each.uuid not in self._cancelled
-            ),
+            stranded=self._not_cancelled(seen.stranded(inspection.unacknowledged, tasks, now)),
             unreceived=tuple(
                 each
                 for each in seen.unreceived(tasks, now, ledger.missed_at)
