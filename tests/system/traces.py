@@ -30,6 +30,11 @@ def _is_traffic(name):
     return any(part in name for part in _TRAFFIC)
 
 
+def _members(client, key, *, with_times):
+    members = client.zrange(key, 0, -1, withscores=True)
+    return dict(members) if with_times else set(dict(members))
+
+
 def of_redis(url):
     with redis.Redis.from_url(url) as client:
         read = {
@@ -37,7 +42,8 @@ def of_redis(url):
             b"list": lambda key: client.lrange(key, 0, -1),
             b"set": client.smembers,
             b"hash": client.hgetall,
-            b"zset": lambda key: client.zrange(key, 0, -1, withscores=True),
+            # Living workers renew the times of their marks and of their unacknowledged messages.
+            b"zset": lambda key: _members(client, key, with_times=not key.startswith(b"unacked")),
         }
         keys = [key for key in client.scan_iter() if not _is_traffic(key.decode())]
         return {key.decode(): read.get(client.type(key), client.dump)(key) for key in keys}
