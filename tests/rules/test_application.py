@@ -18,6 +18,7 @@ from cyme.application.launch import (
     source_of,
 )
 from cyme.brokers.keys import broker_key
+from cyme.errors import AWAIT_LOAD, REPEAT, BrokerUnavailable, still_loading
 from cyme.models.application import Application, Declaration, application_of
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import PLAIN, Broker, BrokerOptions, WorkerSpec
@@ -319,3 +320,16 @@ def test_a_load_failure_names_its_consequence(has_fallback, consequence):
 def test_other_branches_get_an_application_without_its_files():
     loaded = Application(tasks=("a",), files=(("a.py", 1),), packages=(("a", "a.py"),))
     assert (loaded.without_details().files, loaded.without_details().packages) == ((), ())
+
+
+def test_a_worker_command_reaches_the_programs_that_load_its_application_as_a_variable():
+    source = source_of(WorkerSpec(worker_command="airflow celery worker -q a"), "/p")
+    assert (source.celery_app, source.is_command) == ("airflow celery worker", True)
+    assert dict(source.env) == {"CYME_WORKER_COMMAND": "airflow celery worker -q a"}
+
+
+def test_a_request_that_met_a_load_may_be_repeated_after_that_load():
+    error = still_loading("The task cannot be sent")
+    assert error.suggests(REPEAT)
+    assert error.suggests(AWAIT_LOAD)
+    assert not BrokerUnavailable("It is down.").suggests(AWAIT_LOAD)

@@ -13,11 +13,10 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import gevent
 import msgspec
 from kombu.utils.json import loads
 
-from cyme.errors import AWAIT_LOAD, CymeError, NotSupported
+from cyme.errors import NotSupported
 from cyme.models.records import Broker
 
 #: The oldest pickle protocol that Celery's workers receive.
@@ -100,19 +99,6 @@ def written(body: object, accepts: Collection[str]) -> Serialized:
 def by_stock_serializer(body: object, broker: Broker) -> Serialized:
     """Serialize a body as ``written`` does, for the workers of a broker."""
     return written(body, broker.options.accepts)
-
-
-def is_ready(broker: Broker, serialize: Serialize, wait_s: float) -> bool:
-    """Try the serializer of a broker; return False if its application is still loading."""
-    with gevent.Timeout(wait_s, False):
-        try:
-            serialize({}, broker)
-        except CymeError as exc:
-            if not exc.suggests(AWAIT_LOAD):
-                raise
-        else:
-            return True
-    return False
 
 
 def serializer_for(broker: Broker, serialize: Serialize) -> Callable[[object], Serialized]:

@@ -32,7 +32,6 @@ from cyme.brokers.connection.serializers import (
     Serialize,
     Serialized,
     by_stock_serializer,
-    is_ready,
     no_decoder,
 )
 from cyme.brokers.control.mailbox import (
@@ -41,6 +40,7 @@ from cyme.brokers.control.mailbox import (
     complete_replies,
     questions,
 )
+from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.sessions import Sessions
 from cyme.brokers.interfaces import OwnWorkers, ReturnedTasks
 from cyme.errors import (

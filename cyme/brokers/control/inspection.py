@@ -23,13 +23,14 @@ from kombu import Connection
 from cyme.brokers.answers import QUESTIONS, answer_of
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, temporary_connection
-from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer, is_ready
+from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
     complete_replies,
     questions,
 )
+from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.control.sessions import fetch_refusal
 from cyme.brokers.control.strays import strays
