@@ -176,10 +176,7 @@ class Lines:
     ) -> None:
         """Call at most so many tasks: from the queues in turn, or from the first that has some."""
         now = time.monotonic()
-        ended: dict[str, set[str]] = {}
-        while self._ended:
-            name, key = self._ended.popleft()
-            ended.setdefault(name, set()).add(key)
+        ended = self._take_ended()
         for task_id in [each for each, (*_, until) in self._calls.copy().items() if until < now]:
             self._calls.pop(task_id, None)
         for name, queue in list(self._waiting):
@@ -194,9 +191,22 @@ class Lines:
             self._poll_at = now + POLL_S
         if in_order:
             turns.sort(key=lambda each: queues.index(each[1]))
+        full: set[str] = set()
         for name, queue in turns:
-            if name in due and not self._turns[name].stands_back(now):
+            if name in full:  # room that appears meanwhile belongs to the earlier queue
+                self._waiting[name, queue] = Outcome.FULL
+            elif name in due and not self._turns[name].stands_back(now):
                 most -= self._call(limits[name], queue, most, ended.get(name, ()))
+                if in_order and self._waiting.get((name, queue)) is Outcome.FULL:
+                    full.add(name)
+
+    def _take_ended(self) -> dict[str, set[str]]:
+        """Return the keys of the tasks that have ended since the last call, by limit."""
+        ended: dict[str, set[str]] = {}
+        while self._ended:
+            name, key = self._ended.popleft()
+            ended.setdefault(name, set()).add(key)
+        return ended
 
     def _call(self, limit: Limit, queue: str, most: int, ended: Collection[str]) -> int:
         called, outcome = 0, Outcome.BLOCKED
