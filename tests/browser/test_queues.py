@@ -121,14 +121,14 @@ def test_a_queue_on_a_relayed_broker_has_only_the_consumers_of_its_app(
         options = shlex.quote(f"broker_transport_options={json.dumps(tables)}")
         workshop.put(f"/{app}/", broker=f"sqla+sqlite:///{tmp_path}/db", extra_config=options)
         workshop.put(f"/{app}/queues/parcels/")
-    workshop.put("/south/instances/porter/", queues=["parcels"])
-    workshop.running("south", "porter")
+    workshop.put("/south/instances/hauler/", queues=["parcels"])
+    workshop.running("south", "hauler")
     queue_urls(workshop, "north", "parcels", 1)
     page = open_page(workshop, "/admin/queues?app=north")
     expect(page.get_by_role("row").filter(has_text="parcels")).to_contain_text("none")
     page.get_by_role("link", name="parcels").click()
     expect(page.locator("main")).to_contain_text("no instance of the app consumes from the queue")
     page.wait_for_timeout(1_500)  # the consumers of other apps come with a later request
-    expect(page.locator("main")).not_to_contain_text("porter")
+    expect(page.locator("main")).not_to_contain_text("hauler")
     for app in ("north", "south"):
         workshop.ask("DELETE", f"/{app}/?force=1")
