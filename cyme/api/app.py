@@ -24,6 +24,7 @@ from cyme.api.earlier_workers import EarlierWorkersResource
 from cyme.api.events import EventsResource
 from cyme.api.health import HealthResource
 from cyme.api.instances import InstancesResource
+from cyme.api.joining import JoiningResource
 from cyme.api.limits import LimitsResource
 from cyme.api.login import LoginResource
 from cyme.api.logs import LogsResource
@@ -90,6 +91,7 @@ _RESOURCES = (
     TaskActionsResource,
     WorkflowsResource,
     BranchesResource,
+    JoiningResource,
     TokensResource,
     AlertTargetsResource,
     MutesResource,

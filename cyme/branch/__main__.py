@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
+_COMMANDS = {"init", "join", "leave", "token", "broker", "secret"}
+
 
 def main() -> None:
     """Run the command line of this process and exit with its code.
@@ -48,7 +50,7 @@ def end(exit_code: int) -> NoReturn:
 
 def _runs_a_branch(arguments: Sequence[str]) -> bool:
     words = set(arguments)
-    if words & {"-h", "--help", "--version"} or {*arguments[:1]} & {"token", "broker", "secret"}:
+    if words & {"-h", "--help", "--version"} or {*arguments[:1]} & _COMMANDS:
         return False
     # With --detach, a second process runs the branch. It has the flag --ready-fd.
     return "--detach" not in words or any(word.startswith("--ready-fd") for word in words)

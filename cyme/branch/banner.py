@@ -13,7 +13,7 @@ from pathlib import Path
 from cyme.branch.base import Base
 from cyme.branch.binding import is_loopback, url_of
 from cyme.branch.cluster_setup import ClusterSetup, is_exposed
-from cyme.branch.directory import DATABASE_FILE
+from cyme.branch.directory import AUTHORITY_FILE, DATABASE_FILE
 from cyme.branch.registry import RunningBranch, start_token
 from cyme.build import build_version
 from cyme.settings import Loaded
@@ -56,6 +56,7 @@ def facts_of(
         pid=os.getpid(),
         started=start_token(os.getpid()),
         cluster=settings.cluster,
+        ca=str(directory / AUTHORITY_FILE) if url and settings.has_automatic_certificate else None,
     )
     admin_token = str(branch.token_file) if branch.token_file.exists() else None
     owned = base.records.count_owned(base.branch_id)
@@ -80,6 +81,7 @@ def facts_of(
             url,
             admin_token if needs_token else None,
             is_tls=settings.tls_cert is not None,
+            ca=branch.ca,
             state_dir=settings.state_dir,
             watches=settings.watch,
         ),
@@ -90,7 +92,7 @@ def facts_of(
 def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
     """Yield warnings about risky or ineffective settings."""
     settings = loaded.settings
-    if is_public and settings.tls_cert is None:
+    if is_public and not settings.serves_tls:
         yield (
             "tokens and passwords are sent unencrypted (--insecure): anyone who sees the traffic "
             "can use them"
@@ -114,6 +116,7 @@ def commands_for(
     token_file: str | None,
     *,
     is_tls: bool,
+    ca: str | None = None,
     state_dir: Path | None = None,
     watches: bool = False,
 ) -> Sequence[str]:
@@ -121,6 +124,8 @@ def commands_for(
     if url is None:
         return ()
     trust, options = ("CYME_CA=CA.pem ", " --cacert CA.pem") if is_tls else ("", "")
+    if ca is not None:  # the command finds this authority by itself
+        options = f" --cacert {shlex.quote(ca)}"
     if token_file is not None:
         options += f' -H "Authorization: Bearer $(cat {token_file})"'
     finding = (

@@ -9,6 +9,7 @@ import ssl
 from cyme.errors import SettingsError
 from cyme.http.server import listen, tls_context
 from cyme.settings import Settings
+from cyme.text.urls import authority_of
 
 
 def bind(settings: Settings) -> socket.socket | None:
@@ -19,19 +20,19 @@ def bind(settings: Settings) -> socket.socket | None:
     if settings.without_http:
         return None
     listening = listen((settings.address.host, settings.address.port))
-    if not (is_loopback(listening) or settings.tls_cert or settings.insecure):
+    if not (is_loopback(listening) or settings.serves_tls or settings.insecure):
         listening.close()
         raise SettingsError(
             f"Other machines can reach {settings.address}. Without TLS, anyone who sees the "
-            "traffic can read and use tokens and broker passwords. Give --tls-cert and --tls-key, "
-            f"or serve only this machine (cyme-branch :{settings.address.port}), or accept the "
-            "risk with --insecure."
+            "traffic can read and use tokens and broker passwords. Give --auto-tls, or "
+            "--tls-cert and --tls-key, or serve only this machine (cyme-branch "
+            f":{settings.address.port}), or accept the risk with --insecure."
         )
     return listening
 
 
 def tls_of(settings: Settings) -> ssl.SSLContext | None:
-    """Return the TLS context, or None if TLS is not configured."""
+    """Return the TLS context of the user's own certificate, or None if there is none."""
     if settings.tls_cert is not None:
         return tls_context(settings.tls_cert, settings.tls_key)
     if settings.tls_key is not None:
@@ -52,11 +53,17 @@ def url_of(listening: socket.socket | None, settings: Settings) -> str | None:
         return None
     host, port = listening.getsockname()[:2]
     if ipaddress.ip_address(host).is_unspecified:
-        host = socket.gethostname()
-    scheme = "https" if settings.tls_cert else "http"
-    return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
+        # The user's own certificate is more likely to have the machine's name.
+        host = (settings.has_automatic_certificate and settings.advertise) or socket.gethostname()
+    return f"{'https' if settings.serves_tls else 'http'}://{authority_of(host, port)}"
 
 
 def machine_names() -> tuple[str, ...]:
     name = socket.gethostname()
     return (name, name.partition(".")[0])
+
+
+def host_names(settings: Settings) -> tuple[str, ...]:
+    """Return the names and addresses that clients may use for a branch."""
+    advertised = () if settings.advertise is None else (settings.advertise,)
+    return (*settings.allowed_hosts, settings.address.host, *advertised, *machine_names())

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import logging
 import secrets
 import socket
 from collections.abc import Callable
+from pathlib import Path
 
 from gevent.threadpool import ThreadPool
 
 from cyme.branch.base import Base
 from cyme.branch.binding import url_of
+from cyme.branch.directory import AUTHORITY_FILE
 from cyme.build import build_version
+from cyme.cluster.authority import Authority
 from cyme.cluster.codec import wire
 from cyme.cluster.driver import Driver
 from cyme.cluster.members import ClusterMembers
@@ -22,10 +26,14 @@ from cyme.cluster.secret import ensure_secret, read_secret
 from cyme.cluster.sockets.endpoints import is_loopback
 from cyme.cluster.sockets.links import ZmqLinks
 from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, TooLarge
+from cyme.features.joining.use_cases import Credentials
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.settings import Settings, shared_dir
+from cyme.store.files import replace_file
+
+logger = logging.getLogger(__name__)
 
 #: The timeout for joining at the start, in seconds. It exceeds the node's own limit.
 JOIN_TIMEOUT_S = 10.0
@@ -54,11 +62,12 @@ class ClusterSetup:
         writing = ThreadPool(1)
         self._name, self._files = settings.cluster, base.files
         self._on_halt, self._has_joined = on_halt, False
+        secret = secret_of(settings)
         self.links = ZmqLinks(
             settings.bind.host,
             settings.bind.port,
             advertise=settings.advertise,
-            secret=secret_of(settings),
+            secret=secret,
             cluster=settings.cluster,
         )
         self.links.open()
@@ -83,6 +92,10 @@ class ClusterSetup:
             keep_drained=lambda drained: writing.apply(memory.keep_drained, (drained,)),
         )
         self.peers = Peers(self.members, base.branch_id)
+        self.authority = Authority(secret, settings.cluster) if settings.serves_tls else None
+        self.credentials = self.authority and _credentials(settings, self.authority, secret)
+        if self.authority is not None:
+            _publish(self.authority, base.directory / AUTHORITY_FILE)
 
     def wait_joined(self) -> None:
         """Wait until the branch has joined, or no other branch has answered in time.
@@ -111,14 +124,37 @@ class ClusterSetup:
         return f"{self._name}, {peers} (at {self.links.calls_at})"
 
 
+def _publish(authority: Authority, path: Path) -> None:
+    try:
+        replace_file(path, authority.certificate)
+    except OSError as exc:  # an earlier start has usually written the same
+        logger.warning("%s cannot be written: %s", path, exc.strerror)
+
+
+def _credentials(settings: Settings, authority: Authority, secret: bytes) -> Credentials:
+    inherited = {
+        "cluster": settings.cluster,
+        "broker": settings.broker,
+        "result-backend": settings.result_backend,
+    }
+    return Credentials(
+        certificate=authority.certificate,
+        fingerprint=authority.fingerprint,
+        secret=secret,
+        is_exposed=settings.cluster_secret is not None and settings.bind.port != 0,
+        settings={key: value for key, value in inherited.items() if value is not None},
+    )
+
+
 def check(settings: Settings) -> None:
     """Refuse to expose the cluster to other machines without an explicit secret."""
     if settings.cluster_secret is None and is_exposed(settings):
         raise SettingsError(
             f"--bind {settings.bind} can be reached from other machines, and anyone who joins a "
-            "cluster can run code on all its machines. Create a secret, copy it to every machine "
-            "and pass it to each branch:\n  cyme-branch secret cyme.secret\n  cyme-branch --bind "
-            f"{settings.bind} --cluster-secret cyme.secret"
+            "cluster can run code on all its machines. 'cyme-branch init' sets a cluster up. Or "
+            "create a secret, copy it to every machine and pass it to each branch:\n"
+            "  cyme-branch secret cyme.secret\n"
+            f"  cyme-branch --bind {settings.bind} --cluster-secret cyme.secret"
         )
 
 

@@ -52,9 +52,12 @@ Examples:
   cyme-branch --detach --pidfile /run/cyme.pid -D /var/lib/cyme
 
 Other commands (each has a --help of its own):
+  cyme-branch init                           start a cluster of several machines on this one
+  cyme-branch join TOKEN                     join this machine to a cluster
+  cyme-branch leave                          take this machine out of its cluster
   cyme-branch token create|list|revoke       tokens for the HTTP API
   cyme-branch broker status|stop             the embedded broker
-  cyme-branch secret FILE                    a secret for a cluster of several machines
+  cyme-branch secret FILE                    a secret for a cluster that you set up by hand
 
 Every option can also be set by a variable, CYME_ and its long name in capitals with underscores
 (CYME_SUP_INTERVAL=5), or in the settings file by its long name (sup-interval = 5). A flag wins
@@ -92,6 +95,14 @@ def _dispatch(arguments: list[str]) -> int:
         from cyme.branch import commands  # noqa: PLC0415 - the help needs none
 
         return _call(getattr(commands, name), others, f"{PROGRAM} {name}")
+    if name in {"init", "join"}:
+        from cyme.branch.setup import commands as setup  # noqa: PLC0415 - it imports the client
+
+        return _call(getattr(setup, name), others, f"{PROGRAM} {name}")
+    if name == "leave":
+        from cyme.branch.setup.leaving import leave  # noqa: PLC0415 - as above
+
+        return _call(leave, others, f"{PROGRAM} {name}")
     return _call(_run, others if name == "run" else arguments, PROGRAM)
 
 

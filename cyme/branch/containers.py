@@ -18,6 +18,11 @@ def stops_workers(settings: Settings) -> bool:
     """
     if settings.stop_workers_at_exit is not None:
         return settings.stop_workers_at_exit
+    return is_container_process()
+
+
+def is_container_process() -> bool:
+    """Return whether a container ends with this process."""
     return is_first_of_container(os.getpid(), os.getppid(), _name_of_first())
 
 

@@ -23,6 +23,9 @@ from cyme.text.decoding import decoded
 LOCK_FILE = "branch.lock"
 ID_FILE = "branch.id"
 TOKENS_FILE = "tokens.json"
+AUTHORITY_FILE = "authority.pem"  # the certificate of the cluster's authority, for clients
+SETTINGS_FILE = "cyme.toml"  # written by ``init`` and ``join``
+SECRET_FILE = "cluster.secret"  # noqa: S105 - the name of a file; also written by them
 ADOPTIONS_FILE = "adoptions.json"
 ALERT_TARGETS_FILE = "alert-targets.json"
 MUTES_FILE = "mutes.json"

@@ -13,7 +13,7 @@ import contextlib
 import json
 import os
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 
 from cyme.store.files import is_private, keep_out_of_git, replace_file, usual_state_dir
@@ -21,6 +21,10 @@ from cyme.text.decoding import decoded
 
 BRANCHES_DIR = "branches"
 ADMIN_TOKEN_FILE = "admin.token"  # noqa: S105 - the name of a file
+
+#: The directories of the shipped systemd unit.
+SERVICE_HOME = Path("/var/lib/cyme")
+SERVICE_STATE_DIR = SERVICE_HOME / "shared"
 
 #: The most files that are read, and the most bytes of each.
 FILES_MAX = 1_000
@@ -40,6 +44,10 @@ class RunningBranch:
     pid: int
     started: str  # distinguishes its process from others with that pid; empty if unknown
     cluster: str
+    #: The file of the authority that signed its certificate, unless that is the user's own.
+    ca: str | None = None
+    #: The owner of its file in the registry; None unless it was read from there.
+    owner: int | None = field(default=None, compare=False)
 
     @property
     def token_file(self) -> Path:
@@ -50,7 +58,11 @@ class RunningBranch:
     def token(self) -> str | None:
         """The administrator's token, None if it cannot be read."""
         try:
-            return decoded(self.token_file.read_bytes()).strip() or None
+            with self.token_file.open("rb") as file:
+                # Root reads the service's registry, whose user must not name a file of root's.
+                if self.owner not in {None, 0, os.geteuid(), os.fstat(file.fileno()).st_uid}:
+                    return None
+                return decoded(file.read(FILE_BYTES_MAX)).strip() or None
         except (OSError, ValueError):
             return None
 
@@ -121,8 +133,9 @@ def _lives(branch: RunningBranch) -> bool:
 def _read(path: Path) -> RunningBranch | None:
     try:
         with path.open("rb") as file:
-            data = json.loads(file.read(FILE_BYTES_MAX))
-        branch = RunningBranch(**{each.name: data[each.name] for each in fields(RunningBranch)})
+            data = json.loads(file.read(FILE_BYTES_MAX)) | {"owner": os.fstat(file.fileno()).st_uid}
+        known = {each.name for each in fields(RunningBranch)}
+        branch = RunningBranch(**{name: data[name] for name in known if name in data})
         is_process = branch.pid > 0  # other values would address groups of processes
     except (OSError, ValueError, KeyError, TypeError):
         return None

@@ -24,8 +24,9 @@ from cyme.branch.access import AnyInspections, AnyLimitReader, AnySurveys
 from cyme.branch.alerting import alert_secret, of_disk, of_unsent, sender_of, thresholds_of
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
-from cyme.branch.binding import is_loopback, machine_names
+from cyme.branch.binding import host_names, is_loopback
 from cyme.branch.broker_access import start_access
+from cyme.branch.certificates import BranchCertificate, hosts_of
 from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import (
@@ -261,6 +262,8 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         watched_parameters=watched_parameters(settings) if settings.watch else None,
         not_joined=cluster.driver.not_joined,
         unheard=cluster.driver.unheard,
+        credentials=cluster.credentials,
+        endpoints=(cluster.links.calls_at, cluster.links.heartbeats_at),
         load=lambda: os.getloadavg()[0],
         hub_lag_s=lambda: cluster.driver.node.lag_s,
         memory_bytes=lambda: int(psutil.Process().memory_info().rss),
@@ -415,10 +418,13 @@ def _serve(
         parts.service,
         authenticate=base.tokens.authenticate,
         open_access=is_loopback(listening) and not settings.require_token,
-        allowed_hosts=(*settings.allowed_hosts, settings.address.host, *machine_names()),
+        allowed_hosts=host_names(settings),
         streams=streams,
         measures=partial(_measures, base, parts, cluster),
     )
+    if cluster.authority is not None:
+        hosts = hosts_of(settings, host, cluster.links.calls_at)
+        tls = BranchCertificate(cluster.authority, hosts).served_beside(tls)
     server = HttpServer(app, (host, port), tls=tls, listening=listening)
     base.lifetimes.run(server, "serving HTTP", end_title="answering the last requests")
 

@@ -76,7 +76,8 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "purge": Entry("Delete the messages of a queue.", "queue"),
     },
     "Connect": {
-        "login": Entry("Store a token for a branch.", "context"),
+        "login": Entry("Log in to a cluster, with an invitation or a token."),
+        "invite": Entry("Print the line that admits a colleague or a machine."),
         "context": Entry("Manage contexts: named branches with their tokens."),
         "token": Entry("Create, list and revoke tokens."),
         "alert-target": Entry("Choose the chats that get alerts, and test them.", "alert_target"),

@@ -35,6 +35,8 @@ class Context:
     token: str | None = None
     ca: str | None = None
     app: str | None = None
+    #: The name that certificates must have in place of the host's. ``ca`` has signed only members.
+    server_name: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """Chooses the branch that a command talks to, and records the reason.
 
 The order is: ``--url`` or ``CYME_URL``; the context in ``--context`` or ``CYME_CONTEXT``, or the
-current context; a branch of this user that runs on this machine; a Cyme on port 8000 of this
+current context; a branch of this user that runs on this machine, or for root the service; a Cyme on port 8000 of this
 machine, such as a service of another user.
 
 A token is sent only to its own URLs: ``CYME_TOKEN`` to the chosen URLs, a context's token to the
@@ -41,6 +41,7 @@ class Chosen:
     ca: str | None
     app: str | None
     context: str | None
+    server_name: str | None = None
 
     def need_urls(self) -> tuple[str, ...]:
         """Return the URLs, or explain how to get a branch if there is none."""
@@ -84,17 +85,24 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
         kept, name = read_config().context(text), text
         urls = _urls(kept.urls, f"the context {name!r}")
         why = f"it is the context {name!r}, which {source} names"
+    if text is not None:
+        nearby = _on_this_machine(urls, state_dir)
     if token := variable("CYME_TOKEN") or kept.token:
         tokens: Mapping[str, str] = dict.fromkeys(urls, token)
         token_from = "CYME_TOKEN" if variable("CYME_TOKEN") else f"the context {name!r}"
     else:
-        tokens, token_from = _tokens_of(
-            nearby if text is None else _on_this_machine(urls, state_dir)
-        )
+        tokens, token_from = _tokens_of(nearby)
     if not all(map(may_be_token, tokens.values())):
         raise BadUsage(f"The token from {token_from} contains invalid characters.")
-    ca, app = variable("CYME_CA") or kept.ca, variable("CYME_APP") or kept.app
-    return Chosen(urls, why, tokens, token_from, ca, app, name)
+    app = variable("CYME_APP") or kept.app
+    return Chosen(urls, why, tokens, token_from, _ca(kept, nearby), app, name, kept.server_name)
+
+
+def _ca(kept: Context, nearby: Mapping[str, RunningBranch]) -> str | None:
+    """Return the certificates to trust; None for the system's."""
+    if kept.server_name:  # no other authority signs that name
+        return kept.ca
+    return variable("CYME_CA") or kept.ca or next((it.ca for it in nearby.values()), None)
 
 
 def _urls(texts: Sequence[str], source: str) -> tuple[str, ...]:
@@ -155,6 +163,8 @@ def _running(state_dir: str | None) -> Mapping[str, RunningBranch]:
 
     state = _state(state_dir)
     found = registry.running(state) if state is not None else []
+    if not found and state_dir is None and variable("CYME_STATE_DIR") is None:
+        found = registry.running(registry.SERVICE_STATE_DIR)  # readable for its user and for root
     return {address_of(branch.url).url: branch for branch in found if branch.url}
 
 

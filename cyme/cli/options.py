@@ -304,7 +304,10 @@ def command(
     def decorate(function: Callable[..., Any]) -> click.Command:
         @functools.wraps(function)
         def called(*args: Any, **settings: Any) -> Any:
-            return function(session_in(click.get_current_context()), *args, **settings)
+            session = session_in(click.get_current_context())
+            result = function(session, *args, **settings)
+            session.learn_branches()
+            return result
 
         made = click.command(name, cls=Command, help=description, examples=examples)(called)
         if group is not None:

@@ -57,7 +57,9 @@ class Session:
 
         chosen = self.chosen
         addresses = [address_of(url) for url in chosen.need_urls()]
-        connections = Connections(addresses, chosen.tokens, ca=chosen.ca)
+        connections = Connections(
+            addresses, chosen.tokens, ca=chosen.ca, server_name=chosen.server_name
+        )
         return Calls(
             connections,
             timeout_s=self.timeout_s,
@@ -113,6 +115,15 @@ class Session:
     def delete(self, *segments: str, **query: Any) -> Any:
         """DELETE a path, and return the reply's value."""
         return self.calls.value("DELETE", path_of(*segments), query=query)
+
+    def learn_branches(self) -> None:
+        """After a command has used the context of an invitation, update that context's URLs."""
+        chosen = vars(self).get("chosen")
+        if "calls" in vars(self) and chosen is not None and chosen.server_name:
+            from cyme.cli.logins import refresh_urls  # noqa: PLC0415 - only for such contexts
+
+            self.flush()
+            refresh_urls(chosen.context, self.calls)
 
     def close(self) -> None:
         if vars(self).keys() & {"calls", "client"}:  # they are created at the first request

@@ -60,6 +60,8 @@ class Connections:
         addresses: Where the branches are, the preferred one first.
         tokens: The token for each URL; there may be none.
         ca: A file with the certificates to trust instead of the system's.
+        tls: A context to use in place of ``ca``.
+        server_name: The name that certificates must have; by default the host of the address.
     """
 
     def __init__(
@@ -68,10 +70,12 @@ class Connections:
         tokens: Mapping[str, str],
         *,
         ca: str | Path | None = None,
+        tls: ssl.SSLContext | None = None,
+        server_name: str | None = None,
     ) -> None:
         self._addresses = tuple(addresses)
         self._tokens = dict(tokens)
-        self._ca = ca
+        self._ca, self._given_tls, self._server_name = ca, tls, server_name
         self._good = 0
         self._closings = 0  # how often ``close`` was called
         self._lock = threading.Lock()
@@ -141,7 +145,7 @@ class Connections:
                 # Most likely the branch has just closed it, and did not get the request.
                 if not request.is_idempotent:
                     raise
-        connection = _BranchConnection(address)
+        connection = _BranchConnection(address, self._server_name or address.host)
         connection.begin(request, deadline, self._tls if address.is_secure else None)
         return connection, connection.ask(request, deadline, token)
 
@@ -182,7 +186,7 @@ class Connections:
     @cached_property
     def _tls(self) -> ssl.SSLContext:
         try:
-            return ssl.create_default_context(cafile=self._ca)
+            return self._given_tls or ssl.create_default_context(cafile=self._ca)
         except OSError as exc:
             raise ConnectionFailed(f"{self._ca} has no certificates: {_reason(exc)}.") from exc
 
@@ -190,9 +194,10 @@ class Connections:
 class _BranchConnection(HTTPConnection):
     """A connection to a branch, with its current request and that request's deadline."""
 
-    def __init__(self, address: BranchAddress) -> None:
+    def __init__(self, address: BranchAddress, server_name: str) -> None:
         super().__init__(address.host, address.port)
         self.address = address
+        self._server_name = server_name
         self.request_served: Request
         self.deadline = Deadline(None)
         self.idle_since = 0.0
@@ -224,7 +229,7 @@ class _BranchConnection(HTTPConnection):
             if hasattr(socket, "TCP_KEEPIDLE"):  # otherwise the system's default of hours applies
                 self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, SILENCE_S)
             if tls is not None:
-                self.sock = tls.wrap_socket(self.sock, server_hostname=self.address.host)
+                self.sock = tls.wrap_socket(self.sock, server_hostname=self._server_name)
         except OSError as exc:
             self.close()
             remedies = []

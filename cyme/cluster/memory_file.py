@@ -49,7 +49,7 @@ class ClusterMemory:
         Raises:
             StorageUnavailable: The file cannot be written.
         """
-        known = self._read()
+        known = self.read()
         self._write(replace(known, boot=known.boot + 1))
         return self._known
 
@@ -65,7 +65,7 @@ class ClusterMemory:
     def keep_drained(self, drained: bool) -> None:
         self._write(replace(self._known, drained=drained))
 
-    def _read(self) -> Remembered:
+    def read(self) -> Remembered:
         try:
             with self._path.open("rb") as source:
                 stored = json.loads(source.read(_FILE_BYTES_MAX))

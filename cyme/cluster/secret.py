@@ -22,15 +22,21 @@ SECRET_BYTES_MIN = 32
 FILE_BYTES_MAX = 4096
 
 
-def read_secret(path: Path) -> bytes:
+def new_secret() -> bytes:
+    return secrets.token_urlsafe(SECRET_BYTES_MIN).encode()
+
+
+def read_secret(path: Path, *, owner: int | None = None) -> bytes:
     """Return the secret in a file, without the white space around it.
+
+    ``owner`` is the user of the branch, if that is not the user of this process.
 
     Raises:
         SettingsError: The file is missing, is not private, or contains no valid secret. The message
             gives the remedy.
     """
     try:
-        with open(_opened(path), "rb") as file:
+        with open(_opened(path, os.geteuid() if owner is None else owner), "rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
     except FileNotFoundError as exc:
         raise SettingsError(
@@ -108,7 +114,7 @@ def _create(path: Path) -> None:
     try:
         with os.fdopen(descriptor, "w") as target:
             os.fchmod(target.fileno(), 0o600)
-            target.write(secrets.token_urlsafe(SECRET_BYTES_MIN) + "\n")
+            target.write(new_secret().decode() + "\n")
             target.flush()
             os.fsync(target.fileno())
         # Unlike a rename, a link fails if another process created the file first.
@@ -117,24 +123,23 @@ def _create(path: Path) -> None:
         fresh.unlink(missing_ok=True)
 
 
-def _opened(path: Path) -> int:
+def _opened(path: Path, user: int) -> int:
     """Open the file and return its descriptor, after checking that the file is private."""
     # O_NONBLOCK, because opening a pipe without a writer would block.
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
     try:
-        _check(path, os.fstat(descriptor))
+        _check(path, os.fstat(descriptor), user)
     except SettingsError:
         os.close(descriptor)
         raise
     return descriptor
 
 
-def _check(path: Path, status: os.stat_result) -> None:
+def _check(path: Path, status: os.stat_result, user: int) -> None:
     if not stat.S_ISREG(status.st_mode):
         raise SettingsError(
             f"The cluster secret {path} is not a file. Name the file that contains the secret."
         )
-    user = os.geteuid()
     if status.st_uid not in {user, 0}:
         raise SettingsError(
             f"The cluster secret {path} belongs to uid {status.st_uid}, who could change it, and "

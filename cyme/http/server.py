@@ -201,7 +201,7 @@ def tls_context(certificate: Path, key: Path | None) -> ssl.SSLContext:
 
     The file with the certificate chain may also contain the private key.
     """
-    context = latest = _context_of(certificate, key)
+    context = latest = context_of(certificate, key)
     files = [each for each in (certificate, key) if each is not None]
     known = [each.stat().st_mtime for each in files]
 
@@ -213,7 +213,7 @@ def tls_context(certificate: Path, key: Path | None) -> ssl.SSLContext:
         if written_at != known:
             known = written_at
             try:
-                latest = _context_of(certificate, key)
+                latest = context_of(certificate, key)
             except SettingsError as exc:
                 logger.warning("%s Until then, the previous certificate is used.", exc)
         connection.context = latest
@@ -222,7 +222,8 @@ def tls_context(certificate: Path, key: Path | None) -> ssl.SSLContext:
     return context
 
 
-def _context_of(certificate: Path, key: Path | None) -> ssl.SSLContext:
+def context_of(certificate: Path, key: Path | None) -> ssl.SSLContext:
+    """Return a TLS context from PEM files, which it reads once."""
     # gevent's own class: the standard library's would block the whole process.
     from gevent.ssl import SSLContext  # noqa: PLC0415 - only needed with TLS
 

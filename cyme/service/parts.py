@@ -16,6 +16,7 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.joining.use_cases import Credentials
 from cyme.features.mutes.shared import SharedMutes
 from cyme.models.alerts import Alert
 from cyme.models.branches import BranchInfo
@@ -42,6 +43,8 @@ class Parts:
     takes: Callable[[BranchInfo], bool] = lambda info: info.is_alive  # may get instances
     not_joined: Callable[[], str] = str  # why it is alone in spite of ``--join``; else empty
     unheard: Callable[[], Collection[BranchId]] = tuple  # those whose heartbeats do not arrive
+    credentials: Credentials | None = None  # None unless the branch serves TLS
+    endpoints: tuple[str, ...] = ()  # where other branches reach this one
     #: The app of the unmanaged workers on the default broker; None unless they are watched.
     watched_app: str | None = None
     #: What the options of ``--watch`` set in that app; by default only the default broker.

@@ -4,12 +4,14 @@ Only the programs import this package. Other packages receive plain values.
 """
 
 from cyme.settings.environment import (
+    environment_without_settings,
     forget_secrets,
     proxy_variables,
     read_settings,
     shared_dir,
     take_alert_secret,
     take_home_of,
+    take_join_token,
     take_notify_socket,
     worker_environment,
 )
@@ -27,6 +29,7 @@ __all__ = [
     "Setting",
     "Settings",
     "describe",
+    "environment_without_settings",
     "forget_secrets",
     "load",
     "proxy_variables",
@@ -34,6 +37,7 @@ __all__ = [
     "shared_dir",
     "take_alert_secret",
     "take_home_of",
+    "take_join_token",
     "take_notify_socket",
     "worker_environment",
 ]

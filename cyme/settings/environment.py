@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cyme.errors import SettingsError
-from cyme.settings.sources import ALERT_SECRET_ENV, Flags, Loaded, load
+from cyme.settings.sources import ALERT_SECRET_ENV, CONFIG_ENV, JOIN_TOKEN_ENV, Flags, Loaded, load
 from cyme.settings.table import TABLE, Settings
 from cyme.store.files import usual_state_dir
 
@@ -25,12 +25,24 @@ def forget_secrets() -> None:
     for each in TABLE:
         if each.kind.is_secret:
             os.environ.pop(each.env, None)
+    take_join_token()
 
 
 def take_alert_secret() -> bytes | None:
     """Remove the secret that signs alerts from the environment, and return it or None."""
     secret = os.environ.pop(ALERT_SECRET_ENV, "").strip()
     return secret.encode() if secret else None
+
+
+def take_join_token() -> str | None:
+    """Remove the join token from the environment, and return it or None."""
+    return os.environ.pop(JOIN_TOKEN_ENV, "").strip() or None
+
+
+def environment_without_settings() -> Mapping[str, str]:
+    """Return the environment for a branch whose settings are all in a file."""
+    names = {CONFIG_ENV, *(each.env for each in TABLE)}
+    return {name: value for name, value in os.environ.items() if name not in names}
 
 
 def proxy_variables() -> Mapping[str, str]:

@@ -32,9 +32,12 @@ CONFIG_ENV = ENV_PREFIX + "CONFIG"
 #: The variable with the secret that signs alerts. No flag or settings file can contain it.
 ALERT_SECRET_ENV = ENV_PREFIX + "ALERT_SECRET"
 
-#: Variables that are not settings: the two above, those of ``cyme``, and those of workers.
+#: The variable with the token of ``cyme-branch join``.
+JOIN_TOKEN_ENV = ENV_PREFIX + "JOIN_TOKEN"
+
+#: Variables that are not settings: the three above, those of ``cyme``, and those of workers.
 _FOREIGN = (
-    *(CONFIG_ENV, ALERT_SECRET_ENV),
+    *(CONFIG_ENV, ALERT_SECRET_ENV, JOIN_TOKEN_ENV),
     *("CYME_URL", "CYME_TOKEN", "CYME_CA", "CYME_CONTEXT", "CYME_APP", "CYME_DEBUG"),
     *("CYME_WORKER", "CYME_QUEUES", "CYME_CANCELLED_TASKS", "CYME_KEEP_FAILED_TASKS"),
     *("CYME_LIMITS", "CYME_WORKER_FILES"),
@@ -56,6 +59,8 @@ class Loaded:
     sources: Mapping[str, str] = field(default_factory=dict)  # by key; defaults have none
     file: Path | None = None
     warnings: tuple[str, ...] = ()
+    #: The values that were set, by key, as a settings file in any directory would have them.
+    written: Mapping[str, object] = field(default_factory=dict, repr=False)
 
 
 def load(
@@ -71,6 +76,7 @@ def load(
     written = {} if path is None else _read_file(path)
     values: dict[str, object] = {}
     sources: dict[str, str] = {}
+    for_file: dict[str, object] = {}
     for row in TABLE:
         given = flags.get(row.key)
         if given not in (None, False, ()):
@@ -89,9 +95,19 @@ def load(
         except ValueError as exc:
             raise SettingsError(f"{source}: {exc}.") from None
         values[row.field], sources[row.key] = tuple(found) if row.is_list else found[0], source
+        for_file[row.key] = _for_file(row, texts, found[0] if found else None)
     # The values have the types of their rows' kinds, which the table pairs with the fields.
     settings = Settings(**values)  # type: ignore[arg-type]
-    return Loaded(settings, sources, path, tuple(_warnings(settings, sources, path, environ)))
+    warnings = tuple(_warnings(settings, sources, path, environ))
+    return Loaded(settings, sources, path, warnings, for_file)
+
+
+def _for_file(row: Setting, texts: Sequence[str], value: object) -> object:
+    if row.is_list:
+        return [text.strip() for text in texts]
+    if isinstance(value, Path):
+        return str(value.absolute())
+    return texts[0].strip() if str in row.kind.file_types else value
 
 
 def _split(row: Setting, texts: Sequence[str], source: str) -> Sequence[str]:

@@ -192,6 +192,11 @@ class Settings:
     tls_key: Path | None = setting(
         kinds.path, "The certificate's private key (PEM).", default_text="in the certificate's file"
     )
+    auto_tls: bool = setting(
+        kinds.switch,
+        "Serve HTTPS with a certificate from the cluster's own authority, and renew it. "
+        "--tls-cert takes precedence.",
+    )
     require_token: bool = setting(
         kinds.switch,
         "Require a token on a loopback address too. Otherwise every user of this machine is an "
@@ -383,6 +388,15 @@ class Settings:
         default=2,
         short="C",
     )
+
+    @property
+    def serves_tls(self) -> bool:
+        return not self.without_http and (self.tls_cert is not None or self.auto_tls)
+
+    @property
+    def has_automatic_certificate(self) -> bool:
+        """Whether all clients see the certificate from the cluster's authority."""
+        return self.serves_tls and self.tls_cert is None
 
     @property
     def watches_application(self) -> bool:

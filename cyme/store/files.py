@@ -24,15 +24,15 @@ def usual_state_dir(environ: Mapping[str, str]) -> Path | None:
     return base / "cyme"
 
 
-def replace_file(path: Path, text: str) -> None:
+def replace_file(path: Path, content: str | bytes) -> None:
     """Replace the content of a private file, atomically and durably."""
     fresh = path.with_name(f".{path.name}.{os.getpid()}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
     try:
-        with os.fdopen(os.open(fresh, flags, 0o600), "w", encoding="utf-8") as file:
+        with os.fdopen(os.open(fresh, flags, 0o600), "wb") as file:
             os.fchmod(file.fileno(), 0o600)
             _give_to_owner_of(path.parent, file.fileno())
-            file.write(text)
+            file.write(content.encode() if isinstance(content, str) else content)
             file.flush()
             os.fsync(file.fileno())
         fresh.replace(path)

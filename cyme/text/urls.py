@@ -17,6 +17,9 @@ from urllib.parse import SplitResult, quote, unquote, unquote_to_bytes, urlsplit
 
 MASK = "********"
 
+#: Every branch that serves TLS has a certificate of its cluster for this name. It is never resolved.
+CLUSTER_SERVER_NAME = "cluster.cyme.internal"
+
 _EXAMPLE = "amqp://user:password@host:5672/vhost"
 _HOW_TO_ENCODE = (
     "percent-encode special characters in the password: % is %25, / is %2F, ? is %3F, # is %23, @ "
@@ -53,6 +56,11 @@ def is_address(host: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def authority_of(host: str, port: int) -> str:
+    """Return a host and a port as a URL has them."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def urls_in(text: str) -> list[str]:

@@ -99,7 +99,7 @@ def open_directory(
         )
     for branch in running(shared_dir(settings)):
         if branch.url is not None and Path(branch.directory).resolve() == path:
-            return Client(branch.url, token=branch.token, ca=ca, timeout_s=timeout_s)
+            return Client(branch.url, token=branch.token, ca=ca or branch.ca, timeout_s=timeout_s)
     with ExitStack() as opened:
         transport = _transport(path, settings, broker, opened)
     # Retries would not help, because no other process works on these records.

@@ -1,8 +1,7 @@
-"""``cyme context`` manages named branches, and ``cyme login`` stores their tokens."""
+"""``cyme context``: named branches."""
 
 from __future__ import annotations
 
-import sys
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -16,12 +15,8 @@ from cyme.cli.options import CONTEXT, OUTPUT, Group, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import Session
 from cyme.cli.text.tables import Column
-from cyme.client.addresses import LOOPBACK, BranchAddress, address_of, may_be_token
-from cyme.client.calls import Calls
-from cyme.client.connections import Connections
+from cyme.client.addresses import BranchAddress, address_of
 
-_TOKEN_CHARS_MAX = 4096
-_DEFAULT_NAME = "default"
 _CONTEXTS = ResourceKind("contexts", "context", (), "name", (
     Column("", lambda row: "*" if row["current"] else " "),
     column("name", flexible=True),
@@ -91,8 +86,8 @@ def set_context(
 ) -> None:
     config = read_config()
     before = config.contexts.get(name, Context())
-    given = tuple(_address(url).url for url in urls)
-    ca = _from_anywhere(ca)
+    given = tuple(checked_address(url).url for url in urls)
+    ca = from_anywhere(ca)
     if not given and not before.urls:
         raise BadUsage("The context needs the URL of a branch. Use: cyme context set NAME URL.")
     after = Context(
@@ -101,6 +96,7 @@ def set_context(
         token=before.token if not given or set(given) <= set(before.urls) else None,
         ca=before.ca if ca is None else ca or None,
         app=before.app if default_app is None else default_app or None,
+        server_name=before.server_name if ca is None else None,
     )
     write_config(config.with_context(name, after, use=is_current))
     session.info(f"The context {name} is stored in {environment.config_path()}.")
@@ -145,75 +141,13 @@ def show(session: Session) -> None:
     print_result(session, data, (f"{name:7}  {text}" for name, text in lines.items() if text))
 
 
-@command(
-    "login",
-    "Test a token and store it for a branch. The command asks for the token without echoing it, "
-    "and stores it in a context, which becomes the current context.",
-    """
-    cyme login https://cyme-a:8443              asks for the token, as the context 'default'
-    cyme login --context prod https://cyme-a:8443
-    pass show cyme | cyme login --context prod --token-stdin
-    """,
-)
-@click.argument("url", required=False)
-@option("--token-stdin", "Read the token from standard input.")
-@option(
-    "--ca FILE",
-    "Certificates to trust instead of the system's.",
-    type=click.Path(exists=True, dir_okay=False),
-)
-@option("--no-check", "Store the token without testing it.")
-def login(
-    session: Session, url: str | None, token_stdin: bool, ca: str | None, no_check: bool
-) -> None:
-    url = url or session.given.url
-    config = read_config()
-    usual = _DEFAULT_NAME if url else config.current or _DEFAULT_NAME
-    name = session.given.context or usual
-    before = config.contexts.get(name, Context())
-    if not url and not before.urls:
-        raise BadUsage("Name the branch. Use: cyme login URL.")
-    address = _address(url or before.urls[0])
-    if not address.is_secure and address.host not in LOOPBACK:
-        session.warn(
-            f"The connection to {address.url} is not encrypted: anyone in between can read the "
-            "token and use it. Use https if the branch serves TLS."
-        )
-    ca = _from_anywhere(ca) or before.ca
-    token = _asked_token(address, from_stdin=token_stdin)
-    if not no_check:
-        connections = Connections([address], {address.url: token}, ca=ca)
-        try:
-            calls = Calls(connections, timeout_s=session.timeout_s)
-            branch = calls.value("GET", "/cluster/")["branch"]
-        finally:
-            connections.close()
-        session.info(f"The branch {branch} accepts the token.")
-    urls = before.urls if url is None and before.urls else (address.url,)
-    after = replace(before, urls=urls, token=token, ca=ca)
-    write_config(config.with_context(name, after, use=True))
-    session.info(f"It is stored in the context {name}, which is now the current context.")
-
-
-def _from_anywhere(path: str | None) -> str | None:
+def from_anywhere(path: str | None) -> str | None:
     """Return an absolute path, because the context is also used from other directories."""
     return path and str(Path(path).absolute())
 
 
-def _address(url: str) -> BranchAddress:
+def checked_address(url: str) -> BranchAddress:
     try:
         return address_of(url)
     except ValueError as exc:
         raise BadUsage(str(exc)) from exc
-
-
-def _asked_token(address: BranchAddress, *, from_stdin: bool) -> str:
-    if from_stdin:
-        token = sys.stdin.read(_TOKEN_CHARS_MAX).removeprefix("\ufeff").strip()
-    elif environment.may_ask():
-        token = click.prompt(f"Token for {address.url}", hide_input=True, err=True).strip()
-    else:
-        raise BadUsage("There is no terminal to ask on; send the token to --token-stdin.")
-    if not may_be_token(token):
-        raise BadUsage("That is not a token.")
-    return str(token)

@@ -1,0 +1,175 @@
+"""Invitations, and the requests of the machines and people that have one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Annotated, Literal
+
+import msgspec
+
+from cyme.api.inputs import Text
+from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.errors import InvalidRequest
+from cyme.features.joining.use_cases import LIFE_S, Applicant
+from cyme.models.access import Role
+from cyme.text.durations import duration_text, seconds_in
+
+LIFE_S_MAX = 366 * 86_400.0
+
+_Port = Annotated[int, msgspec.Meta(ge=1, le=65_535)]
+
+
+class InvitationParameters(msgspec.Struct, kw_only=True):
+    """Whom to invite. A person needs a name, and gets the role. ``expires`` is a duration."""
+
+    guest: Literal["person", "machine"] = "person"
+    name: Text | None = None
+    role: Literal["viewer", "operator", "admin"] = "operator"
+    expires: Text = duration_text(LIFE_S)
+
+
+class LoginParameters(msgspec.Struct, kw_only=True):
+    """The secret in a person's invitation."""
+
+    secret: Text
+
+
+class JoinParameters(msgspec.Struct, kw_only=True):
+    """The secret in a join token, and the machine that wants to join.
+
+    Each of its ``ports`` must answer a connection with the ``nonce``. ``clock`` is its Unix time.
+    """
+
+    secret: Text
+    host: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_.:-]{1,253}$")]
+    ports: Annotated[list[_Port], msgspec.Meta(min_length=1, max_length=3)]
+    nonce: Annotated[str, msgspec.Meta(min_length=16, max_length=64)]
+    clock: Annotated[float, msgspec.Meta(ge=0, le=1e11)]
+
+
+class AuthorityReply(msgspec.Struct, frozen=True):
+    """The certificate of the cluster's authority as PEM, and the SHA-256 of its DER."""
+
+    certificate: str
+    fingerprint: str
+
+
+class UrlsReply(msgspec.Struct, frozen=True):
+    """The URLs of the branches that serve TLS, for other machines. This branch's is the first."""
+
+    urls: Sequence[str]
+
+
+class InvitationReply(msgspec.Struct, frozen=True, kw_only=True):
+    """An invitation; this is the only time that it is shown. Revoke it by its ``name``."""
+
+    name: str
+    token: str
+    command: str
+    expires_at: datetime
+
+
+class LoginReply(msgspec.Struct, frozen=True, kw_only=True):
+    """A token of the cluster; this is the only time that it is shown."""
+
+    name: str
+    role: str
+    token: str
+    urls: Sequence[str]
+
+
+class ExaminationReply(msgspec.Struct, frozen=True):
+    """The endpoints of each branch that reached the machine. The machine must reach them too."""
+
+    endpoints: Mapping[str, Sequence[str]]
+
+
+class AdmissionReply(msgspec.Struct, frozen=True):
+    """The cluster's secret in base64, and the settings that a new branch takes over."""
+
+    secret: bytes
+    settings: Mapping[str, str]
+
+
+class JoiningResource(Resource):
+    @operation("Show the cluster's authority", "GET /cluster/authority", is_public=True, takes=None)
+    def show_authority(self, req: ApiRequest) -> AuthorityReply:
+        """Show the certificate that signs those of the branches."""
+        credentials = self._service.joining.credentials()
+        return AuthorityReply(credentials.certificate, credentials.fingerprint)
+
+    @operation("List the URLs of the branches", "GET /cluster/urls")
+    def list_urls(self, req: ApiRequest) -> UrlsReply:
+        return UrlsReply(self._urls())
+
+    @operation(
+        "Invite a person or a machine",
+        "POST /cluster/invitations",
+        role=Role.ADMIN,
+        takes=InvitationParameters,
+        statuses=(201,),
+    )
+    def invite(self, req: ApiRequest) -> InvitationReply:
+        """Create the token for ``cyme login``, which works once, or for ``cyme-branch join``."""
+        joining, name = self._service.joining, req.given.get("name")
+        life_s = seconds_in(req.given["expires"])
+        if life_s is None or not 1 <= life_s <= LIFE_S_MAX:
+            raise InvalidRequest.of("expires", "must be a time from 1s to 366d, such as 30m or 2d")
+        if req.given["guest"] == "machine":
+            name, invitation = joining.invite_machine(name, life_s=life_s, caller=req.caller)
+        elif name is None:
+            raise InvalidRequest.of("name", "is needed to invite a person")
+        else:
+            role = Role[req.given["role"].upper()]
+            invitation = joining.invite_person(name, role, life_s=life_s, caller=req.caller)
+        return InvitationReply(
+            name=name,
+            token=invitation.token,
+            command=f"{invitation.guest.command} {invitation.token}",
+            expires_at=datetime.fromtimestamp(self._service.events.now() + life_s, UTC),
+        )
+
+    @operation(
+        "Exchange an invitation for a token",
+        "POST /cluster/login",
+        is_public=True,
+        takes=LoginParameters,
+    )
+    def log_in(self, req: ApiRequest) -> LoginReply:
+        made = self._service.joining.log_in(_secret_of(req))
+        return LoginReply(name=made.name, role=made.role.label, token=made.token, urls=self._urls())
+
+    @operation(
+        "Check whether a machine can join",
+        "POST /cluster/join/check",
+        is_public=True,
+        takes=JoinParameters,
+    )
+    def examine(self, req: ApiRequest) -> ExaminationReply:
+        """Compare the clocks, and have up to eight branches connect to the machine's ports."""
+        endpoints = self._service.joining.examine(_secret_of(req), _applicant_of(req))
+        return ExaminationReply({str(branch): each for branch, each in endpoints.items()})
+
+    @operation(
+        "Admit a machine to the cluster", "POST /cluster/join", is_public=True, takes=JoinParameters
+    )
+    def admit(self, req: ApiRequest) -> AdmissionReply:
+        credentials = self._service.joining.admit(_secret_of(req), _applicant_of(req))
+        return AdmissionReply(credentials.secret, credentials.settings)
+
+    def _urls(self) -> list[str]:
+        return [f"https://{address}" for address in self._service.joining.addresses()]
+
+
+def _secret_of(req: ApiRequest) -> str:
+    if req.query_string:
+        raise InvalidRequest.of("secret", "must be in the body, because URLs end up in logs")
+    return str(req.given["secret"])
+
+
+def _applicant_of(req: ApiRequest) -> Applicant:
+    given = req.given
+    return Applicant(
+        host=given["host"], ports=tuple(given["ports"]), nonce=given["nonce"], clock=given["clock"]
+    )

@@ -1,0 +1,94 @@
+"""The certificate that a branch gets from its cluster's authority.
+
+Every branch that serves TLS shows it to a client that asks for ``CLUSTER_SERVER_NAME``, as joins
+and logins do. All other clients see the user's own certificate if there is one.
+
+The handshake renews the certificate when it is due, so a renewal needs no timer and also follows a
+corrected clock. Its key is never on a disk.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from cyme.api.browsers import LOOPBACK_HOSTS
+from cyme.branch.binding import host_names
+from cyme.cluster.authority import Authority
+from cyme.cluster.sockets.endpoints import EVERYWHERE
+from cyme.http.server import context_of
+from cyme.settings import Settings
+from cyme.text.urls import CLUSTER_SERVER_NAME
+
+#: A certificate is valid for this long, and is renewed after half of that time, in seconds.
+LIFE_S = 30 * 86_400.0
+#: It is also valid for this long before its creation, for clients whose clocks are behind.
+BACKDATED_S = 86_400.0
+
+
+class BranchCertificate:
+    """A certificate for some names and addresses, which renews itself."""
+
+    def __init__(
+        self,
+        authority: Authority,
+        hosts: Sequence[str],
+        *,
+        life_s: float = LIFE_S,
+        wall: Callable[[], float] = time.time,
+    ) -> None:
+        self._authority = authority
+        self._hosts = (CLUSTER_SERVER_NAME, *hosts)
+        self._life_s = life_s
+        self._wall = wall
+        self._renew()
+
+    def served_beside(self, own: ssl.SSLContext | None) -> ssl.SSLContext:
+        """Return the context of the server. ``own`` is a result of ``tls_context``, or None."""
+        first = own or self._context
+        show_own: Any = own and own.sni_callback
+
+        def choose(connection: Any, name: str | None, context: Any) -> None:
+            if own is None or name == CLUSTER_SERVER_NAME:
+                connection.context = self._current()
+            else:
+                show_own(connection, name, context)
+
+        first.sni_callback = choose
+        return first
+
+    def _current(self) -> ssl.SSLContext:
+        if not 0 <= self._wall() - self._issued_at < self._life_s / 2:
+            self._renew()
+        return self._context
+
+    def _renew(self) -> None:
+        now = self._wall()
+        certificate, key = self._authority.issue(self._hosts, now - BACKDATED_S, now + self._life_s)
+        with _readable(certificate) as certificate_file, _readable(key) as key_file:
+            self._context = context_of(certificate_file, key_file)
+        self._issued_at = now
+
+
+def hosts_of(settings: Settings, bound: str, endpoint: str) -> list[str]:
+    """Return the hosts of a certificate, given the API's address and the cluster's endpoint."""
+    hosts = (*host_names(settings), bound, urlsplit(endpoint).hostname, *sorted(LOOPBACK_HOSTS))
+    return [host for host in hosts if host and host not in EVERYWHERE]
+
+
+@contextmanager
+def _readable(text: str) -> Iterator[Path]:
+    """Yield the path of a pipe with a short text, because ``ssl`` reads keys from paths only."""
+    receiver, sender = os.pipe()
+    try:
+        with os.fdopen(sender, "w") as file:
+            file.write(text)
+        yield Path(f"/dev/fd/{receiver}")
+    finally:
+        os.close(receiver)

@@ -1,0 +1,138 @@
+"""``cyme-branch leave``: takes this machine out of its cluster."""
+
+from __future__ import annotations
+
+import secrets
+import signal
+import sys
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cyme.branch.directory import SECRET_FILE, SETTINGS_FILE
+from cyme.branch.options import options, split
+from cyme.branch.setup.machine import Machine, wait_for
+from cyme.branch.setup.process import stop
+from cyme.client.calls import Calls
+from cyme.client.messages import path_of
+from cyme.errors import Conflict, CymeError, SettingsError, StartupError
+from cyme.text.words import counted
+
+#: The instances have this long to move, and their tasks to end, in seconds.
+DRAIN_S = 3600.0
+#: The other branches have this long to notice that the branch has stopped.
+NOTICE_S = 20.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Farewell:
+    """What the command needs to delete its branch at the others, once that has stopped."""
+
+    branch: str
+    urls: list[str]
+    token_name: str
+    token: str = field(repr=False)
+
+
+@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.option("-y", "--yes", is_flag=True, help="Do not ask.")
+@click.option("--force", is_flag=True, help="Leave even if instances cannot move; they stop.")
+@options(["instance-dir", "state-dir"])
+def leave(yes: bool, force: bool, **given: Any) -> None:
+    """Take this machine out of its cluster, and remove its service.
+
+    The instances move to other machines, and their tasks finish. The cluster then deletes the
+    branch. The command removes the cluster's secret and the settings, and renames the directory
+    with the logs and the database.
+    """
+    machine = Machine.find(*split(given), may_install=True)
+    if not machine.is_set_up:
+        raise SettingsError(
+            f"Neither 'init' nor 'join' has set up a branch in {machine.runner.directory}. Run the "
+            "command as the same user, and with the same -D."
+        )
+    if not yes:
+        if not sys.stdin.isatty():
+            raise SettingsError("There is no terminal to ask on; add --yes to confirm.")
+        click.confirm("Take this machine out of its cluster", abort=True, err=True)
+    if not machine.is_running:  # its workers may run, and only it can stop them
+        machine.runner.start()
+    with machine.own_api() as calls:
+        branch = calls.value("GET", "/cluster/")["branch"]
+        _drain(calls, branch, force=force)
+        farewell = _farewell(calls, branch)
+    stop(machine.runner, signal.SIGQUIT)
+    machine.runner.remove()
+    if farewell is not None:
+        _delete_branch(machine, farewell)
+    click.echo(f"This machine has left. Its logs and its database are in {_set_aside(machine)}.")
+
+
+def _drain(calls: Calls, branch: str, *, force: bool) -> None:
+    path = path_of("branches", branch)
+    moves = calls.value("PUT", f"{path}drain/", query={"dry_run": True})
+    staying = {each["instance"]: each["reason"] for each in moves if not each["target"]}
+    if staying and not force:
+        name, reason = min(staying.items())
+        raise StartupError(
+            f"{counted(len(staying), 'instance')} cannot move, such as {name}: {reason}. Nothing "
+            "was changed. Move or delete them, or add --force to stop their workers."
+        )
+    if len(moves) == len(staying):
+        return
+    click.echo(f"Moving {counted(len(moves) - len(staying), 'instance')} to other machines.")
+    calls.value("PUT", f"{path}drain/")
+
+    def has_moved() -> bool:
+        leaving = calls.value("GET", path)["leaving"]
+        return leaving is not None and set(leaving) <= staying.keys()
+
+    if not wait_for(has_moved, DRAIN_S):
+        raise StartupError(
+            f"The branch still has workers. It stays drained; 'cyme describe branch {branch}' "
+            "names them."
+        )
+
+
+def _farewell(calls: Calls, branch: str) -> _Farewell | None:
+    """Create a short-lived token for the other branches; None if there is no other branch."""
+    if len(calls.value("GET", "/branches/")) == 1:
+        return None
+    name = f"leave-{secrets.token_hex(3)}"
+    wanted = {"role": "operator", "expires": "10m"}
+    made = calls.value("PUT", path_of("cluster", "tokens", name), members=wanted)
+    return _Farewell(branch, calls.value("GET", "/cluster/urls/")["urls"][1:], name, made["token"])
+
+
+def _delete_branch(machine: Machine, farewell: _Farewell) -> None:
+    def is_deleted() -> bool:
+        try:
+            calls.value("DELETE", path_of("branches", farewell.branch))
+        except Conflict:  # the news that it has left is still on its way
+            return False
+        return True
+
+    try:
+        with machine.api_at(farewell.urls, farewell.token) as calls:
+            if farewell.urls and wait_for(is_deleted, NOTICE_S):
+                return
+    except CymeError as exc:
+        click.echo(str(exc), err=True)
+    click.echo(
+        f"The cluster still lists the branch. Run: cyme delete branch {farewell.branch}", err=True
+    )
+
+
+def _set_aside(machine: Machine) -> Path:
+    """Remove the membership from the directory, and free its name for a later join."""
+    directory = machine.runner.directory
+    for name in (SETTINGS_FILE, SECRET_FILE):
+        (directory / name).unlink(missing_ok=True)
+    kept = directory.with_name(f"{directory.name}.left-{datetime.now(UTC):%Y%m%d-%H%M%S}")
+    try:
+        return directory.rename(kept)
+    except OSError:  # it is a mount point, or its parent is not this user's
+        return directory

@@ -1,0 +1,105 @@
+"""A branch without a service manager."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import signal
+import subprocess
+import tempfile
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn
+
+from cyme.branch.directory import SETTINGS_FILE, BranchDirectory
+from cyme.branch.registry import RunningBranch, running
+from cyme.branch.setup.interfaces import Runner, branch_program
+from cyme.errors import StartupError
+from cyme.settings import environment_without_settings
+
+START_S = 300.0
+STOP_S = 120.0
+POLL_S = 0.1
+
+
+@dataclass
+class DetachedProcess:
+    directory: Path
+    state_dir: Path
+
+    def prepare(self) -> None:
+        files = BranchDirectory(self.directory)
+        files.open()
+        files.close()
+
+    def start(self) -> None:
+        # A pipe would stay open in any process that the branch starts before it detaches.
+        with tempfile.TemporaryFile("w+", errors="replace") as output:
+            try:
+                code = subprocess.call(  # noqa: S603 - this installation's own program
+                    [*self._command(), "--detach"],
+                    stdin=subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=output,
+                    cwd=self.directory,
+                    env=environment_without_settings(),
+                    timeout=START_S,
+                )
+            except subprocess.TimeoutExpired as exc:
+                raise StartupError(f"The branch was not ready after {START_S:g} s.") from exc
+            if code:
+                output.seek(0)
+                reason = output.read().rpartition("cyme-branch: ")[2].strip()
+                raise StartupError(f"The branch did not start. {reason}")
+
+    def become(self) -> NoReturn:
+        """Replace this process by the branch, which also removes a token from the process list."""
+        command = self._command()
+        os.chdir(self.directory)
+        os.execve(command[0], command, environment_without_settings())  # noqa: S606 - as above
+
+    def remove(self) -> None:
+        stop(self, signal.SIGTERM)
+
+    def described(self) -> str:
+        return (
+            "It runs in the background. To start it at boot, add this line with 'crontab -e':\n"
+            f"  @reboot cd {shlex.quote(str(self.directory))} && "
+            f"{shlex.join(self._command())} --detach"
+        )
+
+    def _command(self) -> list[str]:
+        return [*branch_program(), "--config", str(self.directory / SETTINGS_FILE)]
+
+
+def running_branch(runner: Runner) -> RunningBranch | None:
+    directory = runner.directory.resolve()
+    found = running(runner.state_dir)
+    return next((each for each in found if Path(each.directory) == directory), None)
+
+
+def stop(runner: Runner, number: signal.Signals) -> None:
+    """Send a signal to the branch if it runs, and wait until it has released its directory."""
+    branch = running_branch(runner)
+    if branch is None:
+        return
+    deadline = time.monotonic() + STOP_S
+    with suppress(ProcessLookupError):
+        os.kill(branch.pid, number)
+    while not _has_ended(branch.pid):
+        if time.monotonic() > deadline:
+            raise StartupError(
+                f"The branch (process {branch.pid}) still runs after {STOP_S:g} s, probably "
+                "because a task does. Run this command again when it has ended."
+            )
+        time.sleep(POLL_S)
+
+
+def _has_ended(pid: int) -> bool:
+    try:
+        status = Path(f"/proc/{pid}/stat").read_bytes()
+    except OSError:
+        return True
+    return status.rpartition(b") ")[2].startswith(b"Z")  # a container may never collect it

@@ -1,0 +1,51 @@
+"""``cyme invite``: prints the line that admits a colleague or a machine."""
+
+from __future__ import annotations
+
+import click
+from click.core import ParameterSource
+
+from cyme.cli.exits import BadUsage
+from cyme.cli.options import OUTPUT, command, option
+from cyme.cli.printing import print_data
+from cyme.cli.session import Session, present
+
+
+@command(
+    "invite",
+    "Print the line that gives a colleague a role, or that joins a machine to the cluster. A "
+    "colleague's line works once. A machine's line works on any number of machines, and gives each "
+    "of them the cluster's secret. 'cyme token revoke' revokes both kinds.",
+    """
+    cyme invite ann --role viewer               prints: cyme login TOKEN
+    cyme invite --machine                       prints: cyme-branch join TOKEN
+    cyme invite --machine autoscaling --expires 90d -o jsonpath='{.token}'
+    """,
+)
+@click.argument("name", required=False)
+@option("--machine", "Invite machines. NAME is then optional.")
+@option(
+    "-r, --role",
+    "The colleague's role.",
+    type=click.Choice(["viewer", "operator", "admin"]),
+    default="operator",
+    show_default=True,
+)
+@option("--expires TIME", "How long the line works.", default="1d", show_default=True)
+@OUTPUT
+def invite(session: Session, name: str | None, machine: bool, role: str, expires: str) -> None:
+    if name is None and not machine:
+        raise BadUsage("Whom? Use: cyme invite NAME, or cyme invite --machine.")
+    source = click.get_current_context().get_parameter_source("role")
+    if machine and source is not ParameterSource.DEFAULT:
+        raise BadUsage("A machine has no role: it gets the cluster's secret. Leave out --role.")
+    guest = "machine" if machine else "person"
+    members = present({"guest": guest, "name": name, "role": role, "expires": expires})
+    made = session.calls.value("POST", "/cluster/invitations/", members=members)
+    if session.given.output is not None:
+        print_data(session, made)
+        return
+    use = "joins a machine to the cluster" if machine else f"gives {name} the role {role}, once"
+    session.info(f"This line {use}. It expires in {expires}.")
+    session.out(str(made["command"]))
+    session.info(f"To revoke it: cyme token revoke {made['name']}")

@@ -1,0 +1,48 @@
+"""Contexts that an invitation creates: they trust the cluster's authority, and know all branches."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+
+from cyme.cli.contexts import read_config, write_config
+from cyme.cli.environment import config_path
+from cyme.cli.exits import CommandFailed
+from cyme.client.calls import Calls
+from cyme.errors import CymeError
+from cyme.store.files import replace_file
+
+#: A command waits this long for the list of branches after it has done its work, in seconds.
+REFRESH_S = 2.0
+
+_NAME_CHARS = 16
+
+
+def store_authority(certificate: str, fingerprint: str) -> str:
+    """Write an authority's certificate beside the contexts, and return its path."""
+    path = config_path().with_name(f"authority-{fingerprint[:_NAME_CHARS]}.pem")
+    try:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(path, certificate)
+    except OSError as exc:
+        raise CommandFailed(f"{path} cannot be written: {exc.strerror}.") from exc
+    return str(path)
+
+
+def refresh_urls(name: str, calls: Calls) -> None:
+    """Store the cluster's current branches in a context, with the one that answers first.
+
+    The token is safe at each new URL, because a server there must prove that it is a member.
+    """
+    with suppress(
+        CymeError, CommandFailed
+    ):  # the stored URLs work, and the next command tries again
+        urls = calls.value("GET", "/cluster/urls/", timeout_s=REFRESH_S, is_idempotent=False)[
+            "urls"
+        ]
+        config = read_config()
+        before = config.context(name)
+        # The user may reach that branch at another address than the cluster does.
+        after = replace(before, urls=tuple(dict.fromkeys((calls.transport.url, *urls))))
+        if after != before:
+            write_config(config.with_context(name, after, use=False))

@@ -1,0 +1,1 @@
+"""Invitations: admits a new machine to the cluster, and gives a person a token."""

@@ -1,0 +1,82 @@
+"""Where the branches are for a stranger, and whether a machine may join."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import urlsplit
+
+from cyme.models.branches import BranchInfo
+from cyme.models.records import BranchId
+from cyme.text.urls import authority_of, is_address
+from cyme.text.words import duration, listed
+
+#: A machine whose clock differs by more than this may not join, in seconds.
+CLOCK_DIFFERENCE_S_MAX: Final = 60.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CallBack:
+    """The result of one branch's connections to a machine that wants to join."""
+
+    closed: tuple[int, ...]  # the machine's ports that the branch did not reach
+    endpoints: tuple[str, ...]  # the branch's own, which the machine must reach
+
+
+def api_address(info: BranchInfo) -> str | None:
+    """Return the host and port of a branch's API for other machines; None unless it serves TLS."""
+    url = urlsplit(info.url or "")
+    if url.scheme != "https" or url.hostname is None or info.port is None:
+        return None
+    host, advertised = url.hostname, urlsplit(info.address or "").hostname
+    # The URL of a wildcard address has the machine's name, which others often cannot resolve.
+    if not is_address(host) and advertised is not None and not _is_loopback(advertised):
+        host = advertised
+    return authority_of(host, info.port)
+
+
+def api_addresses(infos: Iterable[BranchInfo], here: BranchId) -> list[str]:
+    """Return the addresses of all APIs: this branch's, then those of live branches, then the rest.
+
+    Another branch's address on loopback is left out, because it would name the caller's machine.
+    """
+    ordered = sorted(infos, key=lambda info: (info.id != here, not info.is_alive, info.id))
+    found = ((info.id, api_address(info)) for info in ordered)
+    return [
+        address
+        for branch, address in found
+        if address and (branch == here or not _is_loopback(urlsplit(f"//{address}").hostname or ""))
+    ]
+
+
+def clock_fault(ahead_s: float, branch: BranchId) -> str | None:
+    """Return why a machine may not join whose clock is that far ahead of a branch's."""
+    if abs(ahead_s) <= CLOCK_DIFFERENCE_S_MAX:
+        return None
+    side = "ahead of" if ahead_s > 0 else "behind"
+    return (
+        f"The clock of this machine is {duration(abs(ahead_s))} {side} the clock of the branch "
+        f"{branch}. Schedules and the order of changes depend on the clocks. Correct the wrong "
+        "one (timedatectl set-ntp true), and join again."
+    )
+
+
+def port_fault(host: str, results: Mapping[BranchId, CallBack]) -> str | None:
+    """Return why a machine may not join that some branches did not reach."""
+    failed = sorted(branch for branch, result in results.items() if result.closed)
+    if not failed:
+        return None
+    ports = sorted({port for result in results.values() for port in result.closed})
+    which = f"port{'s' if len(ports) > 1 else ''} {listed([str(port) for port in ports])}"
+    who = f"branch{'es' if len(failed) > 1 else ''} {listed(failed)}"
+    return (
+        f"The {who} cannot connect to the TCP {which} of this machine at {host} (direction: from "
+        "the cluster to this machine). Allow that in the firewall, or name this machine's address "
+        "with --advertise."
+    )
+
+
+def _is_loopback(host: str) -> bool:
+    return host == "localhost" or (is_address(host) and ipaddress.ip_address(host).is_loopback)
