@@ -16,7 +16,7 @@ import json
 import time
 from base64 import b64encode
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import datetime, timezone
 from functools import partial
 from typing import Any, NamedTuple
@@ -160,10 +160,27 @@ def _declare(app: Any, queues: Sequence[Any]) -> None:
     """Declare queues as the first task would, since a branch declares none for a stored message."""
     from kombu.common import maybe_declare
 
-    with app.producer_or_acquire() as producer:
-        producer.connection.ensure_connection(max_retries=1, interval_start=0)  # bounded retries
-        for each in queues:
-            maybe_declare(each, producer.channel)
+    try:
+        with app.producer_or_acquire() as producer:
+            producer.connection.ensure_connection(max_retries=1, interval_start=0)  # few retries
+            for each in queues:
+                maybe_declare(each, producer.channel)
+    finally:
+        end_transaction(app)
+
+
+def end_transaction(app: Any) -> None:
+    """End what a declaration or a failed message has left open at a database that is the broker.
+
+    MySQL answers all reads of a transaction from the snapshot of the first. So Kombu would miss a
+    queue that another process has created since, insert it, and fail with a duplicate key.
+    """
+    # A connection that cannot roll back is lost, and its transaction with it.
+    with suppress(Exception), app.producer_or_acquire() as producer:
+        if producer.connection.transport.driver_type == "sql":
+            channel = producer.connection._default_channel  # noqa: SLF001 - the public one connects
+            if getattr(channel, "_session", None) is not None:
+                channel.session.rollback()
 
 
 def _seconds_until(moment: Any) -> float | None:

@@ -27,7 +27,7 @@ from typing import Any
 from cyme.inside.programs.sender.beat import as_from_beat, configured_entries
 from cyme.inside.programs.sender.beat_hooks import beat_hooks, send_as_beat
 from cyme.inside.programs.sender.django_beat import has_tables, schedule_of_row
-from cyme.inside.programs.sender.recording import TaskCall, written_down
+from cyme.inside.programs.sender.recording import TaskCall, end_transaction, written_down
 
 #: Exceptions by which celery-once and celery-singleton report that the task waits already.
 _DUPLICATES = frozenset({"AlreadyQueued", "DuplicateTaskError"})
@@ -166,6 +166,7 @@ def _sent(
         error = exc
     finally:
         _close_databases()
+        end_transaction(app)
     returned = getattr(result, "id", None)
     ids = [each for name, each in _published if name == call.task or each in (task_id, returned)]
     if ids:
