@@ -121,11 +121,12 @@ class CeleryInspections:
         timeout_s: float,
     ) -> T | None:
         """Ask workers, all at a time, and then do something with any connection."""
-        if not is_ready(broker, self._serialize, SERIALIZER_S):  # only the broker can be asked
-            for each in commands:
+        decoder_of = self._decoder_of if commands and commands[0].nodes else no_decoder
+        if not is_ready(broker, self._serialize, SERIALIZER_S, decoder_of):
+            for each in commands:  # only the broker can be asked
                 each.is_unsent = True
             commands = []
-        decode = self._decoder_of(broker) if commands and commands[0].nodes else None
+        decode = decoder_of(broker) if commands else None
 
         def serialize(body: object) -> Serialized:
             return self._serialize(body, broker)

@@ -37,7 +37,9 @@ from cyme.brokers.control.mailbox import (
     questions,
 )
 from cyme.brokers.control.passages import Passages
+from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
+from cyme.errors import still_loading
 from cyme.models.broker import REDIS
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
@@ -47,6 +49,10 @@ from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.
 BROKER_S = 3.0
+
+#: A roll call waits this long for an application that reads or writes its messages, in seconds. A
+#: survey that its caller ends could not report the load, and the workers would seem silent.
+APPLICATION_S = 3.5
 
 _PROFILE = ("active_queues", "registered", "stats", "active")
 
@@ -71,6 +77,8 @@ class CelerySurveys:
         return self._ask_all(broker, "enable_events", wait_s)
 
     def _ask_all(self, broker: Broker, command: str, wait_s: float) -> RollCall:
+        if not is_ready(broker, self._serialize, APPLICATION_S, self._decoder_of):
+            raise still_loading("The application has to read or write the messages of its workers")
         asked = PendingCommand(command, {}, frozenset(), is_for_all=True, collects_all=True)
         self._ask(broker, [asked], wait_s)
         return RollCall(frozenset(asked.answers), frozenset(asked.repeated))

@@ -206,6 +206,12 @@ def test_no_worker_is_asked_while_the_application_with_its_serializer_loads(url)
     assert (found.failure, found.workers, found.is_loading) == (None, {}, True)
 
 
+def test_no_worker_is_asked_while_the_application_that_reads_replies_loads(url):
+    inspections = CeleryInspections("test", decoder_of=lambda _: time.sleep(15))
+    found = inspections.inspect(Broker(url), ["w@b"], timeout_s=5.0)
+    assert (found.failure, found.workers, found.is_loading) == (None, {}, True)
+
+
 def test_a_sign_is_found_by_another_branch(url):
     left, absent = unique("sign"), unique("sign")
     assert CeleryInspections("b1").swap_signs(Broker(url), [left], [absent], timeout_s=5.0) == []

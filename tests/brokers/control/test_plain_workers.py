@@ -4,13 +4,17 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from contextlib import contextmanager
 
+import gevent
 import kombu
 import pytest
 
 from cyme.brokers.control.surveys import CelerySurveys
+from cyme.errors import AWAIT_LOAD, BrokerUnavailable
 from cyme.models.records import Broker, BrokerOptions
+from cyme.reports.unmanaged_workers import TIMEOUT_S
 from tests.launches import unique
 from tests.waiting import eventually
 
@@ -48,6 +52,15 @@ def test_a_silent_worker_is_connected_until_it_ends(url):
         os.kill(process.pid, signal.SIGSTOP)
         assert connected() == {"w@box"}
     eventually(lambda: connected() == set())
+
+
+@pytest.mark.redis
+@pytest.mark.parametrize("part", ["serialize", "decoder_of"])
+def test_a_roll_call_reports_a_slow_load_before_its_survey_ends(redis_url, part):
+    surveys = CelerySurveys("test", **{part: lambda *_: time.sleep(15)})
+    with gevent.Timeout(0.9 * TIMEOUT_S, AssertionError), pytest.raises(BrokerUnavailable) as error:
+        surveys.enable_events(own(redis_url), wait_s=0.5)
+    assert error.value.suggests(AWAIT_LOAD)
 
 
 @pytest.mark.redis
