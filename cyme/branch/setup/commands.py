@@ -23,8 +23,8 @@ from cyme.cluster.authority import Authority
 from cyme.cluster.memory_file import ClusterMemory
 from cyme.cluster.secret import new_secret, read_secret
 from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
-from cyme.models.invitations import INVITATION_CHARS_MAX, Guest, Invitation, invitation_in
 from cyme.settings import TABLE, kinds, take_join_token
+from cyme.text.invitations import INVITATION_CHARS_MAX, Guest, Invitation, invitation_in
 from cyme.text.urls import urls_in
 
 #: A new branch must have met the cluster within this many seconds of its start.

@@ -19,7 +19,7 @@ from cyme.client.addresses import LOOPBACK, may_be_token
 from cyme.client.calls import Calls
 from cyme.client.connections import Connections
 from cyme.client.pinning import pinned
-from cyme.models.invitations import Guest, invitation_in, is_invitation
+from cyme.text.invitations import Guest, invitation_in, is_invitation
 from cyme.text.urls import CLUSTER_SERVER_NAME
 from cyme.text.words import counted
 

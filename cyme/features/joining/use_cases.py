@@ -28,9 +28,9 @@ from cyme.features.tokens.rules import Purpose
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, TokenMade, require
-from cyme.models.invitations import Guest, Invitation
 from cyme.models.records import BranchId
 from cyme.peers.remote import remote
+from cyme.text.invitations import Guest, Invitation
 
 #: An invitation is valid for this long unless its creator chooses another time, in seconds.
 LIFE_S: Final = 86_400.0
