@@ -1,8 +1,8 @@
 """Chooses the branch that a command talks to, and records the reason.
 
 The order is: ``--url`` or ``CYME_URL``; the context in ``--context`` or ``CYME_CONTEXT``, or the
-current context; a branch of this user that runs on this machine, or for root the service; a Cyme on port 8000 of this
-machine, such as a service of another user.
+current context; a branch of this user that runs on this machine, or for root the service; a Cyme
+on port 8000 of this machine, such as a service of another user.
 
 A token is sent only to its own URLs: ``CYME_TOKEN`` to the chosen URLs, a context's token to the
 context's URLs, and the administrator's token in a branch's directory to that branch. Any program of

@@ -1,4 +1,4 @@
-"""Contexts that an invitation creates: they trust the cluster's authority, and know all branches."""
+"""The context of an invitation: it trusts the cluster's authority, and knows all branches."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from cyme.store.files import replace_file
 #: A command waits this long for the list of branches after it has done its work, in seconds.
 REFRESH_S = 2.0
 
+_URLS = "/cluster/urls/"
 _NAME_CHARS = 16
 
 
@@ -34,12 +35,8 @@ def refresh_urls(name: str, calls: Calls) -> None:
 
     The token is safe at each new URL, because a server there must prove that it is a member.
     """
-    with suppress(
-        CymeError, CommandFailed
-    ):  # the stored URLs work, and the next command tries again
-        urls = calls.value("GET", "/cluster/urls/", timeout_s=REFRESH_S, is_idempotent=False)[
-            "urls"
-        ]
+    with suppress(CymeError):  # the stored URLs work, and the next command tries again
+        urls = Calls(calls.transport, timeout_s=REFRESH_S, retries=0).value("GET", _URLS)["urls"]
         config = read_config()
         before = config.context(name)
         # The user may reach that branch at another address than the cluster does.

@@ -17,7 +17,7 @@ from urllib.parse import SplitResult, quote, unquote, unquote_to_bytes, urlsplit
 
 MASK = "********"
 
-#: Every branch that serves TLS has a certificate of its cluster for this name. It is never resolved.
+#: Every branch that serves TLS has its cluster's certificate for this name. Nobody resolves it.
 CLUSTER_SERVER_NAME = "cluster.cyme.internal"
 
 _EXAMPLE = "amqp://user:password@host:5672/vhost"

@@ -8,6 +8,8 @@ import click
 import docutils.core
 import pytest
 
+from cyme.branch.setup.commands import init
+from cyme.branch.setup.leaving import leave
 from cyme.cli.root import root
 from cyme.settings.table import TABLE
 from tests.house.checkout import ROOT
@@ -41,6 +43,7 @@ FOREIGN_FLAGS = {
     "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl
+    *("--home-dir", "--shell", "--system", "--user-group"),  # of useradd
     *("--askpass", "--tls", "--user"),  # of redis-cli
     "--strict",  # of kubernetes-validate
     "--beat", "--loader", "--max-tasks-per-child", "--time-limit", "--without-heartbeat",
@@ -109,7 +112,8 @@ def test_a_page_renders_where_only_docutils_is(name):
 
 def test_nothing_names_a_flag_that_there_is_not():
     known = {row.flag for row in TABLE} | {alias for row in TABLE for alias in row.aliases}
-    known |= set(_options_of(root))
+    for command in (root, init, leave):
+        known |= set(_options_of(command))
     unknown = {
         flag: path.name
         for path in (*PAGES, *MODULES)

@@ -242,6 +242,11 @@ class Network:
         ends = f'iifname "{source.name}" oifname "{target.name}"'
         self._filter(f"add rule bridge cuts forward {ends} drop\n")
 
+    def close_port(self, source, target, port):
+        """Let no connection through from one host to a port of another, as a firewall does."""
+        ends = f'iifname "{source.name}" oifname "{target.name}"'
+        self._filter(f"add rule bridge cuts forward {ends} tcp dport {port} drop\n")
+
     def drop_multicast(self):
         """Be as networks are that do not carry it from one host to another."""
         self._carried = f"{_CUTS}add rule bridge cuts forward ip daddr 224.0.0.0/4 drop\n"

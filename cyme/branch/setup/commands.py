@@ -169,9 +169,8 @@ def _chosen_host() -> str:
     click.echo("At which address do the other machines reach this one?", err=True)
     for number, text in enumerate(shown, 1):
         click.echo(f"  {number}  {text}", err=True)
-    return str(
-        list(found)[click.prompt("Number", type=click.IntRange(1, len(found)), err=True) - 1]
-    )
+    chosen: int = click.prompt("Number", type=click.IntRange(1, len(found)), err=True)
+    return list(found)[chosen - 1]
 
 
 def _asked_broker() -> str | None:

@@ -31,9 +31,7 @@ API_PORT = 8443
 _LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - compared with, not bound
 #: The runner decides these.
 _NOT_WRITTEN = ("detach", "workdir")
-_HEADING = (
-    "# The settings of this branch: cyme-branch --help lists them. Restart it after a change.\n"
-)
+_HEADING = "# cyme-branch --help lists all settings. Restart the branch after a change.\n"
 
 
 @dataclass(frozen=True)

@@ -151,8 +151,10 @@ def _answers(applicant: Applicant, port: int) -> bool:
     """Return whether a port leads to the applicant, and not to another machine at its address."""
     expected = applicant.nonce.encode()
     try:
-        with create_connection((applicant.host, port), CALL_BACK_S) as connection:
-            with connection.makefile("rb") as stream:
-                return bool(stream.read(len(expected)) == expected)
+        with (
+            create_connection((applicant.host, port), CALL_BACK_S) as connection,
+            connection.makefile("rb") as stream,
+        ):
+            return bool(stream.read(len(expected)) == expected)
     except (OSError, UnicodeError):
         return False
