@@ -23,6 +23,7 @@ from cyme.text.decoding import decoded
 LOCK_FILE = "branch.lock"
 ID_FILE = "branch.id"
 TOKENS_FILE = "tokens.json"
+CLUSTER_TOKENS_FILE = "cluster-tokens.json"
 ADOPTIONS_FILE = "adoptions.json"
 ALERT_TARGETS_FILE = "alert-targets.json"
 MUTES_FILE = "mutes.json"

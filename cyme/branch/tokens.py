@@ -10,12 +10,10 @@ branch. The branch reads it again when it has changed.
 
 from __future__ import annotations
 
-import hashlib
 import json
 import logging
 import os
 import re
-import secrets
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -31,9 +29,10 @@ from cyme.errors import (
     StorageUnavailable,
     TooLarge,
 )
-from cyme.models.access import Caller, Role, TokenInfo, TokenMade
+from cyme.models.access import FIRST_ADMIN, Caller, Role, TokenInfo, TokenMade, digest_of
 from cyme.models.names import check_name
 from cyme.store.files import lock_file, replace_file
+from cyme.store.token_secrets import new_secret
 
 logger = logging.getLogger(__name__)
 
@@ -41,9 +40,7 @@ TOKENS_MAX = 1000
 #: A change of the file is seen by a running branch within this time.
 POLL_PERIOD_S = 0.5
 LOCK_TIMEOUT_S = 5.0
-FIRST_ADMIN = "admin"
 
-_CHANCE_BYTES = 32
 _TOKEN_CHARS_MAX = 128
 _SECRET = re.compile(r"cyme_[voa]_[A-Za-z0-9_-]{43}", re.ASCII)
 #: A random token has fewer distinct characters in less than one of a billion cases.
@@ -89,7 +86,7 @@ class TokenFile:
             self._look_again()
         if len(token) > _TOKEN_CHARS_MAX or not token.isascii():
             return None
-        info = self._tokens.get(_digest(token))
+        info = self._tokens.get(digest_of(token))
         return None if info is None else Caller(info.role, info.name)
 
     def list(self) -> list[TokenInfo]:
@@ -114,10 +111,10 @@ class TokenFile:
         check_name("token", name)
         if secret is not None:
             _check_secret(secret, role)
-        token = secret or _new_token(role)
+        token = secret or new_secret(role)
         with self._locked():
             content = self._read()
-            known = content.tokens.get(_digest(token))
+            known = content.tokens.get(digest_of(token))
             if known is None:
                 self._write(_with_token(content, token, name, role))
             elif (known.name, known.role) != (name, role):
@@ -143,7 +140,7 @@ class TokenFile:
             content = self._read()
             if content.had_admin or any(i.name == FIRST_ADMIN for i in content.tokens.values()):
                 return False
-            token = _new_token(Role.ADMIN)
+            token = new_secret(Role.ADMIN)
             changed = _with_token(content, token, FIRST_ADMIN, Role.ADMIN)
             # Write the secret first: if the second write fails, the next start repeats both.
             _replace(secret_path, token + "\n")
@@ -208,14 +205,6 @@ class TokenFile:
             os.close(descriptor)
 
 
-def _digest(token: str) -> str:
-    return hashlib.sha256(token.encode()).hexdigest()
-
-
-def _new_token(role: Role) -> str:
-    return f"cyme_{role.label[0]}_{secrets.token_urlsafe(_CHANCE_BYTES)}"
-
-
 def _check_secret(secret: str, role: Role) -> None:
     """Check that a token has Cyme's format and looks random."""
     letter, chance = secret[5:6], secret[7:]
@@ -237,7 +226,7 @@ def _with_token(content: _Content, token: str, name: str, role: Role) -> _Conten
     if len(content.tokens) >= TOKENS_MAX:
         raise TooLarge(f"There are {TOKENS_MAX} tokens already; revoke those that nobody uses.")
     made = TokenInfo(name, role, time.time())
-    return replace(content, tokens={**content.tokens, _digest(token): made})
+    return replace(content, tokens={**content.tokens, digest_of(token): made})
 
 
 def _parsed(data: bytes) -> _Content:

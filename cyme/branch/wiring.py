@@ -32,6 +32,7 @@ from cyme.branch.directory import (
     ADOPTIONS_FILE,
     ALERT_TARGETS_FILE,
     CANCELLED_TASKS_FILE,
+    CLUSTER_TOKENS_FILE,
     LIMITS_DIR,
     MUTES_FILE,
     TASKS_FILE,
@@ -60,6 +61,8 @@ from cyme.features.reachability import brokers as reachability
 from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_watch import RunWatch
+from cyme.features.tokens import use_cases as tokens
+from cyme.features.tokens.shared import SharedTokens
 from cyme.features.watching import duty as watching
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import HttpServer
@@ -153,6 +156,10 @@ def start_branch(
         ask = partial(why_silent, parts.brokers, base.default.broker, base.clock)
         silent = lifetimes.step("checking the broker", ask)
     lifetimes.step("finding other branches", cluster.wait_joined)
+    # Before the first request, because the branch's own file may have copies of revoked tokens.
+    share = parts.service.cluster_tokens.step
+    lifetimes.step("", share)
+    lifetimes.run(PeriodicTask(share, period_s=tokens.PERIOD_S, what="sharing tokens"))
     _begin_watching(base, parts, cluster)
     parts.service.draining.resume()
     if apply is not None:
@@ -267,6 +274,13 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         watching=queues,
         log_files=WorkerLogFiles(base.directory / WORKERS_DIR),
         token_store=base.tokens,
+        cluster_tokens=SharedTokens(
+            base.directory / CLUSTER_TOKENS_FILE,
+            own=base.tokens,
+            members=cluster.members,
+            peers=cluster.peers,
+            clock=clock,
+        ),
         alerts=lambda: alerts.firing(),  # noqa: PLW0108 - as above
         alert_targets=alert_targets,
         mutes=mutes,
@@ -413,7 +427,7 @@ def _serve(
     base.lifetimes.at_end(partial(streams.stop, PART_STOP_TIMEOUT_S))
     app = create_app(
         parts.service,
-        authenticate=base.tokens.authenticate,
+        authenticate=partial(parts.service.cluster_tokens.authenticate, base.tokens.authenticate),
         open_access=is_loopback(listening) and not settings.require_token,
         allowed_hosts=(*settings.allowed_hosts, settings.address.host, *machine_names()),
         streams=streams,

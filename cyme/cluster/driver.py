@@ -239,6 +239,13 @@ class Driver:
         # Call now() first, because it may raise the fence.
         return self.now() - self._ticked_at < LEASE_S and not self.node.cluster.fenced
 
+    def returned_at(self) -> float:
+        """Return when the last stall ended; the present if no tick has noticed it yet."""
+        now = self.now()
+        return (
+            now if now - self._ticked_at - TICK_S >= STALL_S else self.node.cluster.fence.raised_at
+        )
+
     def on_status(self, instance: str, status: InstanceStatus) -> None:
         self.do(self.node.on_status(self.now(), instance, status))
 

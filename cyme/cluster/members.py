@@ -141,6 +141,12 @@ class ClusterMembers:
     def is_unfenced(self) -> bool:
         return self.driver.is_unfenced()
 
+    def returned_at(self) -> float:
+        return self.driver.returned_at()
+
+    def remembered(self) -> Sequence[BranchId]:
+        return self._node.remembered()
+
     def _info(self, statement: Statement) -> BranchInfo:
         now, wall = self.clock.monotonic(), self.clock.wall()
         me = statement.branch == self._cluster.me

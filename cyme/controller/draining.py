@@ -39,6 +39,9 @@ DRAIN_RETRY_S = timer_s(15.0)
 
 LAST_RETRY_S = 1.0
 
+#: Timeout for the other branches to forget a deleted one, in seconds.
+FORGET_S = 2.0
+
 #: Attempts to move the instances of a deleted branch. Other branches may take them over later.
 TRIES_MAX = 20
 
@@ -271,8 +274,9 @@ class Draining(UseCases):
         """
         require(caller, Role.OPERATOR, "delete branches")
         id_, info = BranchId(branch), self._members.info(branch)
-        if info is None and not self._records.instances_owned(branch):
-            # If all others restarted after a branch was gone, only its instances still name it.
+        # If all others restarted after a branch was gone, only their files and its instances still
+        # name it.
+        if info is None and not self._forget(id_) and not self._records.instances_owned(branch):
             info = self._branches.get(branch)
         if info is not None and not info.is_absent:
             raise Conflict(
@@ -287,6 +291,18 @@ class Draining(UseCases):
         if any(move.target is not None for move in moves):
             self._background.run(functools.partial(self._run_elsewhere, id_, force, caller))
         return tuple(moves)
+
+    def _forget(self, branch: BranchId) -> bool:
+        """Have all branches forget one of their last life; return whether any knew it."""
+        present, call = self._peers.present(), self.forget_branch_here
+        return any(self._peers.ask_all(present, call, branch=branch, timeout_s=FORGET_S).values())
+
+    @remote(writes=True, is_idempotent=True)
+    def forget_branch_here(self, branch: BranchId) -> bool:
+        is_remembered = branch in self._members.remembered()
+        if is_remembered:
+            self._members.delete(branch)
+        return is_remembered
 
     def _run_elsewhere(self, branch: BranchId, with_pinned: bool, caller: Caller) -> None:
         """Move the instances of a deleted branch, and retry the moves that fail."""

@@ -2,7 +2,7 @@
 
 Laws:
 
-* a change is in the file before it takes effect;
+* a change is in the file before it takes effect, unless its caller says that it cannot wait;
 * a branch exchanges its list with every branch that it meets, and again after each change;
 * the merge does not depend on order or repetition, so all branches arrive at the same list.
 """
@@ -57,7 +57,9 @@ class SharedList(Generic[T]):
         self.items: tuple[T, ...] = ()
         #: Take it to check the items and change them in one step.
         self.writing = RLock()
-        self._is_loaded = False
+        #: Whether the file could not be read, and no list has replaced it since.
+        self.is_unreadable = False
+        self._is_loaded = self._is_unwritten = False
         self._sent: dict[tuple[BranchId, int], tuple[T, ...] | None] = {}
         self._too_old: set[tuple[BranchId, int]] = set()
 
@@ -70,27 +72,42 @@ class SharedList(Generic[T]):
                 self.items, self._is_loaded = in_thread(self._read), True
                 self.changed()
 
-    def merge(self, items: Iterable[T]) -> tuple[T, ...]:
-        """Merge changes into the items, and return all of them."""
+    def merge(self, items: Iterable[T], *, must_write: bool = True) -> tuple[T, ...]:
+        """Merge changes into the items, and return all of them.
+
+        Without ``must_write`` they take effect even if the file cannot be written now, and they
+        replace an unreadable file even if they are empty.
+        """
         with self.writing:
             self.load()  # another branch may call before the start
             after = self.merged(self.items, items)
-            if after != self.items:
-                in_thread(lambda: self._write(after))
-                self.items = after
+            if after != self.items or self._is_unwritten or (self.is_unreadable and not must_write):
+                try:
+                    in_thread(lambda: self._write(after))
+                    self._is_unwritten = False
+                except Unavailable:
+                    if must_write:
+                        raise
+                    self._is_unwritten = True
+                self.items, self.is_unreadable = after, False
                 self.changed()
-            return after
+            return self.items
 
-    def share(self) -> list[BranchId]:
-        """Exchange the items with the branches that lack them; return those that are too old."""
+    def share(self, *, again: bool = False) -> list[BranchId]:
+        """Exchange the items with the branches that lack them; return those that are too old.
+
+        ``again`` includes the branches that have them.
+        """
+        if self._is_unwritten:
+            self.merge((), must_write=False)
         ours, others = self.items, set(self.peers.others())
         lives = {each.id: (each.id, each.boot) for each in self.peers.infos() if each.id in others}
         self._sent = {life: self._sent.get(life) for life in lives.values()}
         self._too_old &= self._sent.keys()
-        lacking = [branch for (branch, _), sent in self._sent.items() if sent != ours]
+        lacking = [branch for (branch, _), sent in self._sent.items() if again or sent != ours]
         answers = self.exchange(lacking, ours)
         for branch in answers.failed_with(NotSupported):
-            if ours:
+            if ours and self._sent.get(lives[branch]) != ours:
                 logger.warning(
                     "branch %s is too old to use the %s of the cluster", branch, self.what
                 )
@@ -98,16 +115,25 @@ class SharedList(Generic[T]):
             self._too_old.add(lives[branch])
         for branch, theirs in answers.items():
             with suppress(CymeError):  # the file cannot be written; the next round tries again
-                self.merge(theirs)
-                self._sent[lives[branch]] = theirs
+                now_ours = self.merge(theirs)
+                # The same object compares at once in all later rounds.
+                self._sent[lives[branch]] = now_ours if now_ours == theirs else theirs
         return sorted(branch for branch, _ in self._too_old)
 
+    def confirmed(self) -> set[BranchId]:
+        """Return the branches that had the current items at the latest exchange."""
+        has_them = {life for life, sent in self._sent.items() if sent == self.items}
+        return {branch for branch, _ in has_them - self._too_old}
+
     def _read(self) -> tuple[T, ...]:
-        if self.path is None or not self.path.exists():
+        if self.path is None:
             return ()
         try:
             return msgspec.json.decode(self.path.read_bytes(), type=self.items_type)
-        except (OSError, msgspec.DecodeError) as exc:
+        except FileNotFoundError:
+            return ()
+        except (OSError, UnicodeError, msgspec.DecodeError) as exc:
+            self.is_unreadable = True
             logger.warning(
                 "%s cannot be read, so its %s are missing: %s", self.path, self.what, exc
             )

@@ -75,12 +75,7 @@ class Tokens(UseCases):
         """Revoke a token of a branch. Revoking the caller's own token needs ``force``."""
         require(caller, Role.ADMIN, _ACTION)
         id_ = self._branches.get(branch).id
-        if name == caller.name and id_ == self._branches.branch_id and not force:
-            remedy = Remedy("force")
-            raise Conflict(
-                f"This request uses the token {name!r}. Use another token to revoke it, or "
-                f"{remedy}."
-            ).suggesting(remedy)
+        check_not_in_use(name, caller, force=force or id_ != self._branches.branch_id)
         self._peers.ask(id_, self.revoke_token_here, name=name, caller=caller, timeout_s=timeout_s)
 
     @remote(writes=True)
@@ -88,3 +83,12 @@ class Tokens(UseCases):
         require(caller, Role.ADMIN, _ACTION)
         in_thread(lambda: self._token_store.revoke(name))
         self._writes.record("token.revoked", caller, f"token {name!r} revoked", name=name)
+
+
+def check_not_in_use(name: str, caller: Caller, *, force: bool) -> None:
+    """Refuse to revoke the caller's own token, unless that is forced."""
+    if name == caller.name and not force:
+        remedy = Remedy("force")
+        raise Conflict(
+            f"This request uses the token {name!r}. Use another token to revoke it, or {remedy}."
+        ).suggesting(remedy)

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import Enum, IntEnum
+from hashlib import sha256
 
 from cyme.errors import Forbidden, Remedy
+
+#: The name of the token that a branch creates at its first start.
+FIRST_ADMIN = "admin"
 
 
 class Role(IntEnum):
@@ -61,6 +65,11 @@ class TokenMade:
     role: Role
     token: str = field(repr=False)
     created: bool = True  # false if the token existed already
+
+
+def digest_of(secret: str) -> str:
+    """Return the hash that is stored in place of a token."""
+    return sha256(secret.encode(errors="replace")).hexdigest()
 
 
 def require(caller: Caller, role: Role, action: str) -> None:

@@ -41,6 +41,12 @@ class Members(Protocol):
         branches, and after a stall until it has heard from them again.
         """
 
+    def returned_at(self) -> float:
+        """Return a value that changes when this branch finds that it was paused."""
+
+    def remembered(self) -> Sequence[BranchId]:
+        """Return the branches of the last life that have neither appeared nor been deleted."""
+
     def forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], *, timeout_s: float
     ) -> object:

@@ -17,6 +17,7 @@ from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.mutes.shared import SharedMutes
+from cyme.features.tokens.shared import SharedTokens
 from cyme.models.alerts import Alert
 from cyme.models.branches import BranchInfo
 from cyme.models.clock import Clock
@@ -68,6 +69,7 @@ class Parts:
     load_probe_of: Callable[[Broker], LoadProbe]
 
     token_store: TokenKeeping
+    cluster_tokens: SharedTokens
     cancelled: CancelledTasks
     adoption_file: AdoptionFile
     alert_targets: AlertTargets

@@ -69,6 +69,7 @@ from cyme.features.schedules.runs import ScheduleRuns
 from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
+from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workflows.facts import WorkflowFacts
@@ -178,6 +179,7 @@ class Service:
             context, applications, parts.gateway, parts.watched_app
         )
         self.tokens = Tokens(context, branches, parts.token_store)
+        self.cluster_tokens = ClusterTokens(context, parts.cluster_tokens, self.tokens)
 
     def _build_reports(self, parts: Parts, context: Context) -> None:
         telemetry, statuses, supervisor = self.telemetry, self.statuses, parts.supervisor

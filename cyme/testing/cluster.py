@@ -177,6 +177,8 @@ class FakeMembers:
         keep: Called with the record of an instance that was taken over.
         drained_at_start: Whether this branch would be drained after a restart.
         deleted: Branches that were deleted.
+        paused_at: When this branch was last paused.
+        of_last_life: The branches that it knew before its start, and has not met since.
     """
 
     def __init__(self, *infos: BranchInfo) -> None:
@@ -192,6 +194,8 @@ class FakeMembers:
         self.keep: Callable[[Instance], object] = lambda _record: None
         self.drained_at_start = False
         self.deleted: set[BranchId] = set()
+        self.paused_at = 0.0
+        self.of_last_life: set[BranchId] = set()
 
     def ids(self) -> Sequence[BranchId]:
         return sorted(self._infos)
@@ -219,6 +223,12 @@ class FakeMembers:
 
     def pids(self, instance: Instance) -> tuple[int, ...]:
         return self.status(instance)[0].pids
+
+    def returned_at(self) -> float:
+        return self.paused_at
+
+    def remembered(self) -> Sequence[BranchId]:
+        return sorted(self.of_last_life - self.deleted)
 
     def is_unfenced(self) -> bool:
         return not self.fenced

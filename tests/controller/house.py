@@ -14,6 +14,7 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.mutes.shared import SharedMutes
+from cyme.features.tokens.shared import SharedTokens
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
@@ -166,7 +167,11 @@ class House:
         self.known.follow_records()
         self.alert_targets = AlertTargets(None, peers=self.peers, cluster="test", clock=self.clock)
         self.mutes = SharedMutes(None, records=self.records, peers=self.peers, clock=self.clock)
+        self.shared_tokens = SharedTokens(
+            None, own=self.kept_tokens, members=self.members, peers=self.peers, clock=self.clock
+        )
         parts = idle_parts(
+            cluster_tokens=self.shared_tokens,
             mutes=self.mutes,
             alert_targets=self.alert_targets,
             records=self.records,

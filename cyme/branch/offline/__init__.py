@@ -206,6 +206,7 @@ def _served(
         limit_reader=unsupported("reads the figures of limits"),
         load_probe_of=unsupported("measures the load of an app"),
         token_store=unsupported("manages tokens"),
+        cluster_tokens=unsupported("manages tokens"),
         cancelled=cancelled_tasks,
         adoption_file=AdoptionFile(),
         alert_targets=unsupported("sends alerts"),

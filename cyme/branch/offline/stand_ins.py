@@ -183,6 +183,9 @@ class OfflineMembers(OnlyOnline):
     def pids(self, *_: object) -> tuple[int, ...]:
         return ()
 
+    def remembered(self) -> Sequence[BranchId]:
+        return []
+
     def is_unfenced(self) -> bool:
         return False
 

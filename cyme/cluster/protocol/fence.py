@@ -30,13 +30,14 @@ class Fence:
     """Blocks a branch from acting on its instances while it is up.
 
     Attributes:
+        raised_at: When the fence last went up (monotonic seconds).
         lowered_at: When the fence came down (monotonic seconds); None while it is up.
     """
 
     def __init__(self, *, up: bool) -> None:
         self.up = up
         self.lowered_at: float | None = None
-        self._raised_at = float("-inf")
+        self.raised_at = float("-inf")
         self._heard = False
         self._peer: BranchId | None = None
         self._number: int | None = None
@@ -51,7 +52,7 @@ class Fence:
 
     def raise_(self, now: float) -> None:
         self.up, self.lowered_at = True, None
-        self._raised_at = now
+        self.raised_at = now
         self._heard = self._compared = False
         self._peer = self._number = None
         self._round_ends = now
@@ -87,9 +88,9 @@ class Fence:
         """
         if not self.up:
             return False
-        alone = not (self._heard or others) and now >= self._raised_at + ALONE_S
+        alone = not (self._heard or others) and now >= self.raised_at + ALONE_S
         compared = self._compared and not merging
-        if not (alone or compared or now >= self._raised_at + TIMEOUT_S):
+        if not (alone or compared or now >= self.raised_at + TIMEOUT_S):
             return False
         self.up, self.lowered_at = False, now
         return True

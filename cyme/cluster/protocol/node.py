@@ -126,6 +126,10 @@ class Node:
         """Whether the start is over: the branch was admitted, or no branch answered in time."""
         return self._joining.joined
 
+    def remembered(self) -> list[BranchId]:
+        """Return the branches of the last life that have neither appeared nor been deleted."""
+        return sorted({BranchId(each) for each in self._joining.known.values() if each})
+
     # --- time -----------------------------------------------------------------------------------
 
     def start(self, now: float) -> list[NodeAction]:

@@ -185,6 +185,9 @@ class PeerTracker:
     def delete(self, now: float, branch: str) -> None:
         """Declare that an absent branch is permanently gone; a present branch is not affected."""
         member = self._members.get(branch)
+        if member is None:  # only the last life may have known it
+            self._joining.forget(branch)
+            self._changed = True
         if member is None or member.present or member.statement.deletes:
             return
         # Versions that do not know deletions read this statement as a stop on request.

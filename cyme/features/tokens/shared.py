@@ -1,0 +1,273 @@
+"""The tokens of the cluster, as one branch knows them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from cyme.controller.shared_list import SHARE_S, SharedList
+from cyme.errors import (
+    REPEAT,
+    Conflict,
+    CymeError,
+    NotAuthenticated,
+    NotFound,
+    NotSupported,
+    Unavailable,
+)
+from cyme.features.tokens.rules import (
+    CatchUp,
+    ClusterToken,
+    Purpose,
+    Standing,
+    State,
+    TokenName,
+    merged,
+    state_of,
+)
+from cyme.greenlets.gather import Results
+from cyme.greenlets.threads import in_thread
+from cyme.models.access import TokenInfo
+from cyme.models.clock import Clock
+from cyme.models.cluster import Members
+from cyme.models.records import BranchId
+from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
+from cyme.store.interfaces import TokenKeeping
+from cyme.text.words import listed
+
+logger = logging.getLogger(__name__)
+
+#: A new revocation also ends an own token that a clock dates up to this many seconds after it.
+_SLACK_S: Final = 86_400.0
+
+_NOUNS: Final = {Purpose.ACCESS: "token", Purpose.LOGIN: "invitation", Purpose.JOIN: "join token"}
+_USES: Final = {
+    Purpose.ACCESS: "an access token, for requests",
+    Purpose.LOGIN: "an invitation, for 'cyme login'",
+    Purpose.JOIN: "a join token, for 'cyme-branch join'",
+}
+_ASK: Final = "Ask an administrator of the cluster for a new one."
+
+
+@dataclass(frozen=True, slots=True)
+class TokenList:
+    """The answer of a branch to an exchange."""
+
+    names: tuple[TokenName, ...]
+    standing: Standing
+
+
+class SharedTokens:
+    """Keeps the tokens in a file, or in memory if ``path`` is None.
+
+    Attributes:
+        doomed: The names of the branch's own tokens that are revoked, but still in their file.
+    """
+
+    def __init__(
+        self, path: Path | None, *, own: TokenKeeping, members: Members, peers: Peers, clock: Clock
+    ) -> None:
+        self.doomed: set[str] = set()
+        self._own = own
+        self._members, self._peers, self._clock = members, peers, clock
+        self._catch_up = CatchUp(peers.here)
+        self._names: dict[str, TokenName] = {}
+        self._by_digest: dict[str, tuple[ClusterToken, bool]] = {}  # and whether it is revoked
+        #: The names with a new revocation that the own tokens have not been searched for.
+        self._unswept: dict[str, float] = {}  # the slack of each
+        self._is_indexed = False
+        self._list = SharedList[TokenName](
+            what="tokens",
+            path=path,
+            items_type=tuple[TokenName, ...],
+            merged=lambda ours, theirs: merged(ours, theirs, now=clock.wall()),
+            peers=peers,
+            exchange=self._exchange,
+            changed=self._index,
+        )
+        self.writing = self._list.writing
+        peers.serve(self)
+
+    def names(self) -> tuple[TokenName, ...]:
+        self._list.load()
+        return self._list.items
+
+    def named(self, name: str) -> TokenName:
+        self._list.load()
+        return self._names.get(name, TokenName(name))
+
+    def own_named(self, name: str) -> TokenInfo | None:
+        return next((each for each in in_thread(self._own.list) if each.name == name), None)
+
+    def is_in_use(self) -> bool:
+        """Return whether the cluster has tokens, as far as this branch can know."""
+        return bool(self.names()) or not self._is_whole()
+
+    def has(self, digest: str) -> bool:
+        self._list.load()
+        return digest in self._by_digest
+
+    def token(self, digest: str) -> ClusterToken:
+        """Return a token that was just made. A crowded list forgets it if it is revoked."""
+        if not self.has(digest):
+            raise Conflict("The name of the token was revoked meanwhile. Create it again.")
+        return self._by_digest[digest][0]
+
+    def check(self, digest: str, purpose: Purpose) -> ClusterToken:
+        """Return a valid token; raise ``NotAuthenticated``, or ``Unavailable`` while behind."""
+        self._list.load()
+        noun = _NOUNS[purpose]
+        token, is_revoked = self._by_digest.get(digest, (None, False))
+        if token is None:
+            self.check_caught_up()
+            raise NotAuthenticated(
+                f"The {noun} is unknown to this cluster. Check that it was copied whole. {_ASK}"
+            )
+        if token.purpose is not purpose:
+            raise NotAuthenticated(f"This is {_USES[token.purpose]}. Use {_USES[purpose]}.")
+        state = state_of(token, self._clock.wall(), is_revoked=is_revoked)
+        if state is State.VALID:
+            self.check_caught_up()
+            return token
+        fate = "was used already" if state is State.USED else "was revoked"
+        if state is State.EXPIRED:
+            fate = f"expired on {datetime.fromtimestamp(token.expires_at or 0, UTC):%F at %T} UTC"
+        raise NotAuthenticated(f"The {noun} {token.name!r} {fate}. {_ASK}")
+
+    def check_caught_up(self) -> None:
+        """Raise ``Unavailable`` if this branch may have missed a revocation."""
+        catch_up = self._catch_up
+        is_same_stay = catch_up.returned_at == self._members.returned_at()
+        if is_same_stay and catch_up.has_caught_up and not catch_up.lost:
+            return
+        self.check_whole()
+        self._observe()
+        if not (awaited := catch_up.awaited()):
+            return
+        absent = [each for each in awaited if self._peers.is_absent(each)]
+        remedy, repeats = f"That takes a moment, so {REPEAT}.", [REPEAT]
+        if absent:
+            delete = f"delete a branch that is gone for good: cyme delete branch {absent[0]}"
+            remedy, repeats = f"Start {listed(absent)}, or {delete}.", []
+        elif unreadable := catch_up.unreadable():
+            remedy, repeats = f"Branch {unreadable[0]} cannot read its file; see its log.", []
+        raise Unavailable(
+            f"Branch {self._peers.here!r} was away and may have missed a revocation, so it accepts "
+            f"no token of the cluster until it has the tokens of {listed(awaited)}. {remedy} The "
+            "token in admin.token in its directory always works.",
+            retry_after_s=1.0 if repeats else 5.0,
+        ).suggesting(*repeats)
+
+    def check_whole(self) -> None:
+        if not self._is_whole():
+            raise Unavailable(
+                f"Branch {self._peers.here!r} cannot read {self._list.path}, which may contain a "
+                "revocation, and waits for a branch that has caught up. If there is none, restore "
+                "the file or remove it, restart the branch, and repeat the latest revocations. The "
+                "token in admin.token in its directory always works."
+            )
+
+    def change(self, name: TokenName) -> None:
+        """Store a change that this branch makes."""
+        self.check_whole()
+        self._list.merge([name])
+
+    def share(self) -> list[BranchId]:
+        """Exchange the tokens with the branches that lack them; return those that are too old."""
+        self._list.load()
+        self._observe()
+        too_old = self._list.share(again=not self._catch_up.has_caught_up)
+        self._observe()
+        self._sweep()
+        return too_old
+
+    def others(self) -> set[BranchId]:
+        """Return all other branches, also those that only an earlier life has met."""
+        return {*self._members.ids(), *self._members.remembered()} - {self._peers.here}
+
+    def lacking(self) -> list[BranchId]:
+        """Return the known branches that have not confirmed the latest list."""
+        return sorted(self.others() - self._list.confirmed())
+
+    @remote(writes=False)  # merging twice changes nothing
+    def merge_tokens_here(self, names: tuple[TokenName, ...]) -> TokenList:
+        if self._is_whole():
+            self.take(names)
+        self._observe()
+        return TokenList(self._list.items, self._catch_up.standing(is_whole=self._is_whole()))
+
+    def _exchange(
+        self, branches: list[BranchId], ours: tuple[TokenName, ...]
+    ) -> Results[BranchId, tuple[TokenName, ...]]:
+        asked_in = self._catch_up.returned_at
+        answers = self._peers.ask_all(
+            branches, self.merge_tokens_here, names=ours, timeout_s=SHARE_S
+        )
+        lists = Results[BranchId, tuple[TokenName, ...]]()
+        lists.errors = answers.errors
+        # An unreadable file stays as it is until a list can replace it, also across restarts.
+        if self._is_whole() or any(each.standing.has_caught_up for each in answers.values()):
+            lists.update({branch: each.names for branch, each in answers.items()})
+            if answers:
+                self.take(name for names in lists.values() for name in names)
+            for branch, each in answers.items():
+                self._catch_up.note(asked_in, branch, each.standing)
+        for branch in answers.failed_with(NotSupported):  # it knows no revocation
+            self._catch_up.note(asked_in, branch, Standing())
+        return lists
+
+    def take(self, names: Iterable[TokenName]) -> None:
+        """Merge the changes of others. A revocation takes effect on a full disk too."""
+        self._list.merge(names, must_write=False)
+        self._sweep()
+
+    def _is_whole(self) -> bool:
+        self._list.load()
+        return not self._list.is_unreadable
+
+    def _observe(self) -> None:
+        members = self._members
+        self._catch_up.observe(members.returned_at(), self._peers.infos(), members.remembered())
+        self._catch_up.decide(is_whole=self._is_whole(), is_empty=not self._list.items)
+
+    def _index(self) -> None:
+        before, self._names = self._names, {each.name: each for each in self._list.items}
+        self._by_digest = {
+            token.digest: (token, name.is_revoked(token))
+            for name in self._names.values()
+            for token in name.tokens
+        }
+        for name in self._names.values():
+            known = {each.id for each in before.get(name.name, TokenName("")).revocations}
+            if any(each.id not in known for each in name.revocations):
+                # The last life may have ended between storing a revocation and applying it.
+                self._unswept[name.name] = _SLACK_S if self._is_indexed else 0.0
+        self._is_indexed = True
+
+    def _sweep(self) -> None:
+        """Remove the copies of newly revoked tokens from this branch's own tokens."""
+        if not self._unswept:
+            return
+        with self.writing:
+            here, now = self._peers.here, self._clock.wall()
+            try:
+                self.doomed = {
+                    each.name
+                    for each in in_thread(self._own.list)
+                    if (slack_s := self._unswept.get(each.name)) is not None
+                    and self.named(each.name).ends_own(here, each, now, slack_s=slack_s)
+                }
+                for name in self.doomed:
+                    with suppress(NotFound):
+                        in_thread(partial(self._own.revoke, name))
+            except CymeError as exc:
+                logger.debug("a revoked token stays in its file for now: %s", exc.detail)
+            else:
+                self.doomed, self._unswept = set(), {}
