@@ -93,8 +93,9 @@ class ClusterSetup:
         )
         self.peers = Peers(self.members, base.branch_id)
         self.authority = Authority(secret, settings.cluster) if settings.serves_tls else None
-        self.credentials = self.authority and _credentials(settings, self.authority, secret)
+        self.credentials: Credentials | None = None
         if self.authority is not None:
+            self.credentials = _credentials(settings, self.authority, secret)
             _publish(self.authority, base.directory / AUTHORITY_FILE)
 
     def wait_joined(self) -> None:

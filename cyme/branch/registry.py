@@ -31,6 +31,7 @@ FILES_MAX = 1_000
 FILE_BYTES_MAX = 16_384
 
 _SUFFIX = ".json"
+_ZOMBIE = b"Z"  # the state of a process that has ended, and that nobody has collected
 _START_TIME_FIELD = 19  # index among the fields after the process's name in proc(5)
 
 
@@ -79,7 +80,7 @@ def running(state: Path) -> list[RunningBranch]:
         entries = sorted((state / BRANCHES_DIR).glob(f"*{_SUFFIX}"))[:FILES_MAX]
     except OSError:
         return []
-    found = [branch for entry in entries if (branch := _read(entry)) and _lives(branch)]
+    found = [branch for entry in entries if (branch := _read(entry)) and lives(branch)]
     return sorted(found, key=lambda branch: (branch.id, branch.pid))
 
 
@@ -92,7 +93,7 @@ def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
         keep_out_of_git(state)
     path = directory / f"{branch.id}{_SUFFIX}"
     other = _read(path)
-    if other is not None and other.pid != branch.pid and _lives(other):  # in another cluster
+    if other is not None and other.pid != branch.pid and lives(other):  # in another cluster
         path = directory / f"{branch.id}.{branch.pid}{_SUFFIX}"
     replace_file(path, json.dumps(asdict(branch)))
 
@@ -107,18 +108,19 @@ def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
 def start_token(pid: int) -> str:
     """Return a token that distinguishes a process from others that reuse its pid.
 
-    It is empty if the system does not provide one, or the process does not exist.
+    It is empty if the system does not provide one, or the process has ended.
     """
     try:
         stat = Path(f"/proc/{pid}/stat").read_bytes()
         boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
         # The command's name is in parentheses and may contain anything, even parentheses.
-        return f"{boot}:{int(stat[stat.rindex(b')') + 2 :].split()[_START_TIME_FIELD])}"
+        values = stat[stat.rindex(b")") + 2 :].split()
+        return "" if values[0] == _ZOMBIE else f"{boot}:{int(values[_START_TIME_FIELD])}"
     except (OSError, ValueError, IndexError):
         return ""
 
 
-def _lives(branch: RunningBranch) -> bool:
+def lives(branch: RunningBranch) -> bool:
     if branch.started:
         return start_token(branch.pid) == branch.started
     try:

@@ -61,7 +61,7 @@ class Authority:
             if host.isascii()
         ]
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
-        serving = x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.SERVER_AUTH])
+        serving = x509.ExtendedKeyUsage([x509.oid.ExtendedKeyUsageOID.SERVER_AUTH])
         certificate = (
             x509.CertificateBuilder()
             .subject_name(_named("Cyme branch"))

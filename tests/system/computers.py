@@ -14,6 +14,7 @@ from pathlib import Path
 
 from tests.system.branches import clean_environment
 from tests.system.hosts import Host, Network, network
+from tests.waiting import eventually
 
 COMMAND_TIMEOUT_S = 120.0
 
@@ -74,6 +75,7 @@ class Computer:
             for pid in self.pids():
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
+        eventually(lambda: not self.pids())
 
 
 @dataclass

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from cyme.branch.directory import SETTINGS_FILE, BranchDirectory
-from cyme.branch.registry import RunningBranch, running
+from cyme.branch.registry import RunningBranch, lives, running
 from cyme.branch.setup.interfaces import Runner, branch_program
 from cyme.errors import StartupError
 from cyme.settings import environment_without_settings
@@ -88,18 +88,10 @@ def stop(runner: Runner, number: signal.Signals) -> None:
     deadline = time.monotonic() + STOP_S
     with suppress(ProcessLookupError):
         os.kill(branch.pid, number)
-    while not _has_ended(branch.pid):
+    while lives(branch):
         if time.monotonic() > deadline:
             raise StartupError(
                 f"The branch (process {branch.pid}) still runs after {STOP_S:g} s, probably "
                 "because a task does. Run this command again when it has ended."
             )
         time.sleep(POLL_S)
-
-
-def _has_ended(pid: int) -> bool:
-    try:
-        status = Path(f"/proc/{pid}/stat").read_bytes()
-    except OSError:
-        return True
-    return status.rpartition(b") ")[2].startswith(b"Z")  # a container may never collect it

@@ -91,7 +91,7 @@ def test_a_second_run_changes_nothing_and_starts_a_branch_that_has_ended(office)
     def state():
         names = ("cyme.toml", "cluster.secret", "branch.lock")
         files = [(each.directory / name).read_bytes() for each in (first, second) for name in names]
-        return files, first.output("cyme", "token", "list")
+        return files, (first.directory / "cluster-tokens.json").read_bytes()
 
     before = state()
     assert "set up already" in first.output("cyme-branch", "init", "--label", "zone=b")

@@ -29,12 +29,13 @@ certificate, key, authority, received = sys.argv[1:]
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain(certificate, key)
 body = json.dumps({"certificate": open(authority).read()}).encode()
+head = b"HTTP/1.1 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n" % len(body)
 with socket.create_server(("", 8443)) as server, open(received, "ab", 0) as log:
     while True:
         try:
             with tls.wrap_socket(server.accept()[0], server_side=True) as connection:
                 log.write(connection.recv(65536))
-                connection.sendall(b"HTTP/1.1 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n%s" % (len(body), body))
+                connection.sendall(head + body)
         except OSError:
             pass
 """
