@@ -52,6 +52,7 @@ class Authenticator:
 
         Raises:
             NotAuthenticated: The token is unknown, or a required token is missing.
+            Unavailable: The branch cannot judge a token of the cluster yet.
             Forbidden: A request that could change something has a session cookie but no CSRF token.
         """
         credentials = env.get("HTTP_AUTHORIZATION")
@@ -68,7 +69,11 @@ class Authenticator:
                 f"This branch requires a token: {remedy}. 'cyme-branch token create' creates one."
             ).suggesting(remedy)
         token = _token_in(credentials)
-        known = self.authenticate(token) if token else None
+        try:
+            known = self.authenticate(token) if token else None
+        except NotAuthenticated:
+            self.count_unknown(env)
+            raise
         if known is None:
             self.count_unknown(env)
             remedy = Remedy("list-tokens")
@@ -91,14 +96,15 @@ class Authenticator:
 def still_welcome(req: ApiRequest) -> Callable[[], bool]:
     """Return a function that checks whether the caller may still receive a stream.
 
-    The check fails once the token is revoked. The function keeps only the request's credentials.
+    The check fails once the token is revoked or has expired. The function keeps only the request's
+    credentials.
     """
     credentials = {name: req.env[name] for name in _CREDENTIALS if name in req.env}
-    caller_of, role = req.caller_of, req.caller.role
+    caller_of, caller = req.caller_of, req.caller
 
     def is_welcome() -> bool:
         try:
-            return caller_of(credentials).role == role
+            return caller_of(credentials) == caller
         except CymeError:
             return False
 

@@ -3,7 +3,7 @@
 Laws:
 
 * Sessions are kept only in memory, in a bounded table. A session ends after an idle time, after a
-  maximum lifetime, and at once when its token is revoked.
+  maximum lifetime, and at once when its token is revoked or expires.
 * A cookie is for one branch only. Browsers send cookies to every port of a host, so the cookie's
   name includes the branch. Otherwise two branches on one machine would end each other's sessions.
 * A request with the cookie that could change something must send the session's CSRF token in a
@@ -21,7 +21,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from cyme.errors import Forbidden
+from cyme.errors import Forbidden, NotAuthenticated
 from cyme.models.access import Caller
 
 #: Maximum number of sessions, in total and for each token. The longest idle session is evicted.
@@ -41,7 +41,8 @@ _SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 _QUEUE_SEGMENT = "/queue/"
 
 
-#: Returns the caller that a token identifies; None for an unknown token.
+#: Returns the caller that a token identifies; None for an unknown token. It raises
+#: ``NotAuthenticated`` if it knows why a token is invalid, and ``Unavailable`` if it cannot judge.
 Authenticate = Callable[[str], Caller | None]
 
 
@@ -94,7 +95,10 @@ class Sessions:
             if session is None:
                 continue
             now = self._monotonic()
-            caller = self._authenticate(session.token)
+            try:
+                caller = self._authenticate(session.token)
+            except NotAuthenticated:
+                caller = None
             is_over = now - session.used > IDLE_S_MAX or now - session.began > LIFE_S_MAX
             if caller is None or is_over:
                 del self._sessions[digest]

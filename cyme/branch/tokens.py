@@ -127,7 +127,12 @@ class TokenFile:
             content = self._read()
             kept = {key: info for key, info in content.tokens.items() if info.name != name}
             if len(kept) == len(content.tokens):
-                raise NotFound.of("token", name, "To list the names: cyme-branch token list")
+                raise NotFound.of(
+                    "token",
+                    name,
+                    "To list the names: cyme-branch token list. 'cyme token revoke' also revokes "
+                    "the tokens of the cluster, through a branch of Cyme 0.4 or later.",
+                )
             self._write(replace(content, tokens=kept))
 
     def ensure_admin(self, secret_path: Path) -> bool:

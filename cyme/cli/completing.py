@@ -80,7 +80,9 @@ def _all(session: Session, kind: str) -> Iterable[Any]:
         "task": ("cluster", "tasks"),
     }
     if kind == "token":
-        paths = {kind: ("branches", str(session.get("cluster")["branch"]), "tokens")}
+        from cyme.cli import kinds, reading  # noqa: PLC0415 - rarely completed
+
+        return reading.rows_of(session, kinds.TOKENS, reading.Wanted())
     found: Iterable[Any] = session.get(*paths[kind]) if kind in paths else ()
     return found
 

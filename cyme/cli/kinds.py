@@ -109,6 +109,12 @@ def concurrency(row: Row) -> str:
     return f"{least}-{most}"
 
 
+def _expiry(row: Row) -> str:
+    if row.get("state") == "expired":
+        return "expired"
+    return f"in {figures.time_left(row['expires_at'])}" if row.get("expires_at") else "never"
+
+
 def _broker(row: Row) -> str:
     broker = row.get("broker")
     return str(broker.get("url") or "") if isinstance(broker, Mapping) else ""
@@ -326,6 +332,9 @@ TOKENS = ResourceKind("tokens", "token", ("tok",), "name", (
     column("name", flexible=True),
     column("role"),
     age("created_at"),
+    column("scope"),
+    column("purpose"),
+    Column("EXPIRES", _expiry),
 ))  # fmt: skip
 ALERTS = ResourceKind("alerts", "alert", ("al",), "subject", (
     column("kind"),

@@ -286,8 +286,19 @@ def _events(session: Session, wanted: Wanted) -> list[Row]:
 
 def _tokens(session: Session, wanted: Wanted) -> list[Row]:
     branch = wanted.branch or here(session)
-    rows: list[Row] = session.get("branches", branch, "tokens")
+    own = {"scope": "branch", "purpose": "access", "state": "valid", "expires_at": None}
+    rows: list[Row] = [{**row, **own} for row in session.get("branches", branch, "tokens")]
+    rows += [{**row, "scope": "cluster"} for row in cluster_tokens(session) or ()]
+    rows.sort(key=lambda row: str(row["name"]))
     return _named(rows, "name", wanted.names, f"The branch {branch!r} has no token named")
+
+
+def cluster_tokens(session: Session) -> list[Row] | None:
+    """Return the tokens of the cluster; None if the branch is too old to have any."""
+    try:
+        return list(session.get("cluster", "tokens"))
+    except (InvalidRequest, NotFound, NotSupported):
+        return None
 
 
 def _alerts(session: Session, wanted: Wanted) -> list[Row]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from cyme.client.apps import App, Apps
-    from cyme.client.branches import Branch, Move, Token, Tokens
+    from cyme.client.branches import Branch, ClusterTokens, Move, Token, Tokens
     from cyme.client.client import Client
     from cyme.client.errors import (
         BadReply,
@@ -53,8 +53,8 @@ __all__ = [
     "Client",
     "App", "Apps", "Instance", "Instances", "Queue", "Queues", "Consumers",
     "Schedule", "Schedules", "NextRun", "PastRun", "Release", "Releases", "SettingChange",
-    "Branch", "Move", "Token", "Tokens", "Task", "TaskResult", "Scaling", "GroupScaling",
-    "Code", "Limit", "Limits",
+    "Branch", "ClusterTokens", "Move", "Token", "Tokens", "Task", "TaskResult",
+    "Scaling", "GroupScaling", "Code", "Limit", "Limits",
     "Event", "EventStream", "Row", "LogStream", "Info", "plain",
     "Reply", "Request", "Transport",
     "ClientError", "BadReply", "BrokerRefused", "Conflict", "ConnectionFailed", "Fault",
@@ -66,7 +66,7 @@ __all__ = [
 #: The module of each name except the errors. Imports are lazy, so the command starts quickly.
 _MODULES = {
     "apps": ("App", "Apps"),
-    "branches": ("Branch", "Move", "Token", "Tokens"),
+    "branches": ("Branch", "ClusterTokens", "Move", "Token", "Tokens"),
     "client": ("Client",),
     "events": ("Event", "Row"),
     "info": ("Info", "plain"),

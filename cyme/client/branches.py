@@ -84,12 +84,35 @@ def moves(calls: Calls, method: str, path: str, **query: Any) -> list[Move]:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A token of a branch. ``token`` is the secret, which is returned only at creation."""
+    """A token. ``token`` is the secret, which is returned only at creation."""
 
     name: str
     role: str  # ``viewer``, ``operator`` or ``admin``
     created_at: datetime | None = None  # None if the branch did not report it
     token: str = field(default="", repr=False)
+    purpose: str = "access"  # or ``login`` for an invitation, or ``join``
+    expires_at: datetime | None = None  # None if it never expires
+
+
+class ClusterTokens:
+    """The tokens that every branch of the cluster accepts. All calls need the role admin."""
+
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+        self._path = ("cluster", "tokens")
+
+    def all(self) -> list[Token]:
+        """Return the valid tokens and those that have expired lately, without their secrets."""
+        return [_token(each) for each in self._calls.infos("GET", path_of(*self._path))]
+
+    def add(self, name: str, role: str = "viewer", *, expires_s: float | None = None) -> Token:
+        """Create a token with a new name, and return it with its secret."""
+        path, query = path_of(*self._path, name), {"role": role, "expires": expires_s}
+        return _token(self._calls.info("PUT", path, query=query, is_idempotent=False))
+
+    def delete(self, name: str) -> list[str]:
+        """Revoke all tokens of a name; return the branches that have not confirmed that yet."""
+        return list(self._calls.info("DELETE", path_of(*self._path, name))["unconfirmed"])
 
 
 class Tokens:
@@ -114,10 +137,12 @@ class Tokens:
 
 
 def _token(found: Mapping[str, Any]) -> Token:
-    created_at = found.get("created_at")
+    created_at, expires_at = found.get("created_at"), found.get("expires_at")
     return Token(
         name=str(found["name"]),
         role=str(found["role"]),
         created_at=moment(created_at) if isinstance(created_at, str) else None,
         token=str(found.get("token", "")),
+        purpose=str(found.get("purpose", "access")),
+        expires_at=moment(expires_at) if isinstance(expires_at, str) else None,
     )

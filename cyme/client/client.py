@@ -12,7 +12,7 @@ from cyme.client.adoptions import Adoptions
 from cyme.client.alerts import AlertTargets
 from cyme.client.apps import Apps
 from cyme.client.arguments import EventFilters, StreamFilters, TaskFilters
-from cyme.client.branches import Branch, Move, Tokens, moves
+from cyme.client.branches import Branch, ClusterTokens, Move, Tokens, moves
 from cyme.client.calls import LOAD_TIMEOUT_S, RETRIES, TIMEOUT_S, Calls, list_of, object_of
 from cyme.client.events import Event, Row
 from cyme.client.info import Info
@@ -160,6 +160,11 @@ class Client(Apps):
     def alert_targets(self) -> AlertTargets:
         """The chats and other URLs that alerts are sent to."""
         return AlertTargets(self._calls)
+
+    @property
+    def cluster_tokens(self) -> ClusterTokens:
+        """The tokens that every branch accepts."""
+        return ClusterTokens(self._calls)
 
     @property
     def mutes(self) -> Mutes:

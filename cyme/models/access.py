@@ -65,6 +65,7 @@ class TokenMade:
     role: Role
     token: str = field(repr=False)
     created: bool = True  # false if the token existed already
+    expires_at: float | None = None  # only a token of the cluster can expire
 
 
 def digest_of(secret: str) -> str:

@@ -12,8 +12,8 @@ Laws of catching up:
 
 * A branch is *behind* after its start and after a pause, and accepts no token of the cluster then.
 * It has caught up when it has merged the list of a branch that has caught up. Otherwise it needs
-  the lists of all branches that it or any of those knows. So branches that are behind do not vouch
-  for each other while one is missing, but a cluster of one and a whole cluster can start.
+  the lists of all branches that it or any of those knows, in one round. So branches that are behind
+  do not vouch for each other while one is missing, but a cluster of one or a whole one can start.
 * A branch that had left in order before this one went away is not awaited. Nor is a deleted one.
 * An unreadable file may have had a revocation, so its branch counts as missing.
 * The failure of others puts no branch behind. But a branch that saw no majority may itself have
@@ -23,7 +23,7 @@ Laws of catching up:
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
@@ -239,27 +239,27 @@ class CatchUp:
     def __init__(self, here: BranchId) -> None:
         self.returned_at: float | None = None
         self.lost: dict[BranchId, int] = {}
+        self.is_behind = True
         self._here = here
-        self._is_behind = True
-        self._answers: dict[BranchId, Standing] = {}
+        self._answers: Mapping[BranchId, Standing] = {}
         self._known: set[BranchId] = set()
         self._left: set[BranchId] = set()
         self._returned: set[BranchId] = set()
 
     @property
     def has_caught_up(self) -> bool:
-        return not self._is_behind and not self._returned
+        return not self.is_behind and not self._returned
 
     def observe(
         self, returned_at: float, infos: Sequence[BranchInfo], remembered: Collection[BranchId]
     ) -> None:
         """Note the members, and the branches of the last life that have not appeared."""
         if returned_at != self.returned_at:
-            self.returned_at, self._is_behind, self._answers = returned_at, True, {}
+            self.returned_at, self.is_behind, self._answers = returned_at, True, {}
         boots = {each.id: each.boot for each in infos}
         present = {each.id for each in infos if not each.is_absent}
         failed = {each.id for each in infos if each.state is BranchState.FAILED}
-        self._left = (self._left if self._is_behind else boots.keys()) & boots.keys()
+        self._left = (self._left if self.is_behind else boots.keys()) & boots.keys()
         self._left -= present | failed
         self._known = {*boots, *remembered} - self._left - {self._here}
         if len(failed) >= len(present):
@@ -267,12 +267,15 @@ class CatchUp:
         self.lost = {each: boot for each, boot in self.lost.items() if boots.get(each) == boot}
         self._returned = present & self.lost.keys()
 
-    def note(self, returned_at: float | None, branch: BranchId, standing: Standing) -> None:
-        """Note that a branch's list is merged. ``returned_at`` is that of the question."""
+    def note(self, returned_at: float | None, answers: Mapping[BranchId, Standing]) -> None:
+        """Note the branches whose lists one round has merged; ``returned_at`` is of its start.
+
+        Earlier rounds do not count, because their branches may have revoked a token since.
+        """
         if returned_at == self.returned_at:
-            self._answers[branch] = standing
-            self.lost.pop(branch, None)
-            self._returned.discard(branch)
+            self._answers = answers
+            self.lost = {each: boot for each, boot in self.lost.items() if each not in answers}
+            self._returned -= answers.keys()
 
     def decide(self, *, is_whole: bool, is_empty: bool) -> None:
         """End being behind if the laws allow it."""
@@ -280,11 +283,11 @@ class CatchUp:
         # A new branch that has met nobody knows nothing, and must not vouch for the first it meets.
         is_new = is_empty and not self._answers
         if is_whole and (is_vouched or not (is_new or self._missing())):
-            self._is_behind = False
+            self.is_behind = False
 
     def awaited(self) -> list[BranchId]:
         """Return the branches that keep this one from having caught up."""
-        return sorted(self._returned | (self._missing() if self._is_behind else set()))
+        return sorted(self._returned | (self._missing() if self.is_behind else set()))
 
     def unreadable(self) -> list[BranchId]:
         return sorted(branch for branch, each in self._answers.items() if not each.is_whole)

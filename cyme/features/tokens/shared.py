@@ -212,15 +212,14 @@ class SharedTokens:
         )
         lists = Results[BranchId, tuple[TokenName, ...]]()
         lists.errors = answers.errors
+        standings = dict.fromkeys(answers.failed_with(NotSupported), Standing())  # they know none
         # An unreadable file stays as it is until a list can replace it, also across restarts.
         if self._is_whole() or any(each.standing.has_caught_up for each in answers.values()):
             lists.update({branch: each.names for branch, each in answers.items()})
+            standings |= {branch: each.standing for branch, each in answers.items()}
             if answers:
                 self.take(name for names in lists.values() for name in names)
-            for branch, each in answers.items():
-                self._catch_up.note(asked_in, branch, each.standing)
-        for branch in answers.failed_with(NotSupported):  # it knows no revocation
-            self._catch_up.note(asked_in, branch, Standing())
+        self._catch_up.note(asked_in, standings)
         return lists
 
     def take(self, names: Iterable[TokenName]) -> None:

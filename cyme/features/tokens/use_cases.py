@@ -223,7 +223,9 @@ class ClusterTokens(UseCases):
             copies = tuple(sorted(for_all(too_old, copy, timeout_s=SHARE_S).items()))
             self._shared.take([TokenName(token.name, (replace(token, copies=copies),))])
             self._shared.share()
-        return TokenMade(name=token.name, role=token.role, token=secret)
+        return TokenMade(
+            name=token.name, role=token.role, token=secret, expires_at=token.expires_at
+        )
 
     def _check_room(self, name: str) -> None:
         is_reused = bool(self._shared.named(name).revocations)

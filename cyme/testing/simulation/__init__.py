@@ -9,6 +9,7 @@ that fail as the real ones do. The seed determines all faults, so anyone can rep
 * ``network``, ``machines``: the infrastructure of a cluster;
 * ``life``, ``supervisor``, ``service``: one branch;
 * ``releases``: releases on that branch, and their invariants;
+* ``tokens``: the tokens of the cluster, and their invariants;
 * ``world``: the whole cluster, and the operations on it;
 * ``faults``: the faults and requests that a seed generates;
 * ``watch``: the invariants of every step; ``quiescence``: those of the final state;

@@ -10,6 +10,7 @@ from enum import StrEnum
 from random import Random
 from typing import TYPE_CHECKING
 
+from cyme.features.tokens.rules import TokenName
 from cyme.models.records import EPOCH_STAMP, Instance, Record, Stamp, WorkerSpec
 from cyme.models.sync_items import Key, joined, key_of
 
@@ -55,6 +56,7 @@ class Disk:
     boot: int = 0
     known: Mapping[str, str] = field(default_factory=dict)
     full: bool = False
+    tokens: tuple[TokenName, ...] = ()
 
     def merge(self, record: Record) -> tuple[Record | None, Record]:
         """Make a record durable, and return the stored record before and after the merge."""

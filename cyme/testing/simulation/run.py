@@ -9,6 +9,7 @@ from cyme.cluster.protocol.node import Node
 from cyme.testing.simulation.faults import FAULTS, ScheduledEvent, plan, release_requests, schedule
 from cyme.testing.simulation.machines import chance
 from cyme.testing.simulation.network import Weather
+from cyme.testing.simulation.tokens import SimulatedTokens
 from cyme.testing.simulation.transcript import Transcript
 from cyme.testing.simulation.watch import RunFigures, Violation
 from cyme.testing.simulation.world import NodeFactory, World
@@ -99,11 +100,14 @@ def simulate(
         world.start_all()
         plan(world, events)
         last = max((event.at + (event.lasts_s or 0.0) for event in events), default=0.0)
-        world.run(min(last, events[-1].at + 25.0 if events else 0.0) + 1.0)
+        faulty_s = min(last, events[-1].at + 25.0 if events else 0.0) + 1.0
+        tokens = SimulatedTokens(world, chance(seed, "tokens"), until=faulty_s)
+        world.run(faulty_s)
         world.heal()
         if random.random() < 0.8:  # noqa: PLR2004 - usually all branches return
             world.return_all()
         settled_s = world.settle()
+        tokens.all_accept_the_same_tokens()
     except Violation as broken:
         violation = broken
     return RunResult(

@@ -69,6 +69,7 @@ class RunFigures:
         actions: Calls that were performed.
         acknowledged: Writes that were acknowledged to clients.
         orphaned_s_max: The longest time that an instance waited for a takeover.
+        revocations: Tokens whose revocation became binding.
     """
 
     messages: Counter[str] = field(default_factory=Counter)
@@ -78,6 +79,7 @@ class RunFigures:
     actions: int = 0
     acknowledged: int = 0
     orphaned_s_max: float = 0.0
+    revocations: int = 0
 
 
 @dataclass(slots=True)

@@ -1,0 +1,157 @@
+"""The tokens of the cluster on simulated branches, with the real rules and the real membership.
+
+A revocation is *binding* from the moment that all branches which are not behind have it. Before
+that, a branch that is cut off cannot know it. Afterwards no branch may accept the token again.
+An exchange takes no time, and needs a way in both directions.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from random import Random
+from typing import TYPE_CHECKING
+
+from cyme.cluster.protocol.fence import STALL_S
+from cyme.cluster.protocol.node import TICK_S
+from cyme.features.tokens.rules import CatchUp, ClusterToken, Purpose, TokenName, merged
+from cyme.models.access import Role
+from cyme.models.branches import BranchInfo
+from cyme.models.records import BranchId
+from cyme.testing.simulation.watch import Violation
+
+if TYPE_CHECKING:
+    from cyme.testing.simulation.life import Life
+    from cyme.testing.simulation.world import World
+
+PERIOD_S = 1.0
+
+_NAMES = ("ann", "bob", "ci")
+#: Requests begin when the branches have met, and a period has one with this probability.
+_FIRST_REQUEST_S = 6.0
+_REQUEST_CHANCE = 0.5
+
+
+@dataclass(slots=True, eq=False)
+class _Keeper:
+    """The tokens of one life."""
+
+    life: Life
+    names: tuple[TokenName, ...]
+    catch_up: CatchUp
+
+    def observe(self) -> None:
+        life, cluster = self.life, self.life.node.cluster
+        is_stalled = life.now - life.ticked_at - TICK_S >= STALL_S
+        infos = [
+            BranchInfo(id=it.branch, state=it.state, boot=it.boot) for it in cluster.statements()
+        ]
+        returned_at = life.now if is_stalled else cluster.fence.raised_at
+        self.catch_up.observe(returned_at, infos, life.node.remembered())
+        self.catch_up.decide(is_whole=True, is_empty=not self.names)
+
+    def take(self, names: tuple[TokenName, ...]) -> None:
+        if names != self.names:
+            self.names = merged(self.names, names, now=0.0)
+        if not self.life.machine.disk.full:
+            self.life.machine.disk.tokens = self.names
+
+    def named(self, name: str) -> TokenName:
+        return next((each for each in self.names if each.name == name), TokenName(name))
+
+    def revoked(self) -> set[str]:
+        return {it.digest for name in self.names for it in name.tokens if name.is_revoked(it)}
+
+    def accepted(self) -> set[str]:
+        valid = {each.digest for name in self.names for each in name.valid(0.0)}
+        return valid if self.catch_up.has_caught_up else set()
+
+
+class SimulatedTokens:
+    """Creates and revokes tokens at random until ``until``, and checks the invariants.
+
+    Attributes:
+        binding: The digests of the tokens whose revocation is binding.
+    """
+
+    def __init__(self, world: World, random: Random, until: float) -> None:
+        self.binding: set[str] = set()
+        self._world, self._random, self._until = world, random, until
+        self._keepers: dict[Life, _Keeper] = {}
+        world.timeline.after(PERIOD_S, self._step)
+
+    def no_revoked_token_is_accepted(self, keeper: _Keeper) -> None:
+        # A copy of a branch answers in its name without its knowledge, until one of them halts.
+        if not self._has_twins() and (revived := keeper.accepted() & self.binding):
+            raise Violation("no revoked token is accepted", f"{keeper.life.name}: {min(revived)}")
+
+    def all_accept_the_same_tokens(self) -> None:
+        """Check a cluster that has settled. It needs all its branches to catch up for certain."""
+        keepers = list(self._keepers.values())
+        if len({each.names for each in keepers}) > 1:
+            raise Violation("all accept the same tokens", "the lists differ")
+        waiting = [each.life.name for each in keepers if each.catch_up.awaited()]
+        if waiting and len(keepers) == len(self._world.machines):
+            raise Violation("all accept the same tokens", f"{waiting[0]} has not caught up")
+
+    def _has_twins(self) -> bool:
+        return any(each.name != each.branch for each in self._world.machines.values())
+
+    def _step(self) -> None:
+        world, random = self._world, self._random
+        world.timeline.after(PERIOD_S, self._step)
+        self._keepers = {
+            life: self._keepers.get(life)
+            or _Keeper(life, life.machine.disk.tokens, CatchUp(BranchId(life.machine.branch)))
+            for life in world.lives()
+        }
+        acting = [each for life, each in self._keepers.items() if life.acts and life.node.joined]
+        for keeper in random.sample(acting, len(acting)):
+            keeper.observe()
+            self.no_revoked_token_is_accepted(keeper)
+            self._share(keeper)
+            self.no_revoked_token_is_accepted(keeper)
+        is_asked = _FIRST_REQUEST_S < world.timeline.now < self._until
+        if is_asked and acting and random.random() < _REQUEST_CHANCE:
+            self._request(random.choice(acting), random.choice(_NAMES))
+        for life, keeper in self._keepers.items():
+            if life.paused and not keeper.catch_up.is_behind:  # a long pause puts it behind
+                keeper.observe()
+        ahead = [each for each in self._keepers.values() if not each.catch_up.is_behind]
+        if any(not each.life.machine.disk.full for each in ahead):
+            self.binding |= set.intersection(*(each.revoked() for each in ahead))
+            world.watch.figures.revocations = len(self.binding)
+
+    def _request(self, keeper: _Keeper, name: str) -> None:
+        life, known = keeper.life, keeper.named(name)
+        if life.machine.disk.full:
+            return
+        here, now = BranchId(life.machine.branch), self._world.timeline.now + life.machine.skew_s
+        if known.valid(now):
+            keeper.take((known.revoked(here, now),))
+        else:
+            token = ClusterToken(
+                digest=f"{name} of {life.name} at {self._world.timeline.now:.0f}",
+                name=name,
+                role=Role.ADMIN,
+                purpose=Purpose.ACCESS,
+                issuer=here,
+                created_at=now,
+            )
+            keeper.take((known.issued(token),))
+        self._share(keeper)
+
+    def _share(self, keeper: _Keeper) -> None:
+        life, network, answers = keeper.life, self._world.network, {}
+        present = {each.calls_at: each.id for each in life.node.cluster.members.present()}
+        for other in self._keepers.values():
+            there, back = (life.name, other.life.name), (other.life.name, life.name)
+            is_asked = other.life.calls_at in present and other.life.acts
+            if not (is_asked and network.reaches(*there)):
+                continue
+            other.take(keeper.names)
+            if network.reaches(*back) and self._random.random() >= network.weather.loss:
+                other.observe()
+                keeper.take(other.names)
+                answers[present[other.life.calls_at]] = other.catch_up.standing(is_whole=True)
+        keeper.catch_up.note(keeper.catch_up.returned_at, answers)
+        keeper.observe()
