@@ -49,6 +49,7 @@ def facts_of(
     settings, directory = loaded.settings, base.directory
     url = url_of(served_at, settings)
     is_public = served_at is not None and not is_loopback(served_at)
+    warnings = [*more_warnings, *_warnings(loaded, is_public)]
     branch = RunningBranch(
         id=base.branch_id,
         url=url,
@@ -57,6 +58,7 @@ def facts_of(
         started=start_token(os.getpid()),
         cluster=settings.cluster,
         ca=str(directory / AUTHORITY_FILE) if url and settings.has_automatic_certificate else None,
+        warnings=warnings,
     )
     admin_token = str(branch.token_file) if branch.token_file.exists() else None
     owned = base.records.count_owned(base.branch_id)
@@ -85,7 +87,7 @@ def facts_of(
             state_dir=settings.state_dir,
             watches=settings.watch,
         ),
-        warnings=[*more_warnings, *_warnings(loaded, is_public)],
+        warnings=warnings,
     )
 
 

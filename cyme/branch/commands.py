@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -10,6 +11,7 @@ import click
 
 from cyme.branch.directory import TOKENS_FILE
 from cyme.branch.options import options, split
+from cyme.branch.registry import SERVICE_HOME, SET_UP_DIR
 from cyme.branch.tokens import TokenFile
 from cyme.brokers.embedded.service import EmbeddedState
 from cyme.cluster.secret import make_secret
@@ -91,7 +93,11 @@ def revoke(name: str, **given: Any) -> None:
 
 
 def _tokens(given: dict[str, Any]) -> TokenFile:
-    directory = _settings(given).instance_dir.absolute()
+    loaded = read_settings(*split(given))
+    directory = loaded.settings.instance_dir.absolute()
+    if "instance-dir" not in loaded.sources and not directory.is_dir():
+        set_up = (SERVICE_HOME / SET_UP_DIR, shared_dir(loaded.settings) / SET_UP_DIR)
+        directory = next((each for each in set_up if os.access(each, os.W_OK)), directory)
     if not directory.is_dir():
         raise DirectoryUnusable(
             f"There is no branch directory {directory}. Name the branch's directory with -D, or "

@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 
@@ -25,6 +25,8 @@ ADMIN_TOKEN_FILE = "admin.token"  # noqa: S105 - the name of a file
 #: The directories of the shipped systemd unit.
 SERVICE_HOME = Path("/var/lib/cyme")
 SERVICE_STATE_DIR = SERVICE_HOME / "shared"
+#: The usual directory of ``init`` and ``join``, in the state directory or in the service's home.
+SET_UP_DIR = "branch"
 
 #: The most files that are read, and the most bytes of each.
 FILES_MAX = 1_000
@@ -47,6 +49,7 @@ class RunningBranch:
     cluster: str
     #: The file of the authority that signed its certificate, unless that is the user's own.
     ca: str | None = None
+    warnings: Sequence[str] = field(default=(), compare=False)  # those of its start
     #: The owner of its file in the registry; None unless it was read from there.
     owner: int | None = field(default=None, compare=False)
 

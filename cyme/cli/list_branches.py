@@ -38,7 +38,12 @@ def run(arguments: Sequence[str]) -> int:
         chosen = choose(None, None)
         url, *others = chosen.need_urls()
         with Client(
-            url, urls=others, token=chosen.tokens, ca=chosen.ca, timeout_s=TIMEOUT_S
+            url,
+            urls=others,
+            token=chosen.tokens,
+            ca=chosen.ca,
+            server_name=chosen.server_name,
+            timeout_s=TIMEOUT_S,
         ) as client:
             ids = _ids(client, given.broker)
     except CommandFailed as exc:

@@ -44,6 +44,7 @@ class Client(Apps):
         token: The API token, or one for each URL; None if the branch requires none.
         urls: One or more other branches, tried in turn if a branch cannot be reached.
         ca: A file with the certificates to trust instead of the system's.
+        server_name: The name that certificates must have; by default the host of each URL.
         retries: How many times to retry a call that is safe to repeat.
         transport: Carries the requests in place of HTTP; the URLs, tokens and ``ca`` are then
             ignored.
@@ -57,6 +58,7 @@ class Client(Apps):
         token: str | Mapping[str, str] | None = None,
         urls: str | Iterable[str] = (),
         ca: str | Path | None = None,
+        server_name: str | None = None,
         timeout_s: float = TIMEOUT_S,
         retries: int = RETRIES,
         transport: Transport | None = None,
@@ -64,7 +66,7 @@ class Client(Apps):
     ) -> None:
         if transport is None:
             others = [urls] if isinstance(urls, str) else urls
-            transport = _connections([url, *others], token, ca)
+            transport = _connections([url, *others], token, ca, server_name)
         calls = Calls(
             transport, timeout_s=timeout_s, retries=retries, load_timeout_s=load_timeout_s
         )
@@ -422,7 +424,10 @@ class Client(Apps):
 
 
 def _connections(
-    urls: Iterable[str], token: str | Mapping[str, str] | None, ca: str | Path | None
+    urls: Iterable[str],
+    token: str | Mapping[str, str] | None,
+    ca: str | Path | None,
+    server_name: str | None,
 ) -> Transport:
     from cyme.client.connections import Connections  # noqa: PLC0415 - a client may do without HTTP
 
@@ -435,4 +440,4 @@ def _connections(
     for each in tokens.values():
         if not each.isascii() or not each.isprintable():
             raise ValueError("The token contains invalid characters.")
-    return Connections(addresses, tokens, ca=ca)
+    return Connections(addresses, tokens, ca=ca, server_name=server_name)

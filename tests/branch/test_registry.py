@@ -110,3 +110,27 @@ def test_reading_the_registry_loads_nothing_heavy(home):
 
 def _fields(branch):
     return {name: getattr(branch, name) for name in branch.__slots__}
+
+
+def test_a_branch_that_has_ended_does_not_run_while_nobody_collects_it(tmp_path, branch):
+    with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as process:
+        register(tmp_path, replace(branch, pid=process.pid, started=start_token(process.pid)))
+        assert running(tmp_path)
+        process.kill()
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+        assert running(tmp_path) == []
+
+
+def test_the_entry_of_another_user_leads_to_that_users_token_only(tmp_path, branch):
+    Path(branch.directory).mkdir()
+    branch.token_file.write_text("private\n")
+    assert replace(branch, owner=os.geteuid()).token == "private"
+    assert replace(branch, owner=os.geteuid() + 1).token is None
+
+
+def test_the_entry_of_an_earlier_version_is_read(tmp_path, branch):
+    register(tmp_path, branch)
+    path = tmp_path / "branches/b1.json"
+    names = ("id", "url", "directory", "pid", "started", "cluster")
+    path.write_text(json.dumps({name: getattr(branch, name) for name in names}))
+    assert running(tmp_path) == [branch]

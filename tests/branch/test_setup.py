@@ -51,16 +51,29 @@ def test_the_settings_file_has_what_the_user_gave_in_any_way(tmp_path, monkeypat
     assert machine.settings_file.stat().st_mode & 0o077 == 0
 
 
-@pytest.mark.parametrize("had_data", [False, True])
-def test_a_failed_start_removes_only_what_is_new(tmp_path, had_data):
+@pytest.mark.parametrize("existing", [None, "lost+found", "branch.id"])
+def test_a_failed_start_removes_what_is_new_and_no_data(tmp_path, existing):
     machine = machine_with(tmp_path)
-    if had_data:
-        machine.runner.prepare()
-        (machine.runner.directory / "cyme.sqlite").write_text("records")
+    directory = machine.runner.directory
+    if existing:
+        directory.mkdir(mode=0o700, parents=True)
+        (directory / existing).write_text("b1")
     before = set(tmp_path.rglob("*"))
-    with pytest.raises(StartupError), machine.setting_up(machine.planned("m1", {}), b"s" * 32):
-        raise StartupError("no")
-    assert set(tmp_path.rglob("*")) == before
+
+    def start():
+        with machine.setting_up(machine.planned("m1", {}), b"s" * 32):
+            (directory / "backups").mkdir()
+            (directory / "backups/copy").touch()
+            raise StartupError("no")
+
+    with pytest.raises(StartupError):
+        start()
+    assert not machine.is_set_up
+    assert not (directory / "cluster.secret").exists()
+    if existing == "branch.id":
+        assert set(tmp_path.rglob("*")) >= {*before, directory / "backups/copy"}
+    else:
+        assert set(tmp_path.rglob("*")) == before
 
 
 @pytest.mark.parametrize(

@@ -239,6 +239,19 @@ def test_login_takes_no_token_that_is_none(token, cli, monkeypatch):
     assert "Name the branch." in cli("login", code=2).err
 
 
+def test_login_keeps_the_certificates_of_the_variable(cli, monkeypatch, tmp_path):
+    monkeypatch.setenv("CYME_CA", str(tmp_path / "ca.pem"))
+    monkeypatch.setattr("sys.stdin", io.StringIO(OPERATOR_TOKEN))
+    cli("login https://m1:8443 --token-stdin --no-check")
+    assert read_config().contexts["default"].ca == str(tmp_path / "ca.pem")
+
+
+def test_login_does_not_take_an_ordinary_token_for_a_host(cli):
+    ran = cli("login", f"cyme_a_{'hush' * 10}", code=2)
+    assert "'cyme invite NAME' prints one" in ran.err
+    assert "hush" not in ran.err
+
+
 def test_a_reader_who_leaves_early_gets_no_error(url, branch):
     """The exit code is that of a program that SIGPIPE ended."""
     branch.client.simulate_put("/shop/")

@@ -29,6 +29,7 @@ _NONCE_BYTES = 16
 class Admission:
     secret: bytes = field(repr=False)
     settings: Mapping[str, object] = field(repr=False)  # by their keys in a settings file
+    branches: Mapping[str, str]  # the ids of some branches, by their endpoints for calls
 
 
 def ask_to_join(calls: Calls, secret: str, settings: Settings) -> Admission:
@@ -51,8 +52,8 @@ def ask_to_join(calls: Calls, secret: str, settings: Settings) -> Admission:
         endpoints = ask("/cluster/join/check/")["endpoints"]
         _check_reachable(endpoints)
         admitted = ask("/cluster/join/")
-    peers = [urlsplit(calls_at).netloc for calls_at, _ in endpoints.values()]
-    return Admission(base64.b64decode(admitted["secret"]), {**admitted["settings"], "join": peers})
+    branches = {calls_at: branch for branch, (calls_at, _) in endpoints.items()}
+    return Admission(base64.b64decode(admitted["secret"]), admitted["settings"], branches)
 
 
 @contextmanager

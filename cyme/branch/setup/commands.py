@@ -16,7 +16,7 @@ from cyme.branch.options import SectionedCommand, options, split
 from cyme.branch.setup.addresses import address_towards, machine_addresses
 from cyme.branch.setup.admission import ask_to_join
 from cyme.branch.setup.machine import Machine, settings_of, wait_for
-from cyme.branch.setup.process import DetachedProcess
+from cyme.branch.setup.process import DetachedProcess, running_branch
 from cyme.client.addresses import LOOPBACK
 from cyme.client.pinning import pinned
 from cyme.cluster.authority import Authority
@@ -98,7 +98,8 @@ def join(token: str | None, foreground: bool, **given: Any) -> None:
         host = machine.named_host() or address_towards(branch.address.host, branch.address.port)
         settings = settings_of(machine.planned(host, {}))
         admission = ask_to_join(branch.calls, invitation.secret, settings)
-    with machine.setting_up(machine.planned(host, admission.settings), admission.secret):
+    planned = machine.planned(host, admission.settings)
+    with machine.setting_up(planned, admission.secret, admission.branches):
         _start(machine, foreground=foreground)
         if not wait_for(lambda: bool(_peers_of(machine)), MEETING_S):
             raise StartupError(
@@ -110,7 +111,10 @@ def join(token: str | None, foreground: bool, **given: Any) -> None:
 
 def _machine(given: dict[str, Any], foreground: bool) -> tuple[Machine, bool]:
     foreground = foreground or is_container_process()
-    return Machine.find(*split(given), may_install=not foreground), foreground
+    machine = Machine.find(*split(given), may_install=not foreground)
+    for warning in machine.given.warnings:
+        _warn(warning)
+    return machine, foreground
 
 
 def _start(machine: Machine, *, foreground: bool) -> None:
@@ -261,11 +265,17 @@ def _report(machine: Machine, what: str) -> None:
     click.echo(machine.runner.described())
     hosts = {urlsplit(url).hostname for url in urls_in(settings.broker or "")}
     if hosts & LOOPBACK and settings.advertise not in LOOPBACK:
-        click.echo(
-            "Warning: the broker's URL names this machine only, so each machine would use its own "
-            "broker. Write an address that all machines reach into the settings.",
-            err=True,
+        _warn(
+            "the broker's URL names this machine only, so each machine would use its own broker; "
+            "write an address that all machines reach into the settings"
         )
+    branch = running_branch(machine.runner)
+    for warning in branch.warnings if branch else ():
+        _warn(warning)
+
+
+def _warn(warning: str) -> None:
+    click.echo(f"cyme-branch: warning: {warning}", err=True)
 
 
 def _may_ask() -> bool:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from cyme.branch.directory import AUTHORITY_FILE, ID_FILE, SECRET_FILE, SETTINGS_FILE
-from cyme.branch.registry import running
+from cyme.branch.registry import SET_UP_DIR, running
 from cyme.branch.setup import systemd_service
 from cyme.branch.setup.interfaces import Runner
 from cyme.branch.setup.process import POLL_S, DetachedProcess, running_branch
@@ -19,6 +19,7 @@ from cyme.client.addresses import address_of
 from cyme.client.calls import Calls
 from cyme.client.connections import Connections
 from cyme.client.fleet.toml import value_text
+from cyme.cluster.memory_file import ClusterMemory
 from cyme.cluster.secret import read_secret
 from cyme.errors import SettingsError, StartupError, StorageUnavailable
 from cyme.settings import Address, Flags, Loaded, Settings, load, shared_dir, worker_environment
@@ -47,6 +48,7 @@ class Machine:
 
     @classmethod
     def find(cls, flags: Flags, file: str | None, *, may_install: bool) -> Machine:
+        """Return the machine for a command line. ``may_install`` allows a service."""
         environ = worker_environment()
         given = load(flags, environ, file=file, here=Path())
         service = systemd_service.SystemdService()
@@ -110,34 +112,36 @@ class Machine:
         }
 
     @contextmanager
-    def setting_up(self, planned: Mapping[str, object], secret: bytes | None) -> Iterator[None]:
+    def setting_up(
+        self,
+        planned: Mapping[str, object],
+        secret: bytes | None,
+        branches: Mapping[str, str] | None = None,
+    ) -> Iterator[None]:
         """Write the secret and the settings; remove all that is new if the block fails.
 
-        ``secret`` is None if the settings name the user's own file.
+        ``secret`` is None if the settings name the user's own file. The new branch remembers
+        ``branches``, ids by endpoint. Unlike those of ``--join``, it forgets one that is deleted.
         """
         directory = self.runner.directory
         new = [each for each in (directory, *directory.parents) if not os.path.lexists(each)]
-        written = []
+        before = set() if new else set(directory.glob("*"))
+        had_data = self.has_data
         try:
             self.runner.prepare()
+            if secret is not None:
+                _write(directory / SECRET_FILE, secret)
+            if branches:
+                ClusterMemory(directory).keep_branches(branches)
             lines = (f"{key} = {value_text(value)}\n" for key, value in planned.items())
-            files = {SECRET_FILE: secret, SETTINGS_FILE: (_HEADING + "".join(lines)).encode()}
-            for name, content in files.items():
-                if content is not None:
-                    if not (directory / name).exists():
-                        written.append(directory / name)
-                    _write(directory / name, content)
+            _write(self.settings_file, (_HEADING + "".join(lines)).encode())
             yield
         except BaseException:
             with suppress(StartupError):
                 self.runner.remove()
-            for path in written:
-                path.unlink(missing_ok=True)
-            if new:
-                shutil.rmtree(directory, ignore_errors=True)
-            for parent in new[1:]:
-                with suppress(OSError):  # another program may have used it meanwhile
-                    parent.rmdir()
+            # A branch that existed may have added files that its data needs.
+            own = {self.settings_file, directory / SECRET_FILE}
+            _remove((own if had_data else set(directory.glob("*"))) - before, new)
             raise
 
     @contextmanager
@@ -198,8 +202,10 @@ def _directory(given: Loaded, of_service: Path | None) -> Path:
     if of_service is not None:
         return of_service
     state = shared_dir(given.settings)
-    usual = state / "branch"
-    known = (usual, named, *(Path(each.directory) for each in running(state)))
+    usual = state / SET_UP_DIR
+    # The branches of ``cyme dev`` and ``cyme watch`` are in clusters of their own.
+    ours = (each for each in running(state) if each.cluster == given.settings.cluster)
+    known = (usual, named, *(Path(each.directory) for each in ours))
     return next((each for each in known if os.path.isfile(each / ID_FILE)), usual)  # noqa: PTH113
 
 
@@ -208,3 +214,15 @@ def _write(path: Path, content: bytes) -> None:
         replace_file(path, content)
     except OSError as exc:
         raise StorageUnavailable(f"{path} cannot be written: {exc.strerror}.") from exc
+
+
+def _remove(paths: Iterable[Path], empty_directories: Iterable[Path]) -> None:
+    for path in paths:
+        with suppress(OSError):
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+    for directory in empty_directories:
+        with suppress(OSError):  # another program may have used it meanwhile
+            directory.rmdir()

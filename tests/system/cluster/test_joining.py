@@ -130,6 +130,14 @@ def test_a_machine_leaves_after_its_task_has_ended(office, tmp_path):
     second.output("cyme-branch", "join", token, "-i", "m2")
     eventually(lambda: first.alive() == 2)
 
+    # The last machine does not miss the one through which it has joined.
+    first.output("cyme-branch", "leave", "--yes")
+    second.kill_all()
+    second.output("cyme-branch", "join", token)
+    eventually(lambda: second.run("cyme", "status").returncode == 0, 90)
+    assert [each["id"] for each in second.items("branches")] == ["m2"]
+    second.invitation("--machine")
+
 
 def test_a_cluster_that_was_set_up_by_hand_keeps_its_certificate_and_takes_a_machine(office):
     old, new, laptop = (office.computer(name) for name in ("old", "new", "laptop"))
@@ -152,6 +160,7 @@ def test_a_cluster_that_was_set_up_by_hand_keeps_its_certificate_and_takes_a_mac
         "cyme", "login", "--token-stdin", stdin=old.invitation("ann", "-r", "viewer", **own)
     )
     assert laptop.alive(CYME_CA=str(certificate)) == 2
+    assert len(laptop.output("cyme-list-branches").split()) == 2
     assert "role admin" in laptop.run("cyme", "invite", "--machine").stderr
 
 
@@ -168,6 +177,16 @@ def test_init_keeps_the_data_and_the_secret_of_a_branch_that_exists(office):
     assert "shop" in machine.output("cyme", "get", "apps")
     secret = (machine.home / ".local/state/cyme/default.secret").read_text().strip()
     assert (machine.home / "instances/cluster.secret").read_text() == secret
+
+
+def test_init_warns_of_a_broker_that_is_no_use_to_the_cluster(office):
+    machine = office.computer("machine1")
+    done = machine.run("cyme-branch", "init", CYME_BROKER="redis://:hush-hush@localhost:6379/0")
+    assert done.returncode == 0
+    assert "names this machine only" in done.stderr
+    assert "the branch keeps trying" in done.stderr
+    assert "hush" not in done.stdout + done.stderr
+    assert machine.output("cyme-branch", "token", "create", "rescue").startswith("cyme_o_")
 
 
 def test_init_asks_for_the_address_if_several_could_be_right(office):

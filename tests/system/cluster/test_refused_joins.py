@@ -107,7 +107,7 @@ def test_an_altered_token_and_a_cut_one(scene):
 def test_the_secret_of_a_login_admits_no_machine(scene):
     login = invitation_in(scene.first.invitation("ann", "--role", "admin"), Guest.PERSON)
     assert "is for 'cyme login'" in scene.refusal(login.token)
-    assert "unknown" in scene.refusal(replace(login, guest=Guest.MACHINE).token)
+    assert "Use a join token" in scene.refusal(replace(login, guest=Guest.MACHINE).token)
 
 
 def test_a_branch_of_another_cluster_at_the_address(scene):
