@@ -57,10 +57,12 @@ class Follower:
 
 
 @contextmanager
-def serving(branch, *, streams=None, **options):
+def serving(branch, *, streams=None, authenticate=TOKENS.get, **options):
     """Serve a branch on a real port for a while."""
     broadcaster = Broadcaster(branch.service, limits=streams)
-    app = create_app(branch.service, authenticate=TOKENS.get, open_access=True, streams=broadcaster)
+    app = create_app(
+        branch.service, authenticate=authenticate, open_access=True, streams=broadcaster
+    )
     with ExitStack() as stack:
         stack.callback(broadcaster.stop, 1.0)
         server = stack.enter_context(echo.serving(app, **options))

@@ -1,8 +1,40 @@
-"""The tokens of a branch over HTTP."""
+"""The tokens of a branch and of the cluster over HTTP."""
 
-from tests.api.branch import ADMIN
+from functools import partial
+
+import pytest
+
+from cyme.api.app import create_app
+from cyme.api.streaming import broadcaster
+from tests.api import branch as fake
+from tests.api.branch import ADMIN, client_of
+from tests.api.streams import serving
+from tests.api.test_sessions import SESSION, log_in
 
 TOKENS = "/branches/branch1/tokens/"
+OF_CLUSTER = "/cluster/tokens/"
+
+
+@pytest.fixture(name="authenticate")
+def of_the_cluster(branch):
+    return partial(branch.service.cluster_tokens.authenticate, fake.TOKENS.get)
+
+
+@pytest.fixture(name="closed")
+def closed_client(branch, authenticate):
+    return client_of(create_app(branch.service, authenticate=authenticate, open_access=False))
+
+
+def made_for_a_day(client):
+    parameters = {"role": "operator", "expires": "1d"}
+    return client.put(f"{OF_CLUSTER}ci/", params=parameters, headers=ADMIN)
+
+
+def end(branch, how):
+    if how == "expired":
+        branch.clock.advance(86_400)
+    else:
+        assert branch.client.delete(f"{OF_CLUSTER}ci/", headers=ADMIN).json == {"unconfirmed": []}
 
 
 def test_an_administrator_makes_lists_and_revokes_tokens(branch):
@@ -32,3 +64,54 @@ def test_a_token_that_was_made_elsewhere_stands_in_the_body(branch):
     assert refused.status_code == 400
     assert "must be in the body" in refused.json["detail"]
     assert client.put(path, headers=ADMIN).status_code == 409
+
+
+def test_a_token_of_the_cluster_is_listed_apart_from_those_of_the_branch(closed):
+    made = made_for_a_day(closed)
+    assert (made.status_code, made.headers["location"]) == (201, f"{OF_CLUSTER}ci/")
+    (listed,) = closed.get(OF_CLUSTER, headers=ADMIN).json
+    assert listed.pop("created_at") < listed.pop("expires_at") == made.json["expires_at"]
+    assert listed == {"name": "ci", "role": "operator", "purpose": "access", "state": "valid"}
+    assert closed.get(TOKENS, headers=ADMIN).json == []
+    assert closed.delete(f"{TOKENS}ci/", headers=ADMIN).status_code == 404
+    assert made_for_a_day(closed).status_code == 409
+    for expires in ("0", "-1", "soon", "4000d", "nan"):
+        refused = closed.put(f"{OF_CLUSTER}tv/", params={"expires": expires}, headers=ADMIN)
+        assert (refused.status_code, "ten years" in refused.json["detail"]) == (400, True)
+
+
+@pytest.mark.parametrize("how", ["revoked", "expired"])
+def test_requests_and_sessions_end_with_the_token(branch, closed, how):
+    token = made_for_a_day(closed).json["token"]
+    bearer, cookie = {"Authorization": f"Bearer {token}"}, log_in(closed, token)[0]
+    assert [closed.get(SESSION, headers=it).json["name"] for it in (bearer, cookie)] == ["ci"] * 2
+    end(branch, how)
+    refused = closed.get("/", headers=bearer)
+    assert (refused.status_code, how in refused.json["detail"]) == (401, True)
+    assert closed.get("/", headers=cookie).status_code == 401
+    assert closed.delete(SESSION, headers=cookie).status_code == 200
+    assert closed.post(SESSION, json={"token": token}).status_code == 401
+
+
+@pytest.mark.parametrize("how", ["revoked", "expired"])
+def test_a_stream_ends_with_the_token(branch, authenticate, monkeypatch, how):
+    monkeypatch.setattr(broadcaster, "HEARTBEAT_S", 0.05)
+    bearer = f"Authorization: Bearer {made_for_a_day(branch.client).json['token']}"
+    with (
+        serving(branch, authenticate=authenticate) as served,
+        served.follow("/events/?kind=none", bearer) as follower,
+    ):
+        assert follower.frame().event == "hello"
+        assert follower.client.read_until(b"\n\n") == b":"
+        end(branch, how)
+        assert follower.client.is_closed()
+
+
+def test_a_branch_that_is_behind_answers_503_and_keeps_the_sessions(branch, closed):
+    cookie = log_in(closed, made_for_a_day(closed).json["token"])[0]
+    branch.members.of_last_life.add("branch2")
+    branch.members.paused_at += 1
+    refused = closed.get("/", headers=cookie)
+    assert (refused.status_code, refused.headers["retry-after"]) == (503, "5")
+    assert closed.delete("/branches/branch2/", headers=ADMIN).status_code == 200
+    assert closed.get("/", headers=cookie).status_code == 200

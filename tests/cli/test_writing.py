@@ -8,11 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from cyme.cli import actions, kinds, waiting
+from cyme.cli.commands import token as token_commands
 from cyme.cli.exits import Exit
 from cyme.cli.options import Given
 from cyme.cli.session import Session
 from cyme.client.errors import PreconditionFailed
 from cyme.errors import OwnerUnreachable
+from cyme.features.tokens.rules import Purpose
+from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchState
 from tests.api.branch import ADMIN
 from tests.cli.conftest import served, shown
@@ -262,6 +265,33 @@ def test_tokens_are_made_listed_and_revoked(cli, branch):
         assert "Did you mean" not in cli("get token grafana", code=3).err
 
 
+def test_the_tokens_of_the_cluster_are_listed_and_revoked_with_those_of_the_branch(
+    cli, branch, monkeypatch
+):
+    monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
+    branch.clock.advance(time.time() - branch.clock.wall())
+    issue, admin = branch.service.cluster_tokens.issue, Caller(Role.ADMIN, "anna")
+    issue("bob", Role.VIEWER, Purpose.LOGIN, life_s=1, caller=admin)
+    issue("m2", Role.VIEWER, Purpose.JOIN, life_s=None, caller=admin)
+    branch.clock.advance(3600)
+    cli("token create own")
+    assert cli("token create ann --expires 30d").out.startswith("cyme_o_")
+    rows = [line.split() for line in cli("token list").lines]
+    assert [" ".join([row[0], *row[3:]]) for row in rows] == [
+        "NAME SCOPE PURPOSE EXPIRES",
+        "ann cluster access in 30d",
+        "bob cluster login expired",
+        "m2 cluster join never",
+        "own branch access never",
+    ]
+    assert "stays valid" in cli("token revoke ann --branch branch1", code=Exit.NOT_FOUND).err
+    cli("token create x --expires 1d --branch branch1", code=Exit.USAGE)
+    for name in ("ann", "bob", "m2"):
+        assert "in the whole cluster" in cli(f"token revoke {name}").err
+    assert "of the branch branch1 is revoked" in cli("token revoke own").err
+    assert json.loads(cli("token list -o json").out)["items"] == []
+
+
 def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
     cli, branch, monkeypatch
 ):
@@ -273,6 +303,10 @@ def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
     with served(branch.closed_app) as closed:
         monkeypatch.setenv("CYME_URL", closed)
         monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
+        assert "not reached branch2" in cli("token create ann --all-branches").err
+        assert "not reached branch2" in cli("token revoke ann --all-branches --yes").err
+        monkeypatch.setattr(token_commands, "cluster_tokens", lambda _: None)  # as with Cyme 0.3
+        assert "too old" in cli("token create ann --expires 1d", code=Exit.USAGE).err
         made = cli("token create prometheus --all-branches", code=Exit.PARTLY)
         assert made.lines == ["secret of prometheus"]
         assert "branch2" in made.err

@@ -7,7 +7,8 @@ An exchange takes no time, and needs a way in both directions.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,7 @@ from cyme.cluster.protocol.node import TICK_S
 from cyme.features.tokens.rules import CatchUp, ClusterToken, Purpose, TokenName, merged
 from cyme.models.access import Role
 from cyme.models.branches import BranchInfo
+from cyme.models.member import Statement
 from cyme.models.records import BranchId
 from cyme.testing.simulation.watch import Violation
 
@@ -28,7 +30,7 @@ PERIOD_S = 1.0
 _NAMES = ("ann", "bob", "ci")
 #: Requests begin when the branches have met, and a period has one with this probability.
 _FIRST_REQUEST_S = 6.0
-_REQUEST_CHANCE = 0.5
+_REQUEST_CHANCE = 0.3
 
 
 @dataclass(slots=True, eq=False)
@@ -38,32 +40,40 @@ class _Keeper:
     life: Life
     names: tuple[TokenName, ...]
     catch_up: CatchUp
+    _statements: Sequence[Statement] = ()
+    _judged: object = None
+    _digests: tuple[set[str], set[str]] = field(init=False)
+    _infos: Sequence[BranchInfo] = ()
 
     def observe(self) -> None:
         life, cluster = self.life, self.life.node.cluster
         is_stalled = life.now - life.ticked_at - TICK_S >= STALL_S
-        infos = [
-            BranchInfo(id=it.branch, state=it.state, boot=it.boot) for it in cluster.statements()
-        ]
+        if (statements := cluster.statements()) != self._statements:
+            self._statements = statements
+            self._infos = [
+                BranchInfo(id=it.branch, state=it.state, boot=it.boot) for it in statements
+            ]
         returned_at = life.now if is_stalled else cluster.fence.raised_at
-        self.catch_up.observe(returned_at, infos, life.node.remembered())
+        self.catch_up.observe(returned_at, self._infos, life.node.remembered())
         self.catch_up.decide(is_whole=True, is_empty=not self.names)
 
     def take(self, names: tuple[TokenName, ...]) -> None:
-        if names != self.names:
-            self.names = merged(self.names, names, now=0.0)
+        if names is not self.names:
+            after = names if names == self.names else merged(self.names, names, now=0.0)
+            self.names = names if after == names else after  # the same object compares at once
         if not self.life.machine.disk.full:
             self.life.machine.disk.tokens = self.names
 
     def named(self, name: str) -> TokenName:
         return next((each for each in self.names if each.name == name), TokenName(name))
 
-    def revoked(self) -> set[str]:
-        return {it.digest for name in self.names for it in name.tokens if name.is_revoked(it)}
-
-    def accepted(self) -> set[str]:
-        valid = {each.digest for name in self.names for each in name.valid(0.0)}
-        return valid if self.catch_up.has_caught_up else set()
+    def digests(self) -> tuple[set[str], set[str]]:
+        """Return the digests of the valid tokens, and those of the revoked ones."""
+        if self._judged is not self.names:
+            valid = {each.digest for name in self.names for each in name.valid(0.0)}
+            known = {each.digest for name in self.names for each in name.tokens}
+            self._judged, self._digests = self.names, (valid, known - valid)
+        return self._digests
 
 
 class SimulatedTokens:
@@ -80,8 +90,9 @@ class SimulatedTokens:
         world.timeline.after(PERIOD_S, self._step)
 
     def no_revoked_token_is_accepted(self, keeper: _Keeper) -> None:
+        revived = keeper.digests()[0] & self.binding
         # A copy of a branch answers in its name without its knowledge, until one of them halts.
-        if not self._has_twins() and (revived := keeper.accepted() & self.binding):
+        if revived and keeper.catch_up.has_caught_up and not self._has_twins():
             raise Violation("no revoked token is accepted", f"{keeper.life.name}: {min(revived)}")
 
     def all_accept_the_same_tokens(self) -> None:
@@ -118,7 +129,7 @@ class SimulatedTokens:
                 keeper.observe()
         ahead = [each for each in self._keepers.values() if not each.catch_up.is_behind]
         if any(not each.life.machine.disk.full for each in ahead):
-            self.binding |= set.intersection(*(each.revoked() for each in ahead))
+            self.binding |= set.intersection(*(each.digests()[1] for each in ahead))
             world.watch.figures.revocations = len(self.binding)
 
     def _request(self, keeper: _Keeper, name: str) -> None:
@@ -142,8 +153,15 @@ class SimulatedTokens:
 
     def _share(self, keeper: _Keeper) -> None:
         life, network, answers = keeper.life, self._world.network, {}
+        lacking = [
+            each
+            for each in self._keepers.values()
+            if each.names is not keeper.names or not keeper.catch_up.has_caught_up
+        ]
+        if not lacking:
+            return
         present = {each.calls_at: each.id for each in life.node.cluster.members.present()}
-        for other in self._keepers.values():
+        for other in lacking:
             there, back = (life.name, other.life.name), (other.life.name, life.name)
             is_asked = other.life.calls_at in present and other.life.acts
             if not (is_asked and network.reaches(*there)):

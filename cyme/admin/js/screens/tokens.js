@@ -122,8 +122,8 @@ class TokensScreen {
       screenHead({
         title: "Tokens",
         lead:
-          "Tokens control access to a branch. A token is valid only on the branch that created it. " +
-          "Revoking it ends its sessions.",
+          "Tokens control access to a branch. These are valid only on the branch that created them; " +
+          "cyme token list also shows those of the cluster. Revoking a token ends its sessions.",
         actions: [button("New token", { kind: "primary", icon: "plus", run: () => this.#create() })],
       }),
       session.open &&
