@@ -20,10 +20,11 @@ PUBLIC = frozenset(
             f"{verb} /{path}"
             for verb in READS
             for path in (
-                *("healthz", "readyz", "admin"),
+                *("healthz", "readyz", "admin", "cluster/authority"),
                 *("admin/{screen:path}", "admin/static/{path:path}"),
             )
         ),
+        *(f"POST /cluster/{path}" for path in ("login", "join", "join/check")),
         "POST /admin/session",
         "DELETE /admin/session",
     }
@@ -55,7 +56,7 @@ def role_meant(verb, template):
     if f"{verb} {template}" in PUBLIC:
         return "anybody"
     is_alert_target = template == "/cluster/alert-targets/{name}"
-    if template.startswith(TOKENS) or is_alert_target:
+    if template.startswith(TOKENS) or is_alert_target or template == "/cluster/invitations":
         return "admin"
     if template.startswith("/cluster/adoptions") and (verb == "POST" or "candidates" in template):
         return "admin"  # which reads the processes of the machine, and chooses code

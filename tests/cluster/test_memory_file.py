@@ -51,7 +51,7 @@ def test_a_file_that_cannot_be_written_is_reported_and_nothing_is_lost(tmp_path,
     monkeypatch.setattr(Path, "replace", Mock(side_effect=PermissionError(13, "no")))
     with pytest.raises(StorageUnavailable, match=MEMORY_FILE):
         memory.keep_drained(True)
-    assert not ClusterMemory(tmp_path)._read().drained
+    assert not ClusterMemory(tmp_path).read().drained
 
 
 def test_a_disk_without_room_is_reported_as_one(tmp_path):
@@ -64,5 +64,5 @@ def test_a_disk_without_room_is_reported_as_one(tmp_path):
             memory.keep_drained(True)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
-    assert not ClusterMemory(tmp_path)._read().drained
+    assert not ClusterMemory(tmp_path).read().drained
     assert [entry.name for entry in tmp_path.iterdir()] == [MEMORY_FILE]

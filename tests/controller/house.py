@@ -115,6 +115,8 @@ def idle_parts(**given):
         "alerts": tuple,
         "not_joined": str,
         "unheard": tuple,
+        "credentials": None,
+        "endpoints": (),
         "load": float,
         "hub_lag_s": float,
         "memory_bytes": int,
