@@ -294,6 +294,7 @@ class Draining(UseCases):
 
     def _forget(self, branch: BranchId) -> bool:
         """Have all branches forget one of their last life; return whether any knew it."""
+        self._check_unfenced()
         present, call = self._peers.present(), self.forget_branch_here
         return any(self._peers.ask_all(present, call, branch=branch, timeout_s=FORGET_S).values())
 

@@ -107,7 +107,7 @@ class SharedList(Generic[T]):
         lacking = [branch for (branch, _), sent in self._sent.items() if again or sent != ours]
         answers = self.exchange(lacking, ours)
         for branch in answers.failed_with(NotSupported):
-            if ours and self._sent.get(lives[branch]) != ours:
+            if ours and not self._sent.get(lives[branch]):  # once in each life
                 logger.warning(
                     "branch %s is too old to use the %s of the cluster", branch, self.what
                 )

@@ -99,7 +99,7 @@ def test_a_stream_ends_with_the_token(branch, authenticate, monkeypatch, how):
     bearer = f"Authorization: Bearer {made_for_a_day(branch.client).json['token']}"
     with (
         serving(branch, authenticate=authenticate) as served,
-        served.follow("/events/?kind=none", bearer) as follower,
+        served.follow("/events/?instance=w9", bearer) as follower,
     ):
         assert follower.frame().event == "hello"
         assert follower.client.read_until(b"\n\n") == b":"
@@ -113,5 +113,5 @@ def test_a_branch_that_is_behind_answers_503_and_keeps_the_sessions(branch, clos
     branch.members.paused_at += 1
     refused = closed.get("/", headers=cookie)
     assert (refused.status_code, refused.headers["retry-after"]) == (503, "5")
-    assert closed.delete("/branches/branch2/", headers=ADMIN).status_code == 200
+    assert closed.delete("/branches/branch2/", headers=ADMIN).status_code == 202
     assert closed.get("/", headers=cookie).status_code == 200

@@ -104,7 +104,10 @@ class SharedTokens:
         return self._names.get(name, TokenName(name))
 
     def own_named(self, name: str) -> TokenInfo | None:
-        return next((each for each in in_thread(self._own.list) if each.name == name), None)
+        """Return the branch's own token of a name. A fault of its file blocks no revocation."""
+        with suppress(CymeError):
+            return next((each for each in in_thread(self._own.list) if each.name == name), None)
+        return None
 
     def is_in_use(self) -> bool:
         """Return whether the cluster has tokens, as far as this branch can know."""

@@ -76,7 +76,7 @@ def test_a_paused_branch_catches_up_first_and_the_dead_can_be_deleted(start_bran
     second.kill()
     second.start()
     assert status(second, bob) == 503
-    eventually(lambda: second.ask("DELETE", "/branches/branch1/").status == 200, WAIT_S)
+    eventually(lambda: second.ask("DELETE", "/branches/branch1/").status == 202, WAIT_S)
     assert (status(second, ann), status(second, bob)) == (401, 200)
     second.stop()
     second.start()
