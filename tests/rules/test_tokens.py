@@ -69,6 +69,7 @@ def test_the_states_of_an_invitation():
     assert [invited.state(invitation, at) for at in (199, 200)] == [State.VALID, State.EXPIRED]
     used = joined(invited, redeemed(invitation, "t2", 150.0))
     assert [used.state(each, 1e9) for each in used.tokens] == [State.USED, State.VALID]
+    assert rules.entries([invited]) == rules.entries([used]) == 2
     revoked = joined(used, invited.revoked("b2", 0.0))
     assert {revoked.state(each, 0.0) for each in revoked.tokens} == {State.REVOKED}
     assert revoked.revocations[0].until is None, "the token that it became never expires"

@@ -168,7 +168,12 @@ def redeemed(invitation: ClusterToken, digest: str, now: float) -> TokenName:
 
 
 def entries(names: Iterable[TokenName]) -> int:
-    return sum(len(each.tokens) + len(each.revocations) for each in names)
+    """Count tokens and revocations. An unused invitation keeps room for the token it becomes."""
+    return sum(
+        len(name.revocations)
+        + sum(2 if it.purpose is Purpose.LOGIN and not it.became else 1 for it in name.tokens)
+        for name in names
+    )
 
 
 def merged(*lists: Iterable[TokenName], now: float) -> tuple[TokenName, ...]:

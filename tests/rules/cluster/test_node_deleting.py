@@ -94,3 +94,11 @@ def test_nobody_greets_it_any_more():
     delete(network, one, dead)
     network.run(1.0)
     assert calls_at(dead.host) not in two.known
+
+
+def test_a_branch_that_only_the_last_life_knew_is_forgotten():
+    network = Network()
+    one = network.add("a", known={calls_at("old"): "old", calls_at("nameless"): ""})
+    assert one.node.remembered() == ["old"]
+    one.do(one.node.delete_branch(network.now, "old"))
+    assert (one.node.remembered(), dict(one.known)) == ([], {})
