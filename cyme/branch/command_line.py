@@ -55,6 +55,7 @@ Other commands (each has a --help of its own):
   cyme-branch init                           start a cluster of several machines on this one
   cyme-branch join TOKEN                     join this machine to a cluster
   cyme-branch leave                          take this machine out of its cluster
+  cyme-branch shutdown                       stop the branch and its workers, after their tasks
   cyme-branch token create|list|revoke       tokens for the HTTP API
   cyme-branch broker status|stop             the embedded broker
   cyme-branch secret FILE                    a secret for a cluster that you set up by hand
@@ -103,6 +104,10 @@ def _dispatch(arguments: list[str]) -> int:
         from cyme.branch.setup.leaving import leave  # noqa: PLC0415 - as above
 
         return _call(leave, others, f"{PROGRAM} {name}")
+    if name == "shutdown":
+        from cyme.branch.shutdown import shutdown  # noqa: PLC0415 - it imports Celery
+
+        return _call(shutdown, others, f"{PROGRAM} {name}")
     return _call(_run, others if name == "run" else arguments, PROGRAM)
 
 

@@ -16,6 +16,9 @@ logger = logging.getLogger(__name__)
 
 _SEND_TIMEOUT_S = 1.0
 
+#: A stopping branch asks for this much more time, again and again, in seconds.
+EXTENSION_S = 60
+
 
 class ServiceManager:
     """The service manager that started this process, if one did.
@@ -36,14 +39,22 @@ class ServiceManager:
         """
         self._send(f"READY=1\nMAINPID={os.getpid()}\nSTATUS=Serving")
         if self._address and self._watchdog_s:
-            gevent.spawn(self._live, self._watchdog_s / 3)
+            gevent.spawn(self._repeat, "WATCHDOG=1", self._watchdog_s / 3)
 
     def stopping(self, fate: str) -> None:
-        self._send(f"STOPPING=1\nSTATUS=Stopping; {fate}")
+        """Report the stop, and extend its timeout until the process ends or its loop hangs.
 
-    def _live(self, period_s: float) -> None:
+        The manager would otherwise kill a branch that drains or waits for a long task. After QUIT,
+        it would then start the branch again.
+        """
+        self._send(f"STOPPING=1\nSTATUS=Stopping; {fate}")
+        if self._address:
+            extension = f"EXTEND_TIMEOUT_USEC={EXTENSION_S * 1_000_000}"
+            gevent.spawn(self._repeat, extension, EXTENSION_S / 3)
+
+    def _repeat(self, message: str, period_s: float) -> None:
         while True:
-            self._send("WATCHDOG=1")
+            self._send(message)
             gevent.sleep(period_s)
 
     def _send(self, message: str) -> None:

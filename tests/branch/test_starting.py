@@ -131,6 +131,9 @@ def test_the_service_manager_hears_of_the_start_the_life_and_the_end(program, no
     program.send(signal.SIGTERM)
     while not (last := receiver.recv(4096)).startswith(b"STOPPING=1"):
         assert last == b"WATCHDOG=1"
+    while (last := receiver.recv(4096)) == b"WATCHDOG=1":
+        pass
+    assert last == b"EXTEND_TIMEOUT_USEC=60000000"
     assert program.wait() == 0
 
 

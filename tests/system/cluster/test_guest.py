@@ -1,0 +1,272 @@
+"""The service and the container under a real systemd and a real Podman, in a virtual machine.
+
+Run it as root: ``pytest -m soak`` on this file. ``CYME_TEST_GUEST_CACHE`` may name a directory that
+keeps the Debian systems for the next run; empty it when Cyme's dependencies change.
+"""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.system.guest import BROKER, Guest, build_disk, build_systems, what_is_missing
+
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.timeout(3600),
+    pytest.mark.skipif(bool(what_is_missing()), reason=what_is_missing()),
+]
+
+UNIT = "/etc/systemd/system/cyme-branch.service"
+INIT = "cyme-branch init --start-timeout 600 --unresponsive-after 600"
+
+#: A task ends well only if its temporary file, the network and its broker are still there.
+SHOP = """\
+import pathlib, tempfile, time
+import celery, redis
+
+app = celery.Celery("shop")
+
+@app.task
+def work(name, seconds):
+    with tempfile.NamedTemporaryFile() as scratch:
+        pathlib.Path(f"/srv/marks/{name}.began").touch()
+        time.sleep(seconds)
+        pathlib.Path(scratch.name).stat()
+    redis.from_url(app.conf.broker_url).ping()
+    pathlib.Path(f"/srv/marks/{name}.ended").touch()
+"""
+
+#: The unit of earlier releases, with a user of the administrator's choice.
+EARLIER_UNIT = """\
+[Unit]
+Wants=network-online.target
+After=network-online.target
+[Service]
+Type=notify
+User=shop
+Group=shop
+StateDirectory=cyme
+StateDirectoryMode=0700
+WorkingDirectory=/var/lib/cyme
+EnvironmentFile=-/etc/cyme/environment
+ExecStart=/opt/cyme/bin/cyme-branch --instance-dir /var/lib/cyme/branch \
+--state-dir /var/lib/cyme/shared
+KillMode=process
+TimeoutStopSec=90
+OOMPolicy=continue
+Restart=on-failure
+RestartSec=2
+RestartPreventExitStatus=2 6
+WatchdogSec=60
+LimitNOFILE=65536
+[Install]
+WantedBy=multi-user.target
+"""
+
+_RESET = """\
+systemctl disable --now cyme-branch || true
+rm -rf /etc/systemd/system/cyme-* /etc/cyme
+systemctl daemon-reload
+systemctl stop cyme-shutdown || true
+systemctl reset-failed
+podman rm --all --force --time 0
+for user in cyme shop; do
+    if id $user; then
+        while pkill -KILL -u $user; do sleep 1; done
+        userdel $user
+    fi
+done
+rm -rf /var/lib/cyme /srv/marks
+install -d -m 777 /srv/marks
+systemctl restart shop-broker
+"""
+
+
+@pytest.fixture(scope="module")
+def booted(tmp_path_factory):
+    room = tmp_path_factory.mktemp("guest")
+    cache = Path(os.environ.get("CYME_TEST_GUEST_CACHE", room))
+    build_systems(cache)
+    guest = Guest(*build_disk(cache, room))
+    try:
+        guest.boot()
+        yield guest
+    finally:
+        guest.close()
+        (room / "disk").unlink()
+
+
+@pytest.fixture
+def guest(booted):
+    """Return the guest without a trace of an earlier test."""
+    reset(booted)
+    return booted
+
+
+def reset(guest):
+    guest.run(_RESET)
+    guest.write("/srv/shop/shop.py", SHOP)
+
+
+def start_worker(guest):
+    guest.run("cyme create app shop celery_app=shop workdir=/srv/shop; cyme scale shop 1")
+
+
+def begin_task(guest, name, seconds=30):
+    """Send a task, and return when a worker runs it."""
+    guest.until(f"systemctl is-active cyme-shutdown && test -e {_PID_FILE}")
+    guest.run(f"cyme send shop shop.work {name} {seconds}")
+    guest.until(f"test -e /srv/marks/{name}.began")
+
+
+def has_ended(guest, name):
+    return guest.attempt(f"test -e /srv/marks/{name}.ended").returncode == 0
+
+
+_PID_FILE = "/var/lib/cyme/branch/workers/*/worker.pid"
+
+
+def worker(guest):
+    guest.until(f"test -s {_PID_FILE}")
+    return guest.run(f"cat {_PID_FILE}")
+
+
+def branch(guest):
+    return guest.run("systemctl show --value -p MainPID cyme-branch")
+
+
+def traces(guest):
+    """Return what an installation has left on the machine."""
+    return guest.run(
+        "getent passwd cyme || true; getent group cyme || true; pgrep -af '[/]cyme/' || true\n"
+        "find /etc/systemd/system /var/lib -maxdepth 2 -name 'cyme*'\n"
+        "systemctl list-units --plain --no-legend 'cyme*'"
+    )
+
+
+def refusal(guest, script):
+    done = guest.attempt(script)
+    assert done.returncode != 0
+    assert len(done.stderr.splitlines()) == 1, done.stderr
+    return done.stderr
+
+
+def test_the_service_from_init_to_leave(guest):
+    assert "cyme-branch join" in guest.run(f"CYME_BROKER={BROKER} {INIT}")
+    first = branch(guest)
+    assert guest.run(f"ps -o user= {first}") == "cyme"
+    assert guest.run("systemd-analyze verify /etc/systemd/system/cyme-*.service 2>&1") == ""
+    digest = "cd /var/lib/cyme/branch; sha256sum cyme.toml cluster.secret /etc/systemd/system/cyme*"
+    before = guest.run(digest)
+    assert "set up already" in guest.run(INIT)
+    assert (branch(guest), guest.run(digest)) == (first, before)
+    assert guest.run("cat /var/lib/cyme/branch/branch.id") in guest.run("cyme get branches")
+
+    start_worker(guest)
+    begin_task(guest, "restart")
+    kept = worker(guest)
+    guest.run("systemctl restart cyme-branch")
+    second = branch(guest)
+    guest.run(f"kill -KILL {second}")
+    guest.until("systemctl show -p NRestarts cyme-branch | grep -x NRestarts=1")
+    guest.until("systemctl is-active cyme-branch && test -e /srv/marks/restart.ended")
+    assert len({first, second, branch(guest)}) == 3
+
+    begin_task(guest, "reboot")
+    assert worker(guest) == kept
+    assert not has_ended(guest, "reboot")
+    guest.cycle("systemctl reboot")
+    assert has_ended(guest, "reboot")
+
+    begin_task(guest, "leave")
+    assert "has left" in guest.run("cyme-branch leave --force --yes")
+    assert has_ended(guest, "leave")
+    # The user stays, because it owns the logs and the database.
+    guest.run("rm -r /var/lib/cyme/branch.left-* /var/lib/cyme; userdel cyme")
+    assert traces(guest) == ""
+
+
+def test_workers_finish_with_the_embedded_broker_and_without_their_branch(guest):
+    guest.run(INIT)
+    start_worker(guest)
+    begin_task(guest, "stopped", 45)
+    guest.run("systemctl stop cyme-branch")
+    assert not has_ended(guest, "stopped")
+    guest.cycle("systemctl poweroff")
+    assert has_ended(guest, "stopped")
+
+    begin_task(guest, "dead")
+    guest.cycle(f"kill -KILL {branch(guest)}; systemctl reboot")
+    assert has_ended(guest, "dead")
+
+    # After QUIT, systemd neither kills the waiting branch nor starts it again.
+    guest.write(f"{UNIT}.d/short.conf", "[Service]\nTimeoutStopSec=10\n")
+    guest.run("systemctl daemon-reload")
+    begin_task(guest, "quit")
+    guest.run(f"kill -QUIT {branch(guest)}")
+    guest.until("systemctl show -p SubState cyme-branch | grep -E 'dead|failed|start'")
+    assert has_ended(guest, "quit")
+    assert guest.attempt("systemctl is-active cyme-branch").stdout == "inactive\n"
+    guest.run("cyme-branch leave --force --yes")
+    assert guest.attempt("pgrep -a -u cyme").stdout == ""
+
+
+def test_init_keeps_a_service_that_was_installed_by_hand(guest):
+    guest.write(UNIT, EARLIER_UNIT)
+    guest.write(
+        "/etc/cyme/environment",
+        f"CYME_BROKER={BROKER}\nCYME_CLUSTER_SECRET=/etc/cyme/secret\nCYME_START_TIMEOUT=600\n",
+    )
+    guest.run(
+        "useradd --system shop; cyme-branch secret /etc/cyme/secret; chown shop /etc/cyme/secret\n"
+        "systemctl daemon-reload; systemctl enable --now cyme-branch"
+    )
+    start_worker(guest)
+    state = f"cat {UNIT} /etc/cyme/* /var/lib/cyme/branch/branch.id {_PID_FILE}"
+    worker(guest)
+    before = guest.run(state)
+
+    assert "CYME_START_TIMEOUT" in refusal(guest, "cyme-branch init --start-timeout 5")
+    # The broker has this port, so the branch cannot start. The earlier service then runs again.
+    assert "6379" in refusal(guest, f"{INIT} --address 0.0.0.0:6379")
+    assert guest.run("ls /etc/systemd/system | grep cyme") == "cyme-branch.service"
+    guest.run("systemctl is-active cyme-branch; systemctl is-enabled cyme-branch")
+
+    assert "under the user shop" in guest.run(INIT)
+    assert guest.run(state) == before
+    guest.run("test ! -e /var/lib/cyme/branch/cluster.secret; ! id cyme")
+    begin_task(guest, "reboot")
+    guest.cycle("systemctl reboot")
+    assert has_ended(guest, "reboot")
+
+    guest.run("cyme-branch leave --force --yes")
+    assert guest.run("find /etc/systemd/system -name 'cyme*'") == UNIT
+    guest.run("sed -i 's/^ExecStart=.*/& --drain/' " + UNIT)
+    assert "options that would be lost" in refusal(guest, INIT)
+
+
+def test_an_init_that_fails_leaves_nothing(guest):
+    unreadable = f"chmod 700 /opt/cyme; trap 'chmod 755 /opt/cyme' EXIT; {INIT}"
+    assert "cannot run Cyme from /opt/cyme" in refusal(guest, unreadable)
+    assert traces(guest) == ""
+    assert "6379" in refusal(guest, f"{INIT} --address 0.0.0.0:6379")
+    assert traces(guest) == ""
+
+
+def test_the_container_lets_its_task_finish(guest):
+    guest.run(
+        "cd /opt/project; cp /srv/shop/shop.py .; echo celery > requirements.txt\n"
+        "podman import --change ENV=PATH=/usr/local/bin:/usr/sbin:/usr/bin /opt/base.tar "
+        "$(awk '/^FROM/ {print $2; exit}' Dockerfile)\n"
+        "podman build --network none --pull=never --target workers --tag shop .\n"
+        f"podman run --detach --name shop --network host --env CYME_BROKER={BROKER} "
+        "--env CYME_START_TIMEOUT=600 --volume /srv/marks:/srv/marks shop"
+    )
+    guest.until("podman logs shop 2>&1 | grep 'is ready'")
+    guest.run("podman exec shop cyme send shop shop.work stop 30")
+    guest.until("test -e /srv/marks/stop.began")
+    assert not has_ended(guest, "stop")
+    guest.run("podman stop --time 600 shop")
+    assert has_ended(guest, "stop")
+    assert guest.run("podman inspect --format '{{.State.ExitCode}}' shop") == "0"
