@@ -40,6 +40,7 @@ from cyme.features.diagnosis.facts.queues import QueueFactFinder
 from cyme.features.diagnosis.facts.servers import ServerFactFinder
 from cyme.features.diagnosis.facts.stacks import StackFactFinder
 from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.joining.use_cases import Joining
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.mutes.use_cases import Mutes
@@ -69,6 +70,7 @@ from cyme.features.schedules.runs import ScheduleRuns
 from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
+from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workflows.facts import WorkflowFacts
@@ -178,6 +180,8 @@ class Service:
             context, applications, parts.gateway, parts.watched_app
         )
         self.tokens = Tokens(context, branches, parts.token_store)
+        self.cluster_tokens = ClusterTokens(context, parts.cluster_tokens, self.tokens)
+        self.joining = Joining(context, self.cluster_tokens, parts.credentials, parts.endpoints)
 
     def _build_reports(self, parts: Parts, context: Context) -> None:
         telemetry, statuses, supervisor = self.telemetry, self.statuses, parts.supervisor

@@ -23,8 +23,8 @@ from cyme.cluster.authority import Authority
 from cyme.cluster.memory_file import ClusterMemory
 from cyme.cluster.secret import new_secret, read_secret
 from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
-from cyme.models.invitations import INVITATION_CHARS_MAX, Guest, Invitation, invitation_in
 from cyme.settings import TABLE, kinds, take_join_token
+from cyme.text.invitations import INVITATION_CHARS_MAX, Guest, Invitation, invitation_in
 from cyme.text.urls import urls_in
 
 #: A new branch must have met the cluster within this many seconds of its start.
@@ -169,9 +169,8 @@ def _chosen_host() -> str:
     click.echo("At which address do the other machines reach this one?", err=True)
     for number, text in enumerate(shown, 1):
         click.echo(f"  {number}  {text}", err=True)
-    return str(
-        list(found)[click.prompt("Number", type=click.IntRange(1, len(found)), err=True) - 1]
-    )
+    chosen: int = click.prompt("Number", type=click.IntRange(1, len(found)), err=True)
+    return list(found)[chosen - 1]
 
 
 def _asked_broker() -> str | None:
