@@ -5,11 +5,12 @@ keeps the Debian systems for the next run; empty it when Cyme's dependencies cha
 """
 
 import os
+import re
 from pathlib import Path
 
 import pytest
 
-from tests.system.guest import BROKER, Guest, build_disk, build_systems, what_is_missing
+from tests.system.guest import BROKER, ROOT, Guest, build_disk, build_systems, what_is_missing
 
 pytestmark = [
     pytest.mark.soak,
@@ -18,6 +19,7 @@ pytestmark = [
 ]
 
 UNIT = "/etc/systemd/system/cyme-branch.service"
+PID_FILE = "/var/lib/cyme/branch/workers/*/worker.pid"
 INIT = "cyme-branch init --start-timeout 600 --unresponsive-after 600"
 
 #: A task ends well only if its temporary file, the network and its broker are still there.
@@ -115,7 +117,7 @@ def start_worker(guest):
 
 def begin_task(guest, name, seconds=30):
     """Send a task, and return when a worker runs it."""
-    guest.until(f"systemctl is-active cyme-shutdown && test -e {_PID_FILE}")
+    guest.until(f"systemctl is-active cyme-shutdown && test -e {PID_FILE}")
     guest.run(f"cyme send shop shop.work {name} {seconds}")
     guest.until(f"test -e /srv/marks/{name}.began")
 
@@ -124,12 +126,9 @@ def has_ended(guest, name):
     return guest.attempt(f"test -e /srv/marks/{name}.ended").returncode == 0
 
 
-_PID_FILE = "/var/lib/cyme/branch/workers/*/worker.pid"
-
-
 def worker(guest):
-    guest.until(f"test -s {_PID_FILE}")
-    return guest.run(f"cat {_PID_FILE}")
+    guest.until(f"test -s {PID_FILE}")
+    return guest.run(f"cat {PID_FILE}")
 
 
 def branch(guest):
@@ -188,8 +187,12 @@ def test_the_service_from_init_to_leave(guest):
 
 
 def test_workers_finish_with_the_embedded_broker_and_without_their_branch(guest):
+    docs = (ROOT / "docs/operations.rst").read_text()
+    stricter = re.search(r"\[Service\]\n(    \w+=.*\n)+", docs)[0]
+    guest.write(f"{UNIT}.d/stricter.conf", stricter)
     guest.run(INIT)
     start_worker(guest)
+    guest.run(f"grep 'NoNewPrivs:.1' /proc/{worker(guest)}/status")
     begin_task(guest, "stopped", 45)
     guest.run("systemctl stop cyme-branch")
     assert not has_ended(guest, "stopped")
@@ -223,7 +226,7 @@ def test_init_keeps_a_service_that_was_installed_by_hand(guest):
         "systemctl daemon-reload; systemctl enable --now cyme-branch"
     )
     start_worker(guest)
-    state = f"cat {UNIT} /etc/cyme/* /var/lib/cyme/branch/branch.id {_PID_FILE}"
+    state = f"cat {UNIT} /etc/cyme/* /var/lib/cyme/branch/branch.id {PID_FILE}"
     worker(guest)
     before = guest.run(state)
 
