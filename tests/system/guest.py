@@ -74,7 +74,12 @@ ExecStart=redis-server --bind {ADDRESS} --protected-mode no --save ""
 """,
 }
 _ENABLED = ("agent.service", "address.service", "shop-broker.service")
-_MASKED = ("redis-server.service", "serial-getty@ttyS0.service", "getty.target", "timers.target")
+#: The guest boots faster without these.
+_MASKED = (
+    *("redis-server.service", "serial-getty@ttyS0.service", "getty.target", "timers.target"),
+    *("podman.service", "podman-auto-update.service", "podman-restart.service"),
+    *("e2scrub_reap.service", "systemd-udev-trigger.service"),
+)
 
 
 def what_is_missing():
