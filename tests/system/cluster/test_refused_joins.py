@@ -29,12 +29,13 @@ certificate, key, authority, received = sys.argv[1:]
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain(certificate, key)
 body = json.dumps({"certificate": open(authority).read()}).encode()
+head = b"HTTP/1.1 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n" % len(body)
 with socket.create_server(("", 8443)) as server, open(received, "ab", 0) as log:
     while True:
         try:
             with tls.wrap_socket(server.accept()[0], server_side=True) as connection:
                 log.write(connection.recv(65536))
-                connection.sendall(b"HTTP/1.1 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n%s" % (len(body), body))
+                connection.sendall(head + body)
         except OSError:
             pass
 """
@@ -106,7 +107,7 @@ def test_an_altered_token_and_a_cut_one(scene):
 def test_the_secret_of_a_login_admits_no_machine(scene):
     login = invitation_in(scene.first.invitation("ann", "--role", "admin"), Guest.PERSON)
     assert "is for 'cyme login'" in scene.refusal(login.token)
-    assert "unknown" in scene.refusal(replace(login, guest=Guest.MACHINE).token)
+    assert "Use a join token" in scene.refusal(replace(login, guest=Guest.MACHINE).token)
 
 
 def test_a_branch_of_another_cluster_at_the_address(scene):
