@@ -38,6 +38,7 @@ FOREIGN_FLAGS = {
     *("--releases", "--seeds"),  # of the simulator
     *("--all", "--without-celery-suite"),  # of bin/test
     "--skip-serve-logs",  # of Airflow
+    *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
     *("--path", "--venv"),  # of Poetry and Pipenv
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
     "--upgrade",  # of pip
