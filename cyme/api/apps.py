@@ -48,6 +48,7 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     ``error`` is the reason why the Celery application cannot be loaded. Everything except the
     settings is then empty, as for an app without an application. ``restart_order`` is the order in
     use, whether it is set as a parameter or follows from the application's ``lifecycle_hooks``.
+    ``is_loading`` means that the only error is that the load has not ended yet.
     """
 
     celery: str | None
@@ -63,6 +64,7 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     doubts: Sequence[str]
     error: str
     load_failures: Sequence[LoadFailureReply]
+    is_loading: bool
 
 
 class AppsResource(Resource):
@@ -127,6 +129,7 @@ class AppsResource(Resource):
             ],
             error=in_use.error,
             load_failures=in_use.load_failures,
+            is_loading=in_use.is_loading,
         )
 
     def _shown(self, req: ApiRequest, app: App) -> AppReply:

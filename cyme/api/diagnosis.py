@@ -78,7 +78,9 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     """The evidence for an answer without findings.
 
     It counts the queues that were checked, the workers that answered, and the tasks that run, have
-    ended within a minute, and have failed within ten minutes without running again.
+    ended within a minute, and have failed within ten minutes without running again. ``plain``
+    counts the workers that Cyme did not start, ``died`` the watched ones that have just ended
+    without a shutdown, and ``uncounted`` the queues whose messages they could drop unseen.
     """
 
     queues: int
@@ -86,6 +88,9 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     running: int
     ended: int
     failed: int
+    died: int
+    uncounted: int
+    plain: int
 
 
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
-from cyme.worker_protocol.additions import KEEPS_KEY, MISSING_KEY
+from cyme.worker_protocol.additions import DISABLED_KEY, KEEPS_KEY, MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
 
@@ -24,6 +24,9 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
 
 #: ``registered`` lists a task as ``name [rate_limit=10/m]``.
 _REGISTERED = re.compile(r"(?P<name>.+?)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
+
+#: A worker of Cyme 0.3 lacks ``DISABLED_KEY``, and gives this reason instead.
+_RELEASED_DISABLED = "disabled_additions names it"
 
 #: The end of the name of the queue that ``worker_direct`` gives each worker.
 _WORKER_DIRECT = ".dq2"
@@ -50,6 +53,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         hides_messages_s=_number(stats, HIDES_KEY) or None,
         missing_additions=missing_additions(stats),
         keeps_messages=isinstance(stats, Mapping) and stats.get(KEEPS_KEY) is True,
+        disabled_additions=_disabled_additions(stats),
     )
 
 
@@ -87,6 +91,14 @@ def missing_additions(stats: object) -> dict[str, str]:
     missing = stats.get(MISSING_KEY) if isinstance(stats, Mapping) else None
     pairs = missing.items() if isinstance(missing, Mapping) else ()
     return {str(name): str(reason) for name, reason in pairs}
+
+
+def _disabled_additions(stats: object) -> tuple[str, ...]:
+    named = stats.get(DISABLED_KEY) if isinstance(stats, Mapping) else None
+    missing = missing_additions(stats)
+    if isinstance(named, list):
+        return tuple(name for name in missing if name in named)
+    return tuple(name for name, reason in missing.items() if reason == _RELEASED_DISABLED)
 
 
 def slots(stats: object) -> int | None:

@@ -66,14 +66,15 @@ class Applications(UseCases):
     def get(self, app: str, *, timeout_s: float) -> ApplicationInUse:
         """Return the settings of an app's workers. Reloads the application if its code changed."""
         record = self._find.app(app)
-        error = ""
+        error, is_loading = "", False
         try:
             self.insist_on(record, timeout_s, is_to_be_current=True)
         except (WorkerStartFailed, DeadlineExceeded) as exc:
-            error = exc.detail
+            error, is_loading = exc.detail, exc.suggests(AWAIT_LOAD)
         failures = self.load_failures(app, timeout_s=ASK_S)
         if not error and self._is_behind(record):
             error = failures[0].error if failures else _still_loading(record.spec)
+            is_loading = not failures
         known = self._records.application(None, record)
         application = None if error else known
         return ApplicationInUse(
@@ -85,6 +86,7 @@ class Applications(UseCases):
             restarts=restart_strategy(record.spec, known),
             error=error,
             load_failures=failures,
+            is_loading=is_loading,
         )
 
     def broker_doubts(self, app: str) -> Sequence[str]:
@@ -387,6 +389,7 @@ class ApplicationInUse:
     restarts: RestartStrategy
     error: str  # why the application cannot be loaded; empty if it can
     load_failures: Sequence[LoadFailure] = ()  # on the branches that run its instances
+    is_loading: bool = False  # whether the only error is that the load has not ended yet
 
 
 def _failure_of(load: Callable[[WorkerSpec], None], spec: WorkerSpec) -> CymeError | None:

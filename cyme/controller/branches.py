@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
 from cyme.application.launch import effective_spec
+from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import BROKERS_MAX
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
@@ -44,6 +45,7 @@ class Branches(UseCases):
     _hub_lag_s: Callable[[], float]
     _memory_bytes: Callable[[], int]
     _takes: Callable[[BranchInfo], bool]  # whether a branch may be given instances
+    _cut_off: Callable[[str], Collection[BranchId]]  # from the broker of a key
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -150,6 +152,12 @@ class Branches(UseCases):
             return ""
         return f"it has Cyme {info.version}, which cannot use this kind of broker"
 
+    def _unreached_by(self, branch: BranchId, needs: Needs) -> str:
+        """Return that a branch is cut off from the needed broker; empty if it is not."""
+        if needs.broker is None or branch not in self._cut_off(broker_key(needs.broker)):
+            return ""
+        return f"it cannot reach the broker {needs.broker.masked_url}"
+
     def _candidates(self) -> list[Candidate]:
         """Return the live branches, described only by the records and their profiles."""
         return [
@@ -178,8 +186,9 @@ class Branches(UseCases):
         open_ = [each for each in candidates if each.free > 0 and not each.drained]
         asked = sorted(open_, key=lambda each: (each.fullness(), each.branch))[:ASKED_MAX]
         wanted = tuple(needs)
+        sent = tuple(replace(each, broker=None) for each in wanted)  # it may have a password
         branches = [each.branch for each in asked]
-        found = self._peers.ask_all(branches, self.resources_here, needs=wanted, timeout_s=ASK_S)
+        found = self._peers.ask_all(branches, self.resources_here, needs=sent, timeout_s=ASK_S)
         # A branch that reports nothing must not look better than the branches that report.
         worst = min(
             found.values(), key=lambda each: each.processors / (1 + each.load), default=UNKNOWN
@@ -197,7 +206,11 @@ class Branches(UseCases):
         missing = {
             need: lacks
             for need in needs
-            if (lacks := self._too_old_for(each.branch, need) or reported.get(need))
+            if (
+                lacks := self._too_old_for(each.branch, need)
+                or reported.get(need)
+                or self._unreached_by(each.branch, need)
+            )
         }
         return replace(each, resources=resources, missing=missing)
 

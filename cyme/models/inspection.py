@@ -74,6 +74,8 @@ class WorkerAnswer:
     #: The additions of Cyme that it lacks, each with the reason.
     missing_additions: Mapping[str, str] = field(default_factory=dict)
     keeps_messages: bool = False  # beyond the visibility timeout
+    #: Those of its missing additions that a parameter has switched off.
+    disabled_additions: tuple[str, ...] = ()
 
     @property
     def active(self) -> tuple[HeldTask, ...]:

@@ -1,9 +1,9 @@
 """Placement: chooses the branch for an instance.
 
 The candidates are the branches that have all labels of the instance and are not drained. Placement
-prefers those that have its interpreter and working directory. Among them it chooses the branch with
-the most free capacity: processors, memory, and the limit on instances. A hash of the instance's
-name breaks ties, so every branch makes the same choice.
+prefers those that have its interpreter and working directory, and are not cut off from its broker.
+Among them it chooses the branch with the most free capacity: processors, memory, and the limit on
+instances. A hash of the instance's name breaks ties, so every branch makes the same choice.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from hashlib import blake2b
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
 from cyme.models.branches import BranchInfo
 from cyme.models.labels import Labels, labels_text
-from cyme.models.records import BranchId, Instance, InstanceName, WorkerSpec
+from cyme.models.records import BranchId, Broker, Instance, InstanceName, WorkerSpec
 
 #: Maximum number of branches that a message names if no branch meets an instance's needs.
 LACKING_SHOWN_MAX = 3
@@ -34,6 +34,7 @@ class Needs:
     #: Absolute path of its working directory, or None for a directory of its own.
     workdir: str | None = None
     is_relayed: bool = False  # its broker
+    broker: Broker | None = None
 
     def suit_version_of(self, branch: BranchInfo) -> bool:
         return branch.relays or not self.is_relayed
@@ -41,7 +42,7 @@ class Needs:
 
 def needs_of(spec: WorkerSpec) -> Needs:
     needs_channel = spec.broker is not None and spec.broker.kind.needs_local_channel
-    return Needs(spec.python, spec.workdir, needs_channel)
+    return Needs(spec.python, spec.workdir, needs_channel, spec.broker)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -103,6 +103,10 @@ class QueueHistory:
             return None, None
         return (last.came - first.came) / seconds, (last.went - first.went) / seconds
 
+    def depths(self, now: float) -> list[tuple[float, int]]:
+        """Return the age in seconds and the depth of each sample, the oldest first."""
+        return [(now - each.at, each.depth) for each in self._looks]
+
     def is_growing(self) -> bool:
         """Return whether the depth rose in each of the last three intervals of ``TREND_S`` or more.
 

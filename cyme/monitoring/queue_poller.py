@@ -5,7 +5,7 @@ A broker that hangs delays only the callers that ask for its queues.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Final
 
@@ -123,6 +123,10 @@ class BrokerQueuePoller(PeriodicTask):
             age_s = now - known.at if name in self._known else None
             for app in apps:
                 yield replace(row, app=app, age_s=age_s)
+
+    def depths(self, queue: str) -> Sequence[tuple[float, int]]:
+        known = self._known.get(queue)
+        return () if known is None else known.history.depths(self.clock.monotonic())
 
     def _unseen(self, name: str, why: str) -> QueueVitals:
         url, is_per_app = self.broker.masked_url, self.broker.kind.is_per_app

@@ -188,6 +188,11 @@ class QueueMonitor(PeriodicTask):
             rows.append(row)
         return tuple(rows)
 
+    def polled(self, broker: Broker, queue: str) -> Sequence[tuple[float, int]]:
+        """Return the ages in seconds and the depths of a queue's polls, the oldest first."""
+        watched = self._watched.get((broker_key(broker), broker.options))
+        return () if watched is None else watched.depths(queue)
+
     def ask(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
         """Return the current figures of a queue, or raise ``BrokerUnavailable``."""
         with self._watched_or_visited(broker) as watched:

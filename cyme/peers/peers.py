@@ -161,10 +161,9 @@ class Peers:
         """Return the able branches in their order for a key. No branch is asked."""
         return ranking(key, filter(able, self.infos()))
 
-    def ranking_of_failed(self, key: str) -> list[BranchId]:
-        """Return the failed branches in the order that they have for a key among themselves."""
-        failed = (each for each in self.infos() if each.state is BranchState.FAILED)
-        return ranking(key, (replace(each, state=BranchState.ALIVE) for each in failed))
+    def ranking_among(self, key: str, branches: Iterable[BranchInfo]) -> list[BranchId]:
+        """Return some branches, even failed ones, in the order that they have among themselves."""
+        return ranking(key, (replace(each, state=BranchState.ALIVE) for each in branches))
 
     def is_first(self, key: str, able: Callable[[BranchInfo], bool] = lambda _: True) -> bool:
         return self.ranking(key, able)[:1] == [self.here]

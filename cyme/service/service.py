@@ -163,6 +163,7 @@ class Service:
             parts.hub_lag_s,
             parts.memory_bytes,
             parts.takes,
+            self.telemetry.collecting.cut_off,
         )
         self.instances = Instances(
             context, applications, self.apps, branches, judge, self.restarts, background, supervisor

@@ -136,6 +136,10 @@ class FakeWatching:
     def known(self) -> tuple[QueueVitals, ...]:
         return self.queue_vitals
 
+    def polled(self, _broker: Broker, _queue: str) -> Sequence[tuple[float, int]]:
+        """Return no earlier depths, because nothing polls."""
+        return ()
+
     def ask(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
         if self.failure is not None:
             raise self.failure

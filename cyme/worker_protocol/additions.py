@@ -5,7 +5,9 @@ DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 
 #: In a worker's answer to ``stats``: the additions that it lacks, each with the reason.
 MISSING_KEY = "cyme_missing_additions"
-#: In that answer too: whether the worker keeps its messages beyond the visibility timeout.
+#: In that answer too: those of them that the variable names.
+DISABLED_KEY = "cyme_disabled_additions"
+#: And whether the worker keeps its messages beyond the visibility timeout.
 KEEPS_KEY = "cyme_keeps_messages"
 #: The additions that make it do so, each on its broker.
 KEEPING_ADDITIONS = frozenset({"reliable-fetch", "sqs-visibility"})

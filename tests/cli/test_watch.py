@@ -195,3 +195,10 @@ def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url
     assert "celery@box keeps consuming from orders" in cli("pause orders -a shop").err
     assert "celery@box ignores the limit" in cli("limit shop.pay -a shop --at-once 1").err
     assert cli("get workers --queue orders -o name").lines == ["worker/w1", "worker/celery@box"]
+
+
+def test_the_status_names_plain_workers_beside_instances(watching, url, cli):
+    assert cli("status", code=None).lines[1].startswith("workers    1 running, not started by")
+    watching.admin.instances.put("shop", "w1", {})
+    instances, workers = cli("status", code=None).lines[1:3]
+    assert (instances.split()[:2], "celery@box" in workers) == (["instances", "1"], True)

@@ -14,7 +14,13 @@ from celery.worker.request import Request
 from cyme.inside import worker as package
 from cyme.inside.worker import additions
 from cyme.inside.worker.additions import ALL, MARKER, Addition, lack_of, needed_names
-from cyme.worker_protocol.additions import ADDITIONS, DISABLED, DISABLED_VARIABLE, MISSING_KEY
+from cyme.worker_protocol.additions import (
+    ADDITIONS,
+    DISABLED,
+    DISABLED_KEY,
+    DISABLED_VARIABLE,
+    MISSING_KEY,
+)
 from tests.brokers.tasks.ground import CHECKOUT, Worker, celery_app, queue, running, unique
 from tests.inside import later_celery
 from tests.system.marks import rare
@@ -138,7 +144,12 @@ def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch):
     added = [
         Addition(name, lambda _, name=name: installed.append(name)) for name in ("cancel", "limits")
     ]
-    assert missing_after_start(monkeypatch, *added)[1] == {"cancel": DISABLED}
+    worker, missing = missing_after_start(monkeypatch, *added)
+    (report,) = worker.app.steps["worker"]
+    assert (missing, report(worker).info(worker)[DISABLED_KEY]) == (
+        {"cancel": DISABLED},
+        ["cancel"],
+    )
     assert installed == ["limits"]
 
 

@@ -75,7 +75,7 @@ def _cluster(session: Session) -> dict[str, Any]:
     with suppress(ClientError):
         for_limits = limited(limits_at_hand(session))
     others: Sequence[Row] = []
-    if not instances:  # the question takes a second, and the diagnosis covers them anyway
+    if not instances or diagnosis.get("basis", {}).get("plain"):  # the question takes a second
         with suppress(ClientError):
             others = unmanaged.present(session)
     findings: Sequence[Row] = diagnosis.get("findings", [])
@@ -137,7 +137,7 @@ def _state(row: Row, *, is_well: bool) -> str:
 
 def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
     yield f"branches   {_counted(session, found['branches'])}"
-    yield _workers_line(session, found)
+    yield from _workers_lines(session, found)
     yield from _waiting_lines(found)
     if found["ok"]:
         well = "All is well, apart from what is muted." if found["muted"] else "All is well."
@@ -173,11 +173,13 @@ def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
         session.info("'cyme describe instance NAME' shows what happened, and what to do.")
 
 
-def _workers_line(session: Session, found: Mapping[str, Any]) -> str:
-    if not (others := found["unmanaged_workers"]):
-        return f"instances  {_counted(session, found['instances'])}"
-    states = _counted(session, Counter(others.values()))
-    return f"workers    {states}, not started by Cyme: {one_line(listed(list(others)))}"
+def _workers_lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
+    others = found["unmanaged_workers"]
+    if found["instances"] or not others:
+        yield f"instances  {_counted(session, found['instances'])}"
+    if others:
+        states = _counted(session, Counter(others.values()))
+        yield f"workers    {states}, not started by Cyme: {one_line(listed(list(others)))}"
 
 
 def _waiting_lines(found: Mapping[str, Any]) -> Iterator[str]:

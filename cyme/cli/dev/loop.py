@@ -54,7 +54,6 @@ PROCESSES_MAX: Final = 4
 #: Celery adds this periodic task by itself.
 _CLEANUP: Final = "celery.backend_cleanup"
 _EMBEDDED: Final = "embedded. Set it in the terminal of your web process:"
-_STILL_LOADING: Final = "is still loading"
 _FULL_OUTPUT: Final = re.compile(r" Cyme loaded .* The full output is in (.*)", re.DOTALL)
 _OUTPUT_LINES_MAX: Final = 100
 
@@ -171,7 +170,7 @@ class DevLoop:
         """Return the application's settings. The branch ends a load that takes too long."""
         while True:
             application: Mapping[str, Any] = self._ask("GET", self.app, "application")
-            if _STILL_LOADING not in application["error"]:
+            if not application["is_loading"]:
                 return application
             self.transcript.note("The application is still loading.", Paint.BUSY)
 

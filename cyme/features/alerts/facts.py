@@ -28,12 +28,16 @@ from cyme.monitoring.vitals import QueueVitals
 from cyme.peers.peers import Peers
 from cyme.peers.ranking import RANKED
 from cyme.store.records import RecordStore
+from cyme.timers import timer_s
 
 #: A queue stops being deep when its depth falls to this fraction of its threshold.
 SHALLOW_PART: Final = 0.8
 
 #: The alert of a release waits for its rollback, unless that makes no progress for this long.
 ROLLBACK_S: Final = 30.0
+
+#: The alert of a failed branch waits this long for the signs that it runs behind a partition.
+SIGNS_S: Final = timer_s(15.0)
 
 
 OF_INSTANCES: Final = {
@@ -220,9 +224,12 @@ class Observed:
     def _of_branches(self, machine: Iterable[Condition]) -> Iterator[Condition]:
         parted = {it.key.subject for it in machine if it.key.kind is AlertKind.PARTITION}
         for info in (each for each in self._sources.peers.infos() if each.id not in parted):
-            if info.state is BranchState.FAILED and self._is_reporter_of(info.id):
+            key = AlertKey(AlertKind.BRANCH_FAILED, info.id)
+            is_early = 0 <= self._sources.clock.wall() - info.since < SIGNS_S
+            is_due = info.state is BranchState.FAILED and (self._is_open(key) or not is_early)
+            if is_due and self._is_reporter_of(info.id):
                 yield Condition(
-                    AlertKey(AlertKind.BRANCH_FAILED, info.id),
+                    key,
                     f"branch {info.id} has been silent for {info.heard_s:.0f} s",
                     info.since or None,
                     # A branch that returns has a new incarnation, so this value is unique.

@@ -16,7 +16,7 @@ from cyme.errors import OwnerUnreachable
 from cyme.features.reachability.brokers import ASK_S, WITNESSES_MAX
 from cyme.greenlets.gather import for_all
 from cyme.models.alerts import AlertKey, AlertKind, Condition
-from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
 from cyme.peers.remote import remote
 from cyme.text.words import listed
@@ -24,6 +24,8 @@ from cyme.text.words import listed
 #: The most brokers that get signs, and the most branches that one check looks for in each way.
 BROKERS_MAX: Final = 2
 BRANCHES_MAX: Final = 32
+
+_MISSED: Final = frozenset({BranchState.SUSPECT, BranchState.FAILED})
 
 
 class Partitions(UseCases):
@@ -41,12 +43,17 @@ class Partitions(UseCases):
                 yield Condition(AlertKey(AlertKind.PARTITION, branch), reason)
 
     def check(self) -> None:
-        doubted = {*self._peers.unanswered, *self._unheard()}
+        doubted = self._doubted()
         infos = {it.id: it for it in self._peers.infos() if it.id != self._peers.here}
         present = [it for it in infos if it in doubted and not infos[it].is_absent]
-        found = for_all(present[:BRANCHES_MAX], self._of_present, timeout_s=4 * ASK_S)
-        failed = [it for it in infos.values() if it.state is BranchState.FAILED]
-        self._reasons = found | (self._of_failed(failed) if failed else {})
+        found: dict[BranchId, str] = {}
+        if present:  # asking them takes seconds, and the other side should not wait for the signs
+            self._reasons = {**self._reasons, **self._of_failed()}
+            found = for_all(present[:BRANCHES_MAX], self._of_present, timeout_s=4 * ASK_S)
+        self._reasons = found | self._of_failed()
+
+    def _doubted(self) -> set[BranchId]:
+        return {*self._peers.unanswered, *self._unheard()}
 
     # --- a branch that is still in the cluster ---------------------------------------------------
 
@@ -88,18 +95,24 @@ class Partitions(UseCases):
 
     # --- a branch that counts as failed ----------------------------------------------------------
 
-    def _of_failed(self, failed: Collection[BranchInfo]) -> dict[BranchId, str]:
+    def _of_failed(self) -> dict[BranchId, str]:
         """Leave signs for the branches that report this one, and look for the signs of others.
 
         A sign names its reader. Otherwise a branch that missed a third one, and then died, would
-        seem to run.
+        seem to run. A branch that hears nobody is slow to count others as failed, so it leaves its
+        signs as soon as it misses them.
         """
+        infos, doubted = self._peers.infos(), self._doubted()
+        failed = [it for it in infos if it.state is BranchState.FAILED]
+        missed = [it for it in infos if it.state in _MISSED or (it.is_alive and it.id in doubted)]
+        if not missed:
+            return {}
         here, cluster = self._peers.here, self._members.view().name
 
         def sign(writer: str, reader: str) -> str:
             return sha256(repr((cluster, writer, reader)).encode()).hexdigest()[:16]
 
-        readers = self._peers.ranking_of_failed(f"branch {here}")[:WITNESSES_MAX]
+        readers = self._peers.ranking_among(f"branch {here}", missed)[:WITNESSES_MAX]
         own = [sign(here, each) for each in readers]
         reported = [it.id for it in failed if self._peers.is_first(f"branch {it.id}")]
         wanted = {sign(each, here): each for each in reported[:BRANCHES_MAX]}

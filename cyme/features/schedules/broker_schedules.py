@@ -75,6 +75,7 @@ class _Obstacle:
     reason: str
     since: float
     stops_all: bool  # whether it stops the other branches as well
+    is_denial: bool  # whether another branch has the lease
 
 
 @dataclass(eq=False, repr=False)
@@ -149,15 +150,16 @@ class BrokerSchedules:
         """Start the next step at once."""
         self._woken.set()
 
-    def blocked(self, *, is_alone: bool) -> Iterator[UnsentSchedule]:
+    def blocked(self, *, is_alone: bool, misses_others: bool) -> Iterator[UnsentSchedule]:
         """Return the apps whose runs no branch can send.
 
-        ``is_alone`` means that no other branch is present.
+        ``is_alone`` means that no other branch is present, and ``misses_others`` that one counts as
+        failed. That one may still run behind a partition, and send the runs.
         """
         if self.is_held and self._sender is not None:
             yield from self._sender.paused()
         obstacle = self._obstacle
-        if obstacle is None or self.host is not None:
+        if obstacle is None or self.host is not None or (obstacle.is_denial and misses_others):
             return
         if obstacle.stops_all or (is_alone and self._clock.wall() > obstacle.since + LATE_S_MAX):
             for app in self.apps:
@@ -180,7 +182,7 @@ class BrokerSchedules:
                 pause_s = REFUSED_S
             except CymeError as exc:
                 self._log.warn("this branch does not send scheduled runs", exc.detail)
-                is_first = self._obstacle is None or self._obstacle.reason == _HELD_ELSEWHERE
+                is_first = self._obstacle is None or self._obstacle.is_denial
                 if is_first and not self.is_held:
                     pause_s = AGAIN_S  # usually the broker has closed an idle connection
                 self._note_obstacle(exc.detail)
@@ -227,15 +229,17 @@ class BrokerSchedules:
         if now >= self._served_until:
             self.is_held = False
             self.parts.unsent.forget_apps(self.apps)
-        self._note_obstacle(_HELD_ELSEWHERE)
+        self._note_obstacle(_HELD_ELSEWHERE, is_denial=True)
 
-    def _note_obstacle(self, reason: str, *, stops_all: bool = False) -> None:
+    def _note_obstacle(
+        self, reason: str, *, stops_all: bool = False, is_denial: bool = False
+    ) -> None:
         reason = reason[:1].lower() + reason[1:].rstrip(".")
         before = self._obstacle
         since = self._clock.wall()
-        if before is not None and (reason == _HELD_ELSEWHERE) == (before.reason == _HELD_ELSEWHERE):
+        if before is not None and is_denial == before.is_denial:
             since = before.since
-        self._obstacle = _Obstacle(reason, since, stops_all)
+        self._obstacle = _Obstacle(reason, since, stops_all, is_denial)
 
     # --- holding the lease ------------------------------------------------------------------------
 

@@ -25,6 +25,7 @@ from cyme.features.schedules.rules.timetable import LATE_S_MAX, Run
 from cyme.features.schedules.run_sender import ScheduledApp, SenderParts
 from cyme.features.schedules.unsent import UnsentRuns, UnsentSchedule
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.moments import Moments, app_key
@@ -108,8 +109,11 @@ class Scheduler(PeriodicTask):
         """Return the schedules that this branch knows are not being sent; never waits."""
         # The lease of a branch that has just failed or left is free only a moment later.
         is_alone = self._alone_s() > LATE_S_MAX
+        misses_others = any(each.state is BranchState.FAILED for each in self.peers.infos())
         blocked = (
-            row for each in self._brokers.values() for row in each.blocked(is_alone=is_alone)
+            row
+            for each in self._brokers.values()
+            for row in each.blocked(is_alone=is_alone, misses_others=misses_others)
         )
         return [*blocked, *self._without_lease, *self._parts.unsent.schedules()]
 

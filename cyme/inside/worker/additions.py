@@ -42,7 +42,13 @@ from cyme.inside.worker import (
 from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
-from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE, MISSING_KEY, described
+from cyme.worker_protocol.additions import (
+    DISABLED,
+    DISABLED_KEY,
+    DISABLED_VARIABLE,
+    MISSING_KEY,
+    described,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -221,7 +227,7 @@ def _install_all(sender: Any, additions: Iterable[Addition]) -> None:
         elif reason := lack_of(addition) or _install(addition, Hooks(sender, points)):
             missing[addition.name] = reason
     report = Hooks(sender, points)
-    report.add_step("worker", MissingAdditions, missing=missing)
+    report.add_step("worker", MissingAdditions, missing=missing, disabled=disabled)
     report.apply()
 
 
@@ -271,11 +277,13 @@ class MissingAdditions(bootsteps.StartStopStep):  # type: ignore[misc]
     """Reports the additions that the worker lacks, with the reason for each."""
 
     missing: Mapping[str, str]
+    disabled: list[str]
 
     def start(self, _worker: Any) -> None:
         for name, reason in self.missing.items():
-            level = logging.INFO if reason == DISABLED else logging.WARNING
+            level = logging.INFO if name in self.disabled else logging.WARNING
             logger.log(level, "Cyme: %s", described(name, reason))
 
-    def info(self, _worker: Any) -> dict[str, Mapping[str, str]]:
-        return {MISSING_KEY: self.missing}
+    def info(self, _worker: Any) -> dict[str, object]:
+        disabled = [name for name in self.missing if name in self.disabled]
+        return {MISSING_KEY: self.missing, DISABLED_KEY: disabled}

@@ -16,6 +16,7 @@ from cyme.interpreter.programs import Interpreter
 from cyme.models.inspection import Holding, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.supervisor.celery_multi.workers import CeleryMulti
+from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY
 from tests.launches import launch, unique
 from tests.own_servers import free_port, redis_server
 from tests.waiting import eventually
@@ -220,3 +221,15 @@ def test_a_lasting_connection_and_a_new_one_name_the_same_server(url):
         server = control.server(timeout_s=5.0)
     assert server
     assert CeleryInspections("test").inspect(Broker(url), [], timeout_s=5.0).server == server
+
+
+@pytest.mark.parametrize(
+    "stats",
+    [
+        {MISSING_KEY: {"cancel": "no _x", "limits": "in other words"}, DISABLED_KEY: ["limits"]},
+        {MISSING_KEY: {"cancel": "no _x", "limits": "disabled_additions names it"}},
+    ],
+    ids=["field", "sentence of Cyme 0.3"],
+)
+def test_an_answer_names_the_additions_that_are_disabled(stats):
+    assert answer_of({"stats": stats}).disabled_additions == ("limits",)

@@ -384,3 +384,14 @@ def test_broken_code_that_was_overwritten_is_an_alert_until_the_next_release(loo
 def test_a_release_that_a_caller_or_another_branch_took_back_is_no_alert_here(lookout, how):
     reverted(lookout, **how)
     assert lookout.wait(5) == []
+
+
+@pytest.mark.parametrize("is_partition", [True, False])
+def test_the_alert_of_a_failed_branch_waits_for_the_signs_of_a_partition(is_partition):
+    lookout = Lookout()
+    lookout.house.members.change("b2", state=BranchState.FAILED, since=lookout.house.clock.wall())
+    assert lookout.wait(10) == []
+    if is_partition:
+        lookout.machine = [Condition(AlertKey(AlertKind.PARTITION, "b2"), "so")]
+    kinds = {kind for _ in range(6) for kind in lookout.wait(5)}
+    assert kinds == {"partition" if is_partition else "branch-failed"}

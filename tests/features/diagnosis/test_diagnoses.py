@@ -387,6 +387,19 @@ def test_the_owner_of_a_silent_worker_is_asked_for_its_server(town, server, is_m
     assert (Cause.BROKER_MOVED in causes) is is_moved
 
 
+def test_an_undeclared_queue_of_no_app_is_listed_under_one_app_of_its_broker(town, monkeypatch):
+    town["b1"].declare("other", app="another")
+    town.gossip()
+    town["b1"].admin.instances.put("another", "w2", {"queues": ("other",)})
+    town.gossip()
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    monkeypatch.setattr(leader.watching, "watch_also", watch_also := Mock())
+    leader.watching.depths["undeclared"] = 2
+    (found,) = leader.service.diagnoses.why("undeclared").findings
+    assert found.app == ""
+    assert list(watch_also.call_args.args[0].values()) == [{"undeclared": ("another",)}]
+
+
 def test_a_queue_that_only_a_finding_names_is_listed_at_once_and_only_once(town, monkeypatch):
     town["b1"].declare("other", app="another")
     town.gossip()
@@ -401,3 +414,13 @@ def test_a_queue_that_only_a_finding_names_is_listed_at_once_and_only_once(town,
     (named,) = watch_also.call_args.args[0].values()
     assert {name: len(apps) for name, apps in named.items()} == {"undeclared": 1}
     assert leader.service.vitals.cluster() is not before
+
+
+def test_an_instance_that_starts_again_has_the_reason_of_its_failure(town):
+    for house in town:
+        status = InstanceStatus(state=InstanceState.STARTING, restarts=4, since=house.clock.wall())
+        house.supervisor.statuses["w1"] = status
+        house.members.statuses["w1"] = (status, 0.5)
+    town["b2"].journal.record("instance.failed", "signal 9 ended it", app="shop", instance="w1")
+    reasons = [each.reason for each in town["b1"].service.diagnoses.why().findings]
+    assert "w1 is starting again after it has failed: signal 9 ended it." in reasons

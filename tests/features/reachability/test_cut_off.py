@@ -7,8 +7,9 @@ from cyme.errors import FailureKind
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.reachability.brokers import REPORT_S
 from cyme.features.reachability.lending import Lending
+from cyme.models.access import Caller, Role
 from cyme.models.inspection import Failure
-from cyme.models.records import Broker
+from cyme.models.records import Broker, WorkerSpec
 from tests.controller.town import create
 
 BROKER = Broker("redis://db:6379/0")
@@ -109,3 +110,29 @@ def test_nothing_moves_in_an_outage_or_for_a_refused_login(town, lost):
         house.inspections.failure = SILENT
     assert after(town, lost, 60) == lost.peers.here
     assert leaders(town) == {lost.peers.here}
+
+
+def test_placement_avoids_a_branch_that_is_cut_off_from_the_broker(town, lost):
+    def placed(broker):
+        branches, spec = town["b1"].service.branches, WorkerSpec(broker=broker)
+        return {branches.place(f"w{number}", spec, wanted=None) for number in range(30)}
+
+    assert lost.peers.here in placed(BROKER)
+    lost.service.contacts.check()
+    assert placed(BROKER) == town.houses.keys() - {lost.peers.here}
+    assert lost.peers.here in placed(Broker("redis://other:6379/0"))
+
+
+def test_a_drain_sends_no_instance_to_a_branch_that_is_cut_off(town, lost):
+    lost.service.contacts.check()
+    house = next(each for each in town if each is not lost)
+    own = house.records.instances_owned()
+    assert (
+        house.service.draining.move_to([lost.peers.here], own, Caller(Role.OPERATOR, "test")) == []
+    )
+    lost.inspections.failure = None
+    lost.service.contacts.check()
+    assert (
+        len(house.service.draining.move_to([lost.peers.here], own, Caller(Role.OPERATOR, "test")))
+        == 1
+    )

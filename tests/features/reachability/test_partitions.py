@@ -62,3 +62,16 @@ def test_a_failed_branch_that_leaves_signs_is_behind_a_partition(town):
     assert not found(town["b1"]) | found(town["b3"])
     found(town["b2"])
     assert [*found(town["b1"]), *found(town["b3"])] == ["b2"]
+
+
+@pytest.mark.parametrize("sign", ["suspect", "unanswered"])
+def test_a_branch_leaves_signs_before_it_counts_the_others_as_failed(town, sign):
+    for other in ("b1", "b3"):
+        town[other].members.change("b2", state=BranchState.FAILED)
+        town.closed.add(("b2", other))
+        if sign == "suspect":
+            town["b2"].members.change(other, state=BranchState.SUSPECT)
+        else:
+            town["b2"].peers.unanswered.add(other)
+    found(town["b2"])
+    assert [*found(town["b1"]), *found(town["b3"])] == ["b2"]

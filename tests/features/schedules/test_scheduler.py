@@ -133,7 +133,7 @@ def test_a_lease_that_is_never_shared_is_reported_once_runs_are_missed(ground):
     eventually(lambda: ground.scheduler.unsent() == [])
 
 
-def test_the_lease_of_a_branch_that_has_just_failed_is_not_reported(ground):
+def test_the_lease_of_a_branch_that_may_run_behind_a_partition_is_not_reported(ground):
     ground.brokers[OLD].holder = "b2"
     ground.members.change("b2")
     ground.records.apply([app(OLD), schedule()])
@@ -141,10 +141,13 @@ def test_the_lease_of_a_branch_that_has_just_failed_is_not_reported(ground):
     eventually(lambda: ground.brokers[OLD].asked_in_vain)
     ground.clock.advance(60.0)
     assert ground.scheduler.unsent() == []
-    ground.members.change("b2", state=BranchState.FAILED)
+    ground.members.change("b2", state=BranchState.LEFT)
     ground.clock.advance(5.0)
     assert ground.scheduler.unsent() == []
+    ground.members.change("b2", state=BranchState.FAILED)
     ground.clock.advance(11.0)
+    assert ground.scheduler.unsent() == []
+    ground.members.change("b2", state=BranchState.LEFT)
     assert len(ground.scheduler.unsent()) == 1
 
 

@@ -5,7 +5,7 @@ from collections import Counter, deque
 from dataclasses import dataclass, field, replace
 from itertools import count
 
-from cyme.features.diagnosis.rules import accounts, seen
+from cyme.features.diagnosis.rules import accounts, piles, seen
 from cyme.features.diagnosis.rules.backlog import Backlog
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.diagnose import diagnose
@@ -54,6 +54,7 @@ class Shop:
         self._ledger, self._history, self._backlog = TaskLedger(), QueueHistory(), Backlog()
         self._ledger.missed_at = BEGIN
         self._open, self._ids, self._taken = OpenFindings(), count(), 0
+        self.schedules = {}
 
     def send(self, name, run_s, times=1, **more):
         for _ in range(times):
@@ -63,12 +64,18 @@ class Shop:
         self.flows[name] = per_s, run_s, more
         return self
 
+    def every(self, name, period_s, run_s):
+        self.schedules[name] = period_s, run_s
+        return self
+
     def run(self, seconds, look_every_s=10):
         for _ in range(int(seconds)):
             self.now += 1.0
             for name, (per_s, run_s, more) in self.flows.items():
                 times = int(per_s) + (self.chance.random() < per_s % 1)
                 self.send(name, run_s, times, **more)
+            for name, (period_s, run_s) in self.schedules.items():
+                self.send(name, run_s, times=int((self.now - BEGIN) % period_s == 0))
             for worker in self.workers:
                 self._work(worker)
             if (self.now - BEGIN) % 5 == 0:
@@ -161,12 +168,16 @@ class Shop:
             },
             longest_s=longest_s,
             missed_at=BEGIN,
+            periodic=frozenset(self.schedules),
         )
         self._backlog = self._backlog.after(self.now, Case.of(facts, queue).waiting)
-        progress = replace(accounts.by_queue(facts, tasks)["orders"], backlog=self._backlog)
+        known_s, polled = piles.complete_s(facts, tasks), self._history.depths(self.now)
+        progress = accounts.by_queue(facts, tasks, lambda _: polled, known_s)["orders"]
+        progress = replace(progress, backlog=self._backlog)
         facts = replace(
             facts,
             progress={"orders": progress},
+            piles=dict(piles.of_names(facts, tasks, known_s)),
             ended=accounts.ended_lately(facts, tasks, None),
             failures=accounts.fresh_failures(outcomes, self.now),
         )

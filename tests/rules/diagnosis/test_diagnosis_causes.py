@@ -358,7 +358,8 @@ def test_countdowns_are_no_finding_while_the_worker_has_room_or_will_soon():
 
 
 def lacking(name, **missing):
-    return worker(name, has={"missing_additions": missing})
+    disabled = tuple({"limits"} & missing.keys())
+    return worker(name, has={"missing_additions": missing, "disabled_additions": disabled})
 
 
 def test_workers_that_lack_the_same_additions_are_one_finding():
@@ -376,7 +377,7 @@ def test_workers_that_lack_the_same_additions_are_one_finding():
 
 
 def test_a_disabled_addition_is_named_and_is_no_finding():
-    diagnosis = diagnose(idle(lacking("w1", limits=DISABLED)))
+    diagnosis = diagnose(idle(lacking("w1", limits="in other words")))
     assert not diagnosis.findings
     assert "w1 runs without the addition limits (disabled_additions)." in diagnosis.summary
 

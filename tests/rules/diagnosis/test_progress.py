@@ -149,6 +149,13 @@ HEALTHY = {
     "a worker sends no events": lambda seed: batch(
         Shop(seed, is_heard=False), "mail", 2, times=200
     ).run(300),
+    "a schedule's runs nearly touch": lambda seed: (
+        ordinary(seed, slots=3).every("sync", 10, 9).run(300)
+    ),
+    "two runs of a schedule overlap": lambda seed: Shop(seed).every("sync", 10, 19).run(300),
+    "long tasks begin to arrive at free slots": lambda seed: (
+        Shop(seed, slots=30).flow("video", 0.1, 200).run(400)
+    ),
     "bursts come and go": lambda seed: batch(
         batch(ordinary(seed), "mail", 0.1, times=400).run(90), "mail", 0.1, times=400
     ).run(90),

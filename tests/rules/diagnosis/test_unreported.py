@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.features.diagnosis.rules import accounts
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import QueueFacts, QueueProgress
@@ -84,3 +85,41 @@ def test_tasks_that_never_had_an_outcome_may_raise_ignore(ignoring):
 def test_tasks_without_an_outcome_do_not_count_while_others_end(ignoring):
     ended = {"orders": QueueProgress(ended_at=ignoring.now)}
     assert is_well(ignoring.why(longest_s={"pay": 1.0}, progress=ended))
+
+
+def sending(kinds, polled=((100.0, 0),), *, announces=True):
+    """Return the diagnosis after a task every five seconds; ``x`` is one that a worker drops."""
+    watch = Watch().start("c@a").wait(60)
+    for number, kind in enumerate(kinds):
+        events = ["sent"] * announces + ["received", "succeeded"] * (kind == ".")
+        for each in map(TaskEventKind, events):
+            named = {"name": "pay" if kind == "x" else "mail", "queue": "orders"}
+            watch.ledger.take(TaskEvent(each, f"t{number}", "c@a", watch.now, **named), watch.now)
+        watch.wait(5)
+    known = replace(facts(depth=0), now=watch.now)
+    return watch.why(progress=accounts.by_queue(known, watch.ledger.recents, lambda _: polled))
+
+
+def test_sent_tasks_that_no_worker_reports_are_a_finding_while_others_run():
+    assert sending("....").verdict(has_muted=False).startswith("All is well.")
+    assert cannot_tell(sending("..x.."))
+    assert is_well(sending("x" + "." * 12))
+    (found,) = sending(".x.x.x.x.x..").findings
+    assert (found.cause, len(found.tasks)) == (Cause.MESSAGE_REFUSED, 5)
+    assert found.reason.startswith("Tasks of pay are sent to orders")
+
+
+def test_tasks_that_were_seen_to_wait_may_have_been_purged():
+    assert is_well(sending("xxxxx..", polled=((100.0, 0), (10.0, 5), (5.0, 0))))
+
+
+def test_all_is_not_called_well_where_a_dropped_message_would_leave_no_sign():
+    found = sending(".x.x.x.x.x..", announces=False)
+    assert is_well(found)
+    for has_muted in (True, False):
+        line = found.verdict(has_muted=has_muted)
+        assert ("All is well" in line, "task_send_sent_event" in line) == (False, True)
+    followed = passes(Watch().start("c@a").wait(30), 1)
+    followed.roster.note_work(followed.heard(), {"c@a": 0})
+    assert followed.why().verdict(has_muted=False).startswith("All is well.")
+    assert passes(followed, 1).why().basis.uncounted == 1

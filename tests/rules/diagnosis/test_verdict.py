@@ -164,3 +164,20 @@ def test_each_action_has_a_command(action):
 def test_a_name_that_a_sender_chose_is_quoted_for_the_shell():
     command = Remedy(RemedyAction.FAILED_TASKS, name="a; b").command
     assert command == "cyme get tasks --state FAILURE --name 'a; b'"
+
+
+@pytest.mark.parametrize("cause", [Cause.BROKER_FULL, Cause.BROKER_AWAY])
+def test_what_only_waits_for_an_unusable_broker_is_no_second_finding(cause):
+    outage = Finding(cause=cause, broker="mq", reason="r")
+
+    def with_broker(url, finding=outage):
+        return verdict(
+            finding,
+            instances=(instance("pending", state_s=90.0), instance("disabled", "w2")),
+            alerts=(alert(AlertKind.SCHEDULE_NOT_SENT), alert(AlertKind.SCHEDULE_LATE)),
+            brokers={"shop": url},
+            instance_brokers={"w1": url, "w2": url},
+        ).findings
+
+    assert [each.instances for each in with_broker("mq")] == [(), ("w2",)]
+    assert len(with_broker("other")) == len(with_broker("mq", replace(outage, queue="q"))) == 5

@@ -7,6 +7,7 @@ import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
+from cyme.features.diagnosis.rules.inputs import QueueProgress
 from cyme.features.diagnosis.rules.watched import leaving, watched_workers
 from cyme.models.broker import REDIS
 from cyme.models.inspection import WorkerAnswer
@@ -197,3 +198,30 @@ def test_workers_that_answer_in_turns_under_one_name_have_not_restarted():
     for number in range(8):
         watch.started["c@a"] = starts[number % 2]
         assert not watch.wait(5).roster.pasts({})[0].deaths
+
+
+def verdict(watch, **more):
+    announced = {"orders": QueueProgress(is_announced=True)}
+    return watch.why(progress=announced, **more).verdict(has_muted=False)
+
+
+@pytest.mark.parametrize("life_s", [5, 10, 20])
+@pytest.mark.parametrize("beside", [[], ["c@steady"]])
+def test_all_is_never_well_in_a_crash_loop(life_s, beside):
+    watch = Watch().start("c@a")
+    for node in beside:
+        watch.start(node)
+    assert verdict(watch.wait(100)).startswith("All is well.")
+    for deaths in range(1, 5):
+        verdicts = [verdict(watch.end("c@a", is_killed=True).wait(5))]
+        watch.start("c@a")
+        verdicts += [verdict(watch.wait(5)) for _ in range(life_s // 5)]
+        assert not any("All is well" in each for each in verdicts)
+        assert deaths < 2 or not is_well(watch.why())
+    assert verdict(watch.wait(70)).startswith("All is well.")
+
+
+def test_one_death_is_named_and_fails_nothing():
+    watch = Watch().start("c@a").wait(100).end("c@a", is_killed=True).start("c@b").wait(15)
+    assert is_well(watch.why())
+    assert verdict(watch).startswith("Nothing is stuck, but 1 worker ended without a shutdown")

@@ -247,6 +247,7 @@ class BrokerFactFinder(UseCases):
             watched_app=watched_app,
             beats=frozenset(each.node for each in others if self._runs_beat(each)),
             has_schedules=any(map(self._records.has_schedules, apps)),
+            periodic=self._outcome_facts.periodic(apps),
             doubled=tuple(self._outcome_facts.doubled(asked, apps, tasks)),
         )
 

@@ -77,12 +77,16 @@ class ClusterFactFinder(UseCases):
             silent = (here,)
         view = self._members.view()
         has_left = any(each.id == here and each.state is BranchState.LEFT for each in view.branches)
+        down = self._not_running()
+        records = filter(None, (self._records.instance(each.instance) for each in down))
         return ClusterFacts(
             now=self._clock.wall(),
             here=here,
             branches=view.branches,
-            instances=self._not_running(),
+            instances=down,
+            instance_brokers={it.name: self._find.broker_of(it).masked_url for it in records},
             owners={each.name: each.owner for each in self._records.instances()},
+            brokers={it.name: self._find.broker_of(it).masked_url for it in self._records.apps()},
             alerts=(
                 *(each for each in alerts if each.kind not in {_RELEASE, _NOT_JOINED}),
                 *self._if_not_joined(),
@@ -148,19 +152,26 @@ class ClusterFactFinder(UseCases):
             for each, fresh in down
             if fresh.status.state in STARTING and fresh.status.restarts
         }
-        failed = again - self._restarted_on_request(again)
+        failed = self._failures(again)
         return tuple(
-            replace(self.worker(each, fresh), failures=int(each.name in failed))
+            replace(
+                self.worker(each, fresh),
+                failures=int(each.name in failed),
+                failure=failed.get(each.name, ""),
+            )
             for each, fresh in down
         )
 
-    def _restarted_on_request(self, names: Collection[str]) -> set[str]:
-        """Return the instances that were stopped, and have not failed since they last answered."""
+    def _failures(self, names: Collection[str]) -> dict[str, str]:
+        """Return why instances that start again have failed; the reason is empty if it is unknown.
+
+        An instance is left out if it was stopped, and has not failed since it last answered.
+        """
         if not names:
-            return set()
+            return {}
         wanted = EventFilter(kinds=(_STOPPED, *FAILED, *_ANSWERED))
-        is_calm: dict[str | None, bool] = {}
+        reasons: dict[str | None, str | None] = {}
         for event in self._feed.history(wanted, EVENTS_MAX, timeout_s=EVENTS_S).events:
-            if event.kind != _STOPPED or event.instance not in is_calm:
-                is_calm[event.instance] = event.kind not in FAILED
-        return {name for name in names if is_calm.get(name)}
+            if event.kind != _STOPPED or event.instance not in reasons:
+                reasons[event.instance] = event.reason if event.kind in FAILED else None
+        return {name: why for name in names if (why := reasons.get(name, "")) is not None}

@@ -109,6 +109,12 @@ class OutcomeFactFinder(UseCases):
             if not outcomes.is_extended:  # another diagnosis may have been faster
                 outcomes.extend(each for each in figures.names if each.app in {"", *apps})
 
+    def periodic(self, apps: Collection[str]) -> frozenset[str]:
+        """Return the names of the tasks that the schedules or the own beats of some apps send."""
+        schedules = (each for app in apps for each in self._records.schedules_of(app))
+        names = (each.task for each in schedules if each.is_enabled)
+        return frozenset({*names, *(task for _, task in self._beat_periods(apps))})
+
     def _beat_periods(
         self, apps: Iterable[str], *, single: bool = False
     ) -> dict[tuple[str, str], float]:

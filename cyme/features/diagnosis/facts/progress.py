@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.diagnosis.facts.question import Asked
-from cyme.features.diagnosis.rules import accounts
+from cyme.features.diagnosis.rules import accounts, piles
 from cyme.features.diagnosis.rules.backlog import Backlog
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.holding import limited
@@ -44,7 +44,9 @@ class ProgressFactFinder(UseCases):
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         locate = cache(self._telemetry.locate)
         tasks = [it for it in ledger.recents if asked.may_concern(locate(it.worker).app or it.app)]
-        progress = accounts.by_queue(facts, tasks)
+        known_s = piles.complete_s(facts, ledger.recents)
+        polled = partial(self._watching.polled, asked.broker)
+        progress = accounts.by_queue(facts, tasks, polled, known_s)
         deadline = self._deadlines.after(PEEK_S)
         for queue in facts.queues:
             case = Case.of(facts, queue)
@@ -56,6 +58,7 @@ class ProgressFactFinder(UseCases):
         return replace(
             facts,
             progress=progress,
+            piles=dict(piles.of_names(facts, tasks, known_s)),
             ended=accounts.ended_lately(facts, tasks, asked.queues),
             failures=accounts.fresh_failures(ledger.outcomes, facts.now),
             circling=accounts.circling(tasks, facts.now),

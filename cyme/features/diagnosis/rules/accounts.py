@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import takewhile
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import MINUTE_S
+from cyme.features.diagnosis.rules import piles
+from cyme.features.diagnosis.rules.case import MINUTE_S, Case
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import Facts, FreshFailures, QueueProgress, TroubledTask
 from cyme.features.diagnosis.rules.seen import in_trouble
@@ -19,8 +22,22 @@ from cyme.monitoring.recent_tasks import SeenTask
 _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.REVOKED})
 
 
-def by_queue(facts: Facts, tasks: Iterable[SeenTask]) -> dict[str, QueueProgress]:
-    """Return the progress of each queue in the facts."""
+#: A worker reports a task that it has received within this many seconds.
+REPORT_S: Final = 10.0
+
+
+def by_queue(
+    facts: Facts,
+    tasks: Iterable[SeenTask],
+    polled: Callable[[str], Sequence[tuple[float, int]]] = lambda _queue: (),
+    known_s: float = 0.0,
+) -> dict[str, QueueProgress]:
+    """Return the progress of each queue in the facts.
+
+    Args:
+        polled: Returns the ages in seconds and the depths of a queue's polls, the oldest first.
+        known_s: For how many seconds the tasks are complete.
+    """
     grouped = _grouped(facts, tasks)
     reserved = {
         task.uuid
@@ -29,7 +46,28 @@ def by_queue(facts: Facts, tasks: Iterable[SeenTask]) -> dict[str, QueueProgress
         for task in worker.tasks
         if task.holding is Holding.RESERVED
     }
-    return {it.name: _progress(facts, grouped[it.name], reserved) for it in facts.queues}
+    return {
+        it.name: replace(
+            _progress(facts, grouped[it.name], reserved),
+            pile=piles.of_queue(Case.of(facts, it), grouped[it.name], polled(it.name), known_s),
+            empty_s=_empty_s(polled(it.name)),
+            unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
+        )
+        for it in facts.queues
+    }
+
+
+def _empty_s(polled: Sequence[tuple[float, int]]) -> float:
+    return max((age_s for age_s, _ in takewhile(lambda it: not it[1], polled[::-1])), default=0.0)
+
+
+def _unreported(facts: Facts, queue: str, tasks: Sequence[SeenTask]) -> Iterator[SeenTask]:
+    """Yield the tasks that were sent a while ago, and that no worker has reported."""
+    since = max(facts.missed_at, facts.now - LATELY_S)
+    for task in tasks:
+        is_unreported = task.kind is TaskEventKind.SENT and task.queue == queue
+        if is_unreported and not task.has_eta and since < task.at <= facts.now - REPORT_S:
+            yield task
 
 
 def _grouped(facts: Facts, tasks: Iterable[SeenTask]) -> defaultdict[str, list[SeenTask]]:
@@ -52,7 +90,9 @@ def _progress(facts: Facts, tasks: Sequence[SeenTask], reserved: Collection[str]
     successes = (each.heard for each in tasks if each.kind is TaskEventKind.SUCCEEDED)
     last_success = max(successes, default=0)
     failed = (each for each in tasks if each.heard > last_success and _has_failed(each))
+    lately = [each for each in tasks if REPORT_S < facts.age(each.at) < LATELY_S]
     return QueueProgress(
+        is_announced=bool(lately) and all(each.sent_at is not None for each in lately),
         ended_at=max(ends, default=None),
         reserved_at=min(receipts, default=None),
         interrupted=_newest_first(filter(_was_cut_off, tasks), facts.now),

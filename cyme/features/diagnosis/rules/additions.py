@@ -7,13 +7,16 @@ from collections.abc import Iterator
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.text.words import does, listed
-from cyme.worker_protocol.additions import DISABLED, described
+from cyme.worker_protocol.additions import described
+
+#: An app, the additions that its workers lack with the reasons, and those that are disabled.
+_Lack = tuple[str, tuple[tuple[str, str], ...], frozenset[str]]
 
 
 def additions_missing(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for the workers of each app that lack the same, unless that is wanted."""
-    for (app, missing), names in _instances_by_lack(facts).items():
-        lacking = [name for name, reason in missing if reason != DISABLED]
+    for (app, missing, disabled), names in _instances_by_lack(facts).items():
+        lacking = [name for name, _ in missing if name not in disabled]
         if not lacking:
             continue
         every = ",".join(name for name, _ in missing)
@@ -33,16 +36,17 @@ def additions_missing(facts: Facts) -> Iterator[Finding]:
 
 def additions_disabled(facts: Facts) -> Iterator[str]:
     """Yield a sentence for the workers that lack additions only because a parameter names them."""
-    for (_, missing), names in _instances_by_lack(facts).items():
-        if all(reason == DISABLED for _, reason in missing):
+    for (_, missing, disabled), names in _instances_by_lack(facts).items():
+        if all(name in disabled for name, _ in missing):
             without = listed([name for name, _ in missing])
             yield f"{does(names, 'run')} without the addition {without} (disabled_additions)."
 
 
-def _instances_by_lack(facts: Facts) -> dict[tuple[str, tuple[tuple[str, str], ...]], list[str]]:
-    found: dict[tuple[str, tuple[tuple[str, str], ...]], list[str]] = {}
+def _instances_by_lack(facts: Facts) -> dict[_Lack, list[str]]:
+    found: dict[_Lack, list[str]] = {}
     for worker in facts.workers:
         if worker.answer is not None and worker.answer.missing_additions:
             missing = tuple(sorted(worker.answer.missing_additions.items()))
-            found.setdefault((worker.app, missing), []).append(worker.instance)
+            disabled = frozenset(worker.answer.disabled_additions)
+            found.setdefault((worker.app, missing, disabled), []).append(worker.instance)
     return found

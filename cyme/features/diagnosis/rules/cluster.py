@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import filterfalse
 from typing import Final
 
 from cyme.features.diagnosis.rules.brokers import CUT_OFF_ADVICE
@@ -45,6 +46,8 @@ class ClusterFacts:
         here: The id of that branch.
         instances: Those whose workers do not run.
         owners: The branch of each instance.
+        brokers: The masked URL of each app's broker; ``instance_brokers`` has those of
+            ``instances``.
         fenced: The id of that branch if it is fenced; else empty.
         silent: The branches that did not report their alerts in time.
     """
@@ -54,6 +57,8 @@ class ClusterFacts:
     branches: tuple[BranchInfo, ...] = ()
     instances: tuple[WorkerFacts, ...] = ()
     owners: Mapping[str, str] = field(default_factory=dict)
+    brokers: Mapping[str, str] = field(default_factory=dict)
+    instance_brokers: Mapping[str, str] = field(default_factory=dict)
     alerts: tuple[Alert, ...] = ()
     fenced: str = ""
     silent: tuple[str, ...] = ()
@@ -151,9 +156,9 @@ _MEANINGS: Final = {
 _OF_INSTANCES: Final = frozenset(
     {AlertKind.INSTANCE_DISABLED, AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
 )
-_OF_SCHEDULES: Final = frozenset(
-    {AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING}
-)
+_OUTAGES: Final = frozenset({Cause.BROKER_AWAY, Cause.BROKER_FULL})
+_UNSENT: Final = frozenset({AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCHEDULE_LATE})
+_OF_SCHEDULES: Final = _UNSENT | {AlertKind.SCHEDULE_FAILING}
 _OF_BRANCHES: Final = frozenset(
     {
         AlertKind.DATABASE_LOST,
@@ -168,6 +173,7 @@ _OF_BRANCHES: Final = frozenset(
 
 def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     """Return the diagnosis of the brokers with the findings of the cluster that it lacks."""
+    facts = _apart_from_outages(facts, brokers.findings)
     findings = list(_of_branches(facts))
     down = _having(Cause.INSTANCE_NOT_RUNNING, brokers.findings)
     findings += _of_instances(facts.instances, down)
@@ -181,6 +187,24 @@ def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     whole = without_effects(together([brokers, cluster]))
     found = behind_partitions(if_isolated(whole.findings, facts.here, facts.branches))
     return replace(whole, findings=tuple(disks_first(found, facts.owners)))
+
+
+def _apart_from_outages(facts: ClusterFacts, findings: Sequence[Finding]) -> ClusterFacts:
+    """Leave out the instances and the schedules that only wait for a broker with a finding."""
+    unusable = {each.broker for each in findings if each.cause in _OUTAGES and not each.queue}
+
+    def waits(worker: WorkerFacts) -> bool:
+        is_pending = worker.state is InstanceState.PENDING and not worker.lost_branch
+        return is_pending and facts.instance_brokers.get(worker.instance) in unusable
+
+    def is_effect(alert: Alert) -> bool:
+        return alert.kind in _UNSENT and facts.brokers.get(alert.app or "") in unusable
+
+    return replace(
+        facts,
+        instances=tuple(filterfalse(waits, facts.instances)),
+        alerts=tuple(filterfalse(is_effect, facts.alerts)),
+    )
 
 
 def _having(cause: Cause, findings: Sequence[Finding]) -> set[str]:
@@ -226,7 +250,7 @@ def _of_instances(instances: Sequence[WorkerFacts], named: Collection[str]) -> I
     alike: dict[object, list[WorkerFacts]] = {}
     for worker in instances:
         if not _is_well(worker) and worker.instance not in named:
-            key = worker.app, worker.state, worker.reason, worker.lost_branch
+            key = worker.app, worker.state, worker.reason, worker.failure, worker.lost_branch
             alike.setdefault(key, []).append(worker)
     for first, *others in alike.values():
         found, names = instance_down(first), [each.instance for each in others]

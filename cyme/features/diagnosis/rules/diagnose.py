@@ -27,6 +27,7 @@ from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.limits import findings_of_limits
 from cyme.features.diagnosis.rules.memory import leaks
 from cyme.features.diagnosis.rules.not_run import not_run, why_not_sent
+from cyme.features.diagnosis.rules.piles import piling_names
 from cyme.features.diagnosis.rules.progress import (
     Doubt,
     circling,
@@ -35,12 +36,14 @@ from cyme.features.diagnosis.rules.progress import (
     progress_of,
     stalled_limits,
 )
-from cyme.features.diagnosis.rules.restarts import restarts
+from cyme.features.diagnosis.rules.restarts import has_just_died, possible_restarts, restarts
 from cyme.features.diagnosis.rules.silence import silences
 from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
 from cyme.features.diagnosis.rules.unreported import (
+    hides_drops,
     messages_vanish,
     outcomes_missing,
+    tasks_dropped,
     unknown_outcomes,
 )
 from cyme.features.diagnosis.rules.watched_advice import for_watched
@@ -70,7 +73,7 @@ RULES: Final[tuple[Rule, ...]] = (
     losses.other_consumer,
     losses.messages_expire,
     brokers.sent_elsewhere,
-    messages_vanish,
+    lambda case: messages_vanish(case) or tasks_dropped(case),
     outcomes_missing,
 )
 
@@ -103,6 +106,8 @@ def diagnose(facts: Facts) -> Diagnosis:
         *unknown_outcomes(facts),
         *pausing_limits(facts),
         *pausing_workflows(facts),
+        *piling_names(facts),
+        *possible_restarts(_concerned(facts)),
     )
     gaps = (*facts.gaps, *doubts, *consuming.unread(facts.queues))
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
@@ -140,7 +145,15 @@ def _basis(facts: Facts) -> Basis:
         failed=sum(
             facts.failures[it.name].failed for it in facts.names if it.name in facts.failures
         ),
+        died=sum(map(has_just_died, _concerned(facts))),
+        uncounted=sum(hides_drops(Case.of(facts, each)) for each in facts.queues),
+        plain=len(facts.unmanaged) + sum(each.is_watched for each in facts.workers),
     )
+
+
+def _concerned(facts: Facts) -> list[WorkerFacts]:
+    asked = {*facts.instances, *(it.name for it in facts.queues)}
+    return [it for it in facts.workers if not asked.isdisjoint({it.instance, *it.queues})]
 
 
 def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
@@ -150,9 +163,7 @@ def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]
     yield from map(brokers.backend_down, facts.backends)
     yield from additions_missing(facts)
     yield from filter(None, (leaks(facts, each) for each in facts.workers))
-    asked = {*facts.instances, *(it.name for it in facts.queues)}
-    concerned = (it for it in facts.workers if not asked.isdisjoint({it.instance, *it.queues}))
-    yield from filter(None, map(restarts, concerned))
+    yield from filter(None, map(restarts, _concerned(facts)))
     for each in facts.unmanaged:
         if found := unmanaged_worker(facts, each):
             yield found

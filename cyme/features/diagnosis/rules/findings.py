@@ -169,6 +169,9 @@ class Basis:
         running: The tasks that workers run.
         ended: The tasks that have ended within the last minute.
         failed: The tasks that have failed within ``LATELY_S``, and have not run again.
+        died: The watched workers that have ended without a shutdown within the last minute.
+        uncounted: The queues whose watched workers could drop messages, and leave no sign.
+        plain: The workers that Cyme did not start.
     """
 
     queues: int = 0
@@ -176,6 +179,9 @@ class Basis:
     running: int = 0
     ended: int = 0
     failed: int = 0
+    died: int = 0
+    uncounted: int = 0
+    plain: int = 0
 
     def __add__(self, other: Basis) -> Basis:
         return Basis(*map(sum, zip(astuple(self), astuple(other), strict=True)))
@@ -237,14 +243,25 @@ class Diagnosis:
         """Return the answer in one line. Without a finding, it names what it rests on."""
         if self.findings or not self.is_whole:
             return self.summary
-        if has_muted:
-            return f"All is well, apart from what is muted. {self.basis}"
-        if self.basis.failed >= MANY_FAILURES:
-            return (
-                f"Nothing is stuck, but {self.basis.failed} tasks have failed in the last "
-                f"{duration(LATELY_S)}, as often as usual. {self.basis}"
+        muted = ", apart from what is muted" if has_muted else ""
+        if buts := self._reservations(has_muted=has_muted):
+            return f"Nothing is stuck{muted}, but {', and '.join(buts)}. {self.basis}"
+        return f"All is well{muted}. {self.basis}"
+
+    def _reservations(self, *, has_muted: bool) -> list[str]:
+        """Return what is no finding, and still forbids the words "All is well"."""
+        basis, buts = self.basis, []
+        if basis.failed >= MANY_FAILURES and not has_muted:
+            lately = f"in the last {duration(LATELY_S)}"
+            buts.append(f"{basis.failed} tasks have failed {lately}, as often as usual")
+        if basis.died:
+            buts.append(f"{counted(basis.died, 'worker')} ended without a shutdown a moment ago")
+        if basis.uncounted:
+            buts.append(
+                "Cyme cannot see whether watched workers drop messages (the senders need "
+                "task_send_sent_event)"
             )
-        return f"All is well. {self.basis}"
+        return buts
 
 
 def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:

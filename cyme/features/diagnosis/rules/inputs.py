@@ -283,6 +283,15 @@ class BackendFault:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Pile:
+    """A steady rise of unfinished tasks: the most that there were ``ago_s`` ago, and lately."""
+
+    before: int
+    ago_s: float
+    now: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class QueueProgress:
     """The past of a queue's work; moments are seconds since 1970 UTC.
 
@@ -292,6 +301,10 @@ class QueueProgress:
         interrupted: Its tasks that were running when their worker ended, the newest first.
         failed: Its tasks that were rejected, expired or failed since the last success, likewise.
         next_names: The names of the first tasks that wait in it; None if they were not read.
+        pile: The rise of its waiting tasks; None if they do not rise steadily.
+        empty_s: For how many seconds each poll has found the queue itself empty.
+        is_announced: Whether their senders have reported all tasks that it delivered lately.
+        unreported: Its tasks that were sent, and that no worker has reported; the newest first.
     """
 
     backlog: Backlog = field(default_factory=Backlog)
@@ -300,6 +313,10 @@ class QueueProgress:
     interrupted: tuple[TroubledTask, ...] = ()
     failed: tuple[TroubledTask, ...] = ()
     next_names: frozenset[str] | None = None
+    pile: Pile | None = None
+    empty_s: float = 0.0
+    is_announced: bool = False
+    unreported: tuple[TroubledTask, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -365,6 +382,8 @@ class Facts:
         ended: How many tasks of the queues have ended within the last minute.
         failures: By the names of tasks.
         circling: By name, the ids of the tasks that are retried far more often than usual.
+        periodic: The names of the tasks that a schedule or an application's beat sends.
+        piles: By name, the rise of runs that should not overlap so often.
     """
 
     now: float
@@ -413,6 +432,8 @@ class Facts:
     failures: Mapping[str, FreshFailures] = field(default_factory=dict)
     circling: Mapping[str, Sequence[str]] = field(default_factory=dict)
     due_steps: tuple[DueStep, ...] = ()
+    periodic: frozenset[str] = frozenset()
+    piles: Mapping[str, Pile] = field(default_factory=dict)
 
     def longest(self, name: str) -> float:
         """Return the longest run of a name that is known, in seconds."""

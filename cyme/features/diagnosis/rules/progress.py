@@ -11,7 +11,7 @@ Laws:
 * a backlog that keeps growing, or that does not shrink while its tasks grow old, is a finding;
 * so is a queue whose tasks all end without success;
 * without the evidence for either answer, the result is a ``Doubt``. So it is for work that has
-  stood still for ``PAUSE_S``, and not yet for ``STALL_S``.
+  stood still for ``PAUSE_S``, and not yet for ``STALL_S``, and for a backlog that rises.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ from cyme.features.diagnosis.rules.holding import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.limits import LimitFacts
+from cyme.features.diagnosis.rules.piles import piling_queue
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.models.inspection import HeldTask
@@ -88,7 +89,7 @@ def progress_of(case: Case) -> Finding | Doubt | None:
         return vanishing
     if not case.waiting:
         return None
-    return _stalled(case) or _falling_behind(case) or _pausing(case)
+    return _stalled(case) or _falling_behind(case) or _pausing(case) or _piling(case)
 
 
 # --- work that stands still ----------------------------------------------------------------------
@@ -194,6 +195,11 @@ def _rate_limited_s(case: Case) -> float:
 
 
 # --- work that piles up --------------------------------------------------------------------------
+
+
+def _piling(case: Case) -> Doubt | None:
+    text = piling_queue(case)
+    return Doubt(text) if text and not any(map(_is_starting, case.workers)) else None
 
 
 def _falling_behind(case: Case) -> Finding | None:

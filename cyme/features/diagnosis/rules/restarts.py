@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Final
 
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import ASK_AGAIN, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.remedies import RemedyAction
 from cyme.text.words import duration, listed
@@ -25,6 +26,29 @@ def keeps_dying(worker: WorkerFacts) -> bool:
         return False
     longest_s = max(earlier - later for later, earlier in pairwise(latest))
     return latest[0] < max(CALM_S, CALM_FACTOR * longest_s)
+
+
+def may_keep_dying(worker: WorkerFacts) -> bool:
+    """Return whether its last process died young, and the next one has not proved itself yet."""
+    if len(worker.deaths_s) < DEATHS_MIN - 1:
+        return False
+    last_s, earlier_s, *_ = worker.deaths_s
+    return earlier_s - last_s < CALM_S and last_s < max(CALM_S, CALM_FACTOR * (earlier_s - last_s))
+
+
+def has_just_died(worker: WorkerFacts) -> bool:
+    return any(each < CALM_S for each in worker.deaths_s)
+
+
+def possible_restarts(workers: Iterable[WorkerFacts]) -> Iterator[str]:
+    """Yield a doubt for each worker that has died twice, which is no pattern yet."""
+    for each in workers:
+        if may_keep_dying(each) and not keeps_dying(each):
+            last, earlier = map(duration, each.deaths_s[:2])
+            yield (
+                f"whether {each.instance} keeps restarting (it was killed or has crashed {earlier} "
+                f"and {last} ago; {ASK_AGAIN})"
+            )
 
 
 def restarts(worker: WorkerFacts) -> Finding | None:

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import BUSY_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
 from cyme.text.words import counted, listed
@@ -21,6 +22,12 @@ SURVEYS_MIN: Final = 2
 
 #: So many tasks in a row without an outcome are a pattern.
 TASKS_MIN: Final = 5
+
+_ADVICE: Final = (
+    "A worker drops a message that it cannot read, and only logs that (ContentDisallowed, "
+    "DecodeError). Compare the sender's task_serializer with accept_content. If the log shows "
+    "nothing, another program consumes from the queue."
+)
 
 
 def messages_vanish(case: Case) -> Verdict:
@@ -46,12 +53,50 @@ def messages_vanish(case: Case) -> Verdict:
             Evidence(f"no task has reached {listed(names(suspects))} meanwhile"),
         ),
         remedy=Remedy(RemedyAction.LOGS, app=case.queue.app, instances=names(suspects)),
-        advice="A worker drops a message that it cannot read, and only logs that "
-        "(ContentDisallowed, DecodeError). Compare the sender's task_serializer with "
-        "accept_content. If the log shows nothing, another program consumes from the queue.",
+        advice=_ADVICE,
         instances=names(suspects),
         is_certain=False,
     )
+
+
+def tasks_dropped(case: Case) -> Verdict:
+    """Tasks are sent and leave their queue, and no worker reports them. Others may run."""
+    workers, queue, tasks = case.consuming, case.queue, _gone(case)
+    if len(tasks) < TASKS_MIN or tasks[-1].at_s - tasks[0].at_s < BUSY_S:
+        return None
+    return Finding(
+        cause=Cause.MESSAGE_REFUSED,
+        reason=f"Tasks of {listed(sorted({each.name for each in tasks}))} are sent to {queue.name} "
+        "and are taken, but no worker runs them.",
+        evidence=(
+            Evidence(f"no worker has reported {counted(len(tasks), 'task')}", tasks[0].at_s),
+            Evidence(f"{queue.name} is empty"),
+        ),
+        remedy=Remedy(RemedyAction.LOGS, app=queue.app, instances=names(workers)),
+        advice=_ADVICE,
+        instances=names(workers),
+        tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
+        is_certain=False,
+    )
+
+
+def _gone(case: Case) -> list[TroubledTask]:
+    """Return the sent tasks that are neither in a queue nor at its workers, if one is recent."""
+    workers, queue = case.consuming, case.queue
+    report = all(each.is_watched and each.is_heard and each.answer for each in workers)
+    if not (workers and report) or queue.depth != 0 or (queue.consumers or 0) > len(workers):
+        return []
+    # A purge removes waiting tasks without an event, and a new worker sends none at first.
+    within_s = min(case.progress.empty_s, *(each.state_s - SETTLED_S for each in workers))
+    tasks = [each for each in case.progress.unreported if each.at_s < within_s]
+    return tasks if tasks and tasks[0].at_s < MINUTE_S else []
+
+
+def hides_drops(case: Case) -> bool:
+    """Return whether a worker could drop the messages of a queue, and leave no sign of it."""
+    watched = [each for each in case.consuming if each.is_watched]
+    is_followed = all(each.vanished.get(case.queue.name) == () for each in watched)
+    return not (is_followed or case.progress.is_announced)
 
 
 def outcomes_missing(case: Case) -> Verdict:
@@ -76,8 +121,13 @@ def outcomes_missing(case: Case) -> Verdict:
 
 
 def unknown_outcomes(facts: Facts) -> Iterator[str]:
-    """Yield the gap for tasks that were never seen to end, because they may all raise Ignore."""
+    """Yield the gaps that are no finding: a few tasks are gone, or all may raise Ignore."""
     for case in (Case.of(facts, each) for each in facts.queues):
+        if (gone := _gone(case)) and not tasks_dropped(case):
+            yield (
+                f"what became of {counted(len(gone), 'task')} of {case.queue.name} (no worker has "
+                f"reported {gone[0].uuid}, and the queue is empty)"
+            )
         tasks = [each for each in _without_outcome(case) if each.name not in facts.longest_s]
         if len(tasks) >= TASKS_MIN:
             yield (

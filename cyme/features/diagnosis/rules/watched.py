@@ -6,7 +6,8 @@ Laws:
 
 * a container may return under another name. So the latest worker with the same queues inherits the
   names and the deaths of those that have ended;
-* a worker that has ended stays while it explains a queue without workers, or keeps dying;
+* a worker that has ended stays while it explains a queue without workers, has just died, or
+  keeps dying;
 * a plain solo worker reports a task only when that has ended. While it is silent and connected, it
   counts as busy with an unreported task.
 """
@@ -21,7 +22,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import UNREPORTED, WorkerFacts
-from cyme.features.diagnosis.rules.restarts import keeps_dying
+from cyme.features.diagnosis.rules.restarts import has_just_died, keeps_dying
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import Presence, WorkerProfile
@@ -70,7 +71,8 @@ def watched_workers(
             failure=f"it {_DIED}" if deaths_s else "",
         )
         kept = [each for each in others if each.state not in _GONE]
-        if heir.state not in _GONE or keeps_dying(heir) or not heir.queues <= served:
+        may_return = heir.state is InstanceState.STOPPING and has_just_died(heir)
+        if heir.state not in _GONE or may_return or keeps_dying(heir) or not heir.queues <= served:
             kept.append(heir)
         if kept:
             ended = known.keys() & {it.node for it in family} - {it.instance for it in kept}

@@ -1,0 +1,133 @@
+"""Rules: does work come in faster than it goes out?
+
+A backlog needs minutes to become a finding, because a busy minute is no fault. Until then, work
+that piles up no longer proves health. Task events show its past at the first question.
+
+Laws:
+
+* work piles up if its peak has risen in two periods in a row, by similar amounts. So neither a
+  burst nor tasks that end in groups hide or feign a rise;
+* the time before the events are complete, and a depth between two polls that differ, do not count;
+* the runs of one name count even with free slots, if they are periodic or take unusually long.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import pairwise
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import PATIENCE_S, PAUSE_S, Case
+from cyme.features.diagnosis.rules.findings import ASK_AGAIN
+from cyme.features.diagnosis.rules.holding import hangs
+from cyme.features.diagnosis.rules.inputs import Facts, Pile
+from cyme.models.inspection import HeldTask, Holding
+from cyme.monitoring.recent_tasks import ENDED_MAX, SeenTask
+from cyme.text.words import duration
+
+#: The lengths of the periods that are compared, in seconds.
+PERIODS_S: Final = (10, 15, 20, 40, 80)
+
+#: Two rises are similar if one is at most this many times the other.
+SIMILAR: Final = 4
+
+#: Fewer tasks are no pile.
+TASKS_MIN: Final = 3
+
+#: When a task was received, and when it no longer counted; None if it still does.
+_Span = tuple[float, float | None]
+
+
+def complete_s(facts: Facts, tasks: Iterable[SeenTask]) -> float:
+    """Return for how many seconds the recent tasks of a broker have been all of its tasks."""
+    ends = [each.heard_at for each in tasks if each.is_over]
+    return facts.age(max(facts.missed_at, min(ends)) if len(ends) >= ENDED_MAX else facts.missed_at)
+
+
+def of_queue(
+    case: Case, tasks: Iterable[SeenTask], polled: Sequence[tuple[float, int]], known_s: float
+) -> Pile | None:
+    """Return the rise of a queue's waiting tasks.
+
+    Args:
+        polled: The ages in seconds and the depths of its polls, the oldest first.
+    """
+    if case.waiting < TASKS_MIN:
+        return None
+    held = (task for each in case.running for task in each.tasks)
+    reserved = {each.uuid for each in held if each.holding is Holding.RESERVED}
+    at_workers = _counter(case.facts, _spans(tasks, reserved, lambda it: it.started_at))
+    looks = [*polled, (0.0, case.queue.depth or 0)]
+    depths = {round(age_s): depth for age_s, depth in looks}
+    for (earlier_s, depth), (later_s, later) in pairwise(looks):
+        if depth == later:
+            ages = range(round(later_s), min(round(earlier_s), 3 * PERIODS_S[-1]))
+            depths |= dict.fromkeys(ages, depth)
+    return _pile(lambda age: depths[age] + at_workers(age) if age in depths else None, known_s)
+
+
+def of_names(facts: Facts, tasks: Sequence[SeenTask], known_s: float) -> Iterator[tuple[str, Pile]]:
+    """Yield the rise of the unfinished runs of each name that should not overlap so often."""
+    held: defaultdict[str, list[HeldTask]] = defaultdict(list)
+    for task in (task for each in facts.workers if each.runs for task in each.tasks):
+        if task.holding is not Holding.SCHEDULED:
+            held[task.name].append(task)
+    for name, own in sorted(held.items()):
+        if len(own) >= TASKS_MIN and (
+            name in facts.periodic or any(hangs(facts, each, least_s=PAUSE_S) for each in own)
+        ):
+            named = (each for each in tasks if each.name == name)
+            spans = _spans(named, {each.uuid for each in own}, lambda it: it.ended_at)
+            if pile := _pile(_counter(facts, spans), known_s):
+                yield name, pile
+
+
+def _spans(
+    tasks: Iterable[SeenTask], held: Collection[str], until: Callable[[SeenTask], float | None]
+) -> list[_Span]:
+    return [
+        (each.received_at, None if each.uuid in held else until(each) or each.at)
+        for each in tasks
+        if each.received_at is not None and not each.has_eta
+    ]
+
+
+def _counter(facts: Facts, spans: Sequence[_Span]) -> Callable[[int], int]:
+    """Return a function that counts the spans which were open some seconds ago."""
+    begins, ends = sorted(it for it, _ in spans), sorted(it for _, it in spans if it is not None)
+    return lambda age: bisect_right(begins, facts.now - age) - bisect_right(ends, facts.now - age)
+
+
+def _pile(count_at: Callable[[int], int | None], known_s: float) -> Pile | None:
+    counts = [count_at(age) for age in range(int(min(known_s, 3 * PERIODS_S[-1])))]
+    for period_s in (each for each in PERIODS_S if 3 * each <= len(counts)):
+        periods = (counts[at : at + period_s] for at in range(0, 3 * period_s, period_s))
+        last, middle, first = (
+            max((it for it in each if it is not None), default=-1) for each in periods
+        )
+        least, most = sorted((middle - first, last - middle))
+        if first >= 0 and 0 < most <= SIMILAR * least:
+            return Pile(before=first, ago_s=2.0 * period_s, now=last)
+    return None
+
+
+def piling_queue(case: Case) -> str:
+    """Return the doubt about a queue whose backlog rises; empty if it does not."""
+    pile, queue = case.progress.pile, case.queue
+    is_backlog = case.waiting > case.slots and (queue.depth or case.waited_s >= PATIENCE_S)
+    # The scaler answers a rise with more workers, and a deploy judges it by itself.
+    if pile is None or not is_backlog or case.may_grow or queue.release:
+        return ""
+    return f"whether the workers of {queue.name} keep up ({_rise(pile, 'tasks wait')})"
+
+
+def piling_names(facts: Facts) -> Iterator[str]:
+    """Yield a doubt for each name whose runs pile up."""
+    for name, pile in facts.piles.items():
+        yield f"whether the runs of {name} pile up ({_rise(pile, 'are unfinished')})"
+
+
+def _rise(pile: Pile, what: str) -> str:
+    return f"{pile.now} {what}, after {pile.before} about {duration(pile.ago_s)} ago; {ASK_AGAIN}"
