@@ -98,7 +98,7 @@ class AnySurveys:
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str] | None:
         return self.access_to(broker).surveys.connected(broker, nodes, others=others)
 
-    def passed(self, broker: Broker, queues: Set[str]) -> Set[str]:
+    def passed(self, broker: Broker, queues: Set[str]) -> Set[str] | None:
         return self.access_to(broker).surveys.passed(broker, queues)
 
     def profiles(

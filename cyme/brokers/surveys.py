@@ -34,12 +34,13 @@ class WorkerSurveys(Protocol):
         answered, and the rest go to the first of ``nodes``.
         """
 
-    def passed(self, broker: Broker, queues: Set[str]) -> Set[str]:
+    def passed(self, broker: Broker, queues: Set[str]) -> Set[str] | None:
         """Follow those of some queues that are empty, until the next call.
 
         Returns:
             The queues that the last call has followed, if a message has passed through any of them
-            and all are empty again. Otherwise none, also if the broker does not show that.
+            and all are empty again. None of them if no message has arrived. Otherwise ``None``,
+            also if the broker does not show that.
         """
 
     def profiles(

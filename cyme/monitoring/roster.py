@@ -53,6 +53,7 @@ class WorkerPast:
         processes: The lives that its uptimes have shown, the latest last.
         misses: How many surveys in a row found no connection of it, the last at ``missed_at``.
         vanished: By queue, the surveys that found messages vanished since its workers last worked.
+        unvisited: The queues of idle workers that no message has reached between the last surveys.
     """
 
     node: str
@@ -64,6 +65,7 @@ class WorkerPast:
     misses: int = 0
     missed_at: float = -inf
     vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
+    unvisited: Set[str] = frozenset()
 
     @property
     def seen_at(self) -> float:
@@ -149,6 +151,8 @@ class Roster:
         self._known: Latest[str, WorkerPast] = Latest(WORKERS_MAX)
         self._work: dict[str, object] = {}
         self._vanished: dict[str, tuple[float, ...]] = {}
+        self._followed: Set[str] = frozenset()
+        self._unvisited: Set[str] = frozenset()
 
     def pasts(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         return [
@@ -156,6 +160,7 @@ class Roster:
                 self._known.get(node) or WorkerPast(node=node),
                 heard=heard.get(node),
                 vanished=self._vanished,
+                unvisited=self._unvisited,
             )
             for node in sorted(heard.keys() | self._known.keys())
         ]
@@ -210,12 +215,18 @@ class Roster:
             elif not past.is_lost and past.left_at is None:
                 others.update(profile.queues)
         idle -= others
+        self._followed, self._unvisited = idle & self._vanished.keys(), frozenset()
         self._vanished = {queue: self._vanished.get(queue, ()) for queue in idle}
         return idle
 
-    def note_passed(self, queues: Set[str], now: float) -> None:
-        """Note that a message has passed through one of some queues, after ``note_work``."""
-        if queues <= self._vanished.keys():  # otherwise a worker may have taken it
+    def note_passed(self, queues: Set[str] | None, now: float) -> None:
+        """Note that a message has passed through one of some queues, after ``note_work``.
+
+        ``queues`` is empty if no message has, and None if that is not known.
+        """
+        if queues is not None and not queues:
+            self._unvisited = self._followed
+        elif queues and queues <= self._vanished.keys():  # otherwise a worker may have taken it
             for queue in queues:
                 self._vanished[queue] = (*self._vanished[queue], now)[-_VANISHED_MAX:]
 

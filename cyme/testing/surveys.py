@@ -52,8 +52,10 @@ class FakeSurveys:
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str] | None:
         return self.silent & set(nodes)
 
-    def passed(self, broker: Broker, queues: Set[str]) -> Set[str]:
+    def passed(self, broker: Broker, queues: Set[str]) -> Set[str] | None:
         followed, self._followed = self._followed, queues
+        if not followed:
+            return None
         return followed if self.passing & set(followed) else set()
 
     def profiles(

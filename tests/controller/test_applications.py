@@ -160,3 +160,12 @@ def test_unknown_applications_are_fetched_but_not_loaded_for_a_diagnosis(napping
     house.service.applications.learn_unknown()
     assert house.service.find.queue("shop", "naps").name == "naps"
     assert not house.code.loaded
+
+
+def test_a_field_tells_a_load_that_lasts_from_one_that_has_failed(town, monkeypatch):
+    house, ended = town["b1"], AsyncResult()
+    monkeypatch.setattr(house.known, "load_for", lambda _spec: ended.get(timeout=10))
+    assert house.service.applications.get("shop", timeout_s=0.01).is_loading
+    ended.set_exception(WorkerStartFailed("Its database is still loading."))
+    found = house.service.applications.get("shop", timeout_s=5.0)
+    assert (found.error, found.is_loading) == ("Its database is still loading.", False)

@@ -29,12 +29,14 @@ class Passages:
         self._open: tuple[Connection, Any] | None = None
         self._followed: dict[str, list[str]] = {}
 
-    def swap(self, queues: Set[str]) -> Set[str]:
+    def swap(self, queues: Set[str]) -> Set[str] | None:
         """Do as ``WorkerSurveys.passed``."""
         followed, self._followed = self._followed, {}
-        passed: Set[str] = frozenset()
+        passed: Set[str] | None = None
         with answering(self.broker, REDIS_S, self.close), suppress(redis.ResponseError):
-            if followed and self._has_changed() and self._empty(followed) == followed:
+            if followed and not self._has_changed():
+                passed = frozenset()
+            elif followed and self._empty(followed) == followed:
                 passed = followed.keys()
             if queues:
                 self._follow(queues)

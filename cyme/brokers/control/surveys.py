@@ -87,9 +87,9 @@ class CelerySurveys:
         with temporary_connection(broker, self._name) as connection, answering(broker, BROKER_S):
             return listening(connection, broker.options.control_exchange, nodes, others)
 
-    def passed(self, broker: Broker, queues: Set[str]) -> Set[str]:
+    def passed(self, broker: Broker, queues: Set[str]) -> Set[str] | None:
         if broker.kind is not REDIS:
-            return frozenset()
+            return None
         if self._passages is not None and self._passages.broker != broker:
             self._passages.close()
             self._passages = None

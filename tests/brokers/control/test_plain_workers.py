@@ -68,12 +68,12 @@ def test_a_message_that_has_passed_through_a_queue_is_noticed(redis_url, transpo
     surveys, name = CelerySurveys("test"), unique("orders")
     with kombu.Connection(redis_url, transport_options=transport) as connection:
         queue = connection.SimpleQueue(name, no_ack=True)
-        assert not surveys.passed(broker, {name})
-        assert not surveys.passed(broker, {name})
+        assert surveys.passed(broker, {name}) is None
+        assert surveys.passed(broker, {name}) == set()
         queue.put("passes", priority=priority)
         queue.get_nowait()
         assert surveys.passed(broker, {name}) == {name}
         queue.put("waits", priority=priority)
-        assert not surveys.passed(broker, {name})
+        assert surveys.passed(broker, {name}) is None
         queue.get_nowait()
         assert not surveys.passed(broker, set()), "it was seen to wait"

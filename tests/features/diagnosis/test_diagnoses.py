@@ -418,7 +418,9 @@ def test_a_queue_that_only_a_finding_names_is_listed_at_once_and_only_once(town,
 
 def test_an_instance_that_starts_again_has_the_reason_of_its_failure(town):
     for house in town:
-        status = InstanceStatus(state=InstanceState.STARTING, restarts=4, since=house.clock.wall())
+        status = InstanceStatus(
+            state=InstanceState.STARTING, reason="", restarts=4, since=house.clock.wall()
+        )
         house.supervisor.statuses["w1"] = status
         house.members.statuses["w1"] = (status, 0.5)
     town["b2"].journal.record("instance.failed", "signal 9 ended it", app="shop", instance="w1")

@@ -8,6 +8,7 @@ from cyme.features.diagnosis.rules import piles
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.inputs import Pile, QueueProgress
+from cyme.models.inspection import Holding
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.recent_tasks import ENDED_MAX, SeenTask
 from tests.rules.diagnosis.shop import Shop
@@ -52,6 +53,21 @@ def test_only_a_steady_rise_with_a_known_past_is_a_pile():
     assert not pile([2, 5])
     assert not pile([0, 0, 1, 500])
     assert not pile([0, 0, 500, 500])
+
+
+def test_a_task_with_an_eta_is_no_part_of_a_pile():
+    def piled(holding):
+        held = (
+            replace(active(1.0), uuid=f"t{it}", name="sync", holding=holding) for it in range(3)
+        )
+        known = facts(worker("w1", *held), periodic=frozenset({"sync"}))
+        seen = [
+            SeenTask(f"t{it}", TaskEventKind.RECEIVED, name="sync", received_at=NOW - 5 - 10 * it)
+            for it in range(3)
+        ]
+        return [name for name, _ in piles.of_names(known, seen, 100.0)]
+
+    assert (piled(Holding.RESERVED), piled(Holding.SCHEDULED)) == (["sync"], [])
 
 
 def test_the_past_ends_where_ended_tasks_were_forgotten():

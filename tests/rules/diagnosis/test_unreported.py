@@ -119,7 +119,17 @@ def test_all_is_not_called_well_where_a_dropped_message_would_leave_no_sign():
     for has_muted in (True, False):
         line = found.verdict(has_muted=has_muted)
         assert ("All is well" in line, "task_send_sent_event" in line) == (False, True)
-    followed = passes(Watch().start("c@a").wait(30), 1)
-    followed.roster.note_work(followed.heard(), {"c@a": 0})
-    assert followed.why().verdict(has_muted=False).startswith("All is well.")
-    assert passes(followed, 1).why().basis.uncounted == 1
+
+
+def test_all_is_well_with_idle_workers_only_while_the_broker_shows_that_nothing_arrives():
+    watch = Watch().start("c@a").wait(30)
+
+    def is_proved(passed, events=0):
+        watch.wait(5).roster.note_work(watch.heard(), {"c@a": events})
+        watch.roster.note_passed(passed, watch.now)
+        return watch.why().verdict(has_muted=False).startswith("All is well.")
+
+    assert [is_proved(set()) for _ in range(3)] == [False, False, True]
+    assert [is_proved(None), is_proved(set())] == [False, True]
+    assert [is_proved({"orders"}), is_proved(set())] == [False, False]
+    assert [is_proved(set(), events=1) for _ in range(3)] == [False, False, True]

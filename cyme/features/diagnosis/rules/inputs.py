@@ -5,7 +5,7 @@ An unknown value is None, never 0.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -84,6 +84,7 @@ class WorkerFacts:
         earlier: The names of the watched workers that it has replaced.
         deaths_s: How long ago it or they ended without a shutdown, in seconds; the latest first.
         vanished: By queue, when messages were found to have left it while no worker took a task.
+        unvisited: The queues that no message is known to have reached lately, while it was idle.
         is_asked: Whether the diagnosis has asked it for its report.
         queues: The queues that it should consume from, its direct one included.
         state: The state of the instance, as its supervisor reports it.
@@ -136,6 +137,7 @@ class WorkerFacts:
     earlier: frozenset[str] = frozenset()
     deaths_s: tuple[float, ...] = ()
     vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
+    unvisited: Set[str] = frozenset()
     is_asked: bool = True
 
     @property

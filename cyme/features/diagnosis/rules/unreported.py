@@ -94,8 +94,8 @@ def _gone(case: Case) -> list[TroubledTask]:
 
 def hides_drops(case: Case) -> bool:
     """Return whether a worker could drop the messages of a queue, and leave no sign of it."""
-    watched = [each for each in case.consuming if each.is_watched]
-    is_followed = all(each.vanished.get(case.queue.name) == () for each in watched)
+    name, watched = case.queue.name, (each for each in case.consuming if each.is_watched)
+    is_followed = all(name in each.unvisited and not each.vanished.get(name) for each in watched)
     return not (is_followed or case.progress.is_announced)
 
 

@@ -134,6 +134,7 @@ def _facts(
         done_lately=sum(map(len, events.done.values())),
         slots=profile.slots,
         vanished=past.vanished,
+        unvisited=past.unvisited,
         can_terminate=profile.pool not in {"thread", "solo"},
     )
     if answer is not None:
