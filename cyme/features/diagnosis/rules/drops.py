@@ -16,6 +16,9 @@ FULL_PART: Final = 0.9
 #: Fewer waiting tasks than this were probably done before a restart.
 LOST_MIN: Final = 10
 
+#: A look is noted at most this many seconds after Redis has answered.
+_BLUR_S: Final = 4.0
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drops:
@@ -38,7 +41,9 @@ class Drops:
         if is_known and info.evicted > self.info.evicted:
             drops = replace(drops, evicted_at=now)
         started_at = now - (inf if info.empty_start_s is None else info.empty_start_s)
-        if started_at > self.at + 1 and self.depth >= LOST_MIN:  # the uptime is in whole seconds
+        # The uptime is in whole seconds, so it misses a restart right after a look.
+        is_other = bool(self.info.server) and info.server != self.info.server
+        if started_at > (self.at - _BLUR_S if is_other else self.at + 1) and self.depth >= LOST_MIN:
             drops = replace(drops, lost=self.depth, restarted_at=started_at)
         return drops
 
