@@ -131,6 +131,10 @@ class BrokerMonitor:
         if watched.urgent != before.urgent or watched.limits_wanted > before.limits_wanted:
             self.wake()
 
+    def unwatch(self) -> None:
+        """Poll no node any more, and drop the answers. This is no use of the broker."""
+        self._watched, self._answers = Watched(), {}
+
     def poll_soon(self) -> None:
         """Poll all nodes as soon as earlier calls and any running poll have finished."""
         self._next_full = 0.0
@@ -220,7 +224,8 @@ class BrokerMonitor:
         else:
             self._is_up()
             self._failed_in_row = 0
-            for node in nodes:
+            # A worker that has moved to another broker meanwhile has not missed this poll.
+            for node in set(nodes).intersection(self._watched.nodes):
                 report = reports.get(node)
                 late_s = 0.0 if report is None else report.late_s
                 self._answers[node] = PollAnswer(asked_at - late_s, report)
@@ -339,10 +344,13 @@ class Brokers:
             for node, answer in watch.take_answers().items()
         }
 
-    def set_watched(self, broker: Broker, watched: Watched) -> None:
-        """Set the nodes to poll on a broker, if it has a monitor."""
-        if watch := self._watches.get(broker):
-            watch.watch(watched)
+    def set_watched(self, watched: Mapping[Broker, Watched]) -> None:
+        """Set the nodes to poll on each broker that has a monitor; the others poll none."""
+        for broker, watch in self._watches.items():
+            if broker in watched:
+                watch.watch(watched[broker])
+            else:
+                watch.unwatch()
 
     def poll_soon(self, broker: Broker) -> None:
         """Poll a broker's nodes soon, if it has a monitor."""

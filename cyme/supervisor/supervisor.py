@@ -166,8 +166,7 @@ class Supervisor:
             if count % YIELD_EVERY == 0:
                 gevent.sleep(YIELD_S)
         if names:
-            for broker, nodes in watched(self._managed.values(), self._clock.monotonic()).items():
-                self._brokers.set_watched(broker, nodes)
+            self._brokers.set_watched(watched(self._managed.values(), self._clock.monotonic()))
         if everything:
             self._brokers.leave_idle()
         self.reconciles.observe(self._clock.monotonic() - began)

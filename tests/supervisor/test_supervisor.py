@@ -286,6 +286,18 @@ def test_a_worker_follows_its_application_to_another_broker_whoever_had_that_loa
     assert world.supervisor._managed["w1"].broker.url == OTHER_BROKER.url
 
 
+def test_the_broker_that_a_worker_has_left_does_not_report_it_as_silent(world):
+    running(world, "w1")
+    for broker in (OTHER_BROKER, BROKER):
+        world.put("w1", broker=broker)
+        world.pass_time(10)
+        for _ in range(70):
+            world.pass_time(1)
+            memory = world.supervisor._managed["w1"].memory
+            assert (memory.state, memory.missed) == (InstanceState.RUNNING, 0)
+    assert world.status("w1").restarts == 2
+
+
 def test_a_worker_restarts_once_for_a_queue_that_it_cannot_have(world):
     running(world, "w1")
     world.declare("bad", options='{"queue_arguments": {"x-queue-type": "quorum"}}')
