@@ -17,6 +17,7 @@ ADDITIONS = {
     "cancel": "a cancelled task may still run",
     "connections": "the worker uses eight or more connections to Redis, and not three",
     "control": "an application that sends no JSON cannot be supervised",
+    "destinations": "on RabbitMQ, Cyme misses a queue that a task chooses at run time",
     "event-batches": "task events cost more, and a solo worker reports a task only after its end",
     "event-details": "events name no queue, no group, and no later task of a workflow",
     "failed-tasks": "failed tasks cannot be retried",

@@ -1,4 +1,4 @@
-"""The remote control commands and arguments that Cyme adds to Celery's."""
+"""The remote control commands, arguments and events that Cyme adds to Celery's."""
 
 #: Names the serializer of the reply in a message; workers without Cyme ignore it.
 ANSWER_IN = "answer_in"
@@ -17,6 +17,10 @@ STACK_COMMAND = "cyme_stack"
 
 #: In the answer to ``stats``: the limits that the application's own autoscaler was last given.
 REQUESTED_LIMITS_KEY = "cyme_requested_limits"
+
+#: The event by which a worker names a ``queue`` that its tasks send to. Other monitors ignore it,
+#: because it is in neither of Celery's groups, ``task`` and ``worker``.
+DESTINATION_EVENT = "cyme-destination"
 
 #: A terminated task has this long to clean up after TERM, in seconds.
 GRACE_S = 5.0

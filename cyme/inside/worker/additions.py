@@ -21,6 +21,7 @@ from cyme.inside.worker import (
     cancelled_tasks,
     connections,
     control,
+    destinations,
     event_batches,
     event_heartbeats,
     events,
@@ -105,6 +106,11 @@ ALL = (
         "event-details",
         events.install,
         (_ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, {_CONSUMER: "update_strategies"}),
+    ),
+    Addition(
+        "destinations",
+        destinations.install,
+        ({"celery.app.amqp": "_create_task_sender send_task_message"},),
     ),
     Addition(
         "event-batches",

@@ -1,0 +1,87 @@
+"""Makes a worker name the queues that its tasks send tasks to.
+
+RabbitMQ does not list its queues. A branch would therefore never measure a queue that the code
+chooses at run time, and would miss that no worker consumes from it. On Redis, the event shows which
+app fills such a queue.
+
+The event describes no task, so it changes no history and no count. The process that has sent the
+task sends the event too, on the same channel, as Celery does with ``task-sent``.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from functools import partial
+from math import inf
+from typing import Any
+
+from cyme.inside.worker.hooks import Hooks
+from cyme.worker_protocol import local_channel
+from cyme.worker_protocol.commands import DESTINATION_EVENT
+
+logger = logging.getLogger(__name__)
+
+#: Within this many seconds, a process names each queue once, and at most this many queues.
+PERIOD_S = 30.0
+QUEUES_MAX = 20
+
+
+def install(hooks: Hooks) -> None:
+    app, worker = hooks.app, hooks.worker
+    if local_channel.VARIABLE in os.environ or not worker.task_events:
+        return  # a branch searches a relayed broker for no queues
+    send = _Destinations(app, worker.hostname).send
+    # Celery builds its sender for the first task, from the settings of that moment.
+    if "send_task_message" in vars(app.amqp):
+        hooks.wrap(app.amqp, "send_task_message", send)
+    else:
+        hooks.wrap(app.amqp, "_create_task_sender", lambda create: partial(send, create()))
+
+
+class _Destinations:
+    def __init__(self, app: Any, node: str) -> None:
+        self._app, self._node = app, node
+        self._named: set[str] = set()
+        self._began_at = -inf
+
+    def send(self, original: Any, producer: Any, *args: Any, **options: Any) -> Any:
+        result = original(producer, *args, **options)
+        try:
+            self._name(producer, options)
+        except Exception as exc:  # noqa: BLE001 - the task is sent, so its sender must not fail
+            logger.warning("Cyme: the event about a task's queue was not sent: %r", exc)
+        return result
+
+    def _name(self, producer: Any, options: dict[str, Any]) -> None:
+        if (now := time.monotonic()) - self._began_at >= PERIOD_S:
+            self._began_at, self._named = now, set()
+        queue = options.get("queue")
+        name = getattr(queue, "name", queue)
+        if not name or name in self._named or len(self._named) >= QUEUES_MAX:
+            return
+        if _needs_consumer(queue, options) and self._is_own(producer.connection):
+            self._named.add(name)
+            events = self._app.events.Dispatcher(
+                producer.connection, self._node, enabled=False, buffer_while_offline=False
+            )
+            events.publish(DESTINATION_EVENT, {"queue": name}, producer, blind=True)
+
+    def _is_own(self, connection: Any) -> bool:
+        """Return whether a connection leads to the worker's broker. A task may open another."""
+        own = self._app.pool.connection
+        # With a list of URLs, each connection may be at another of them.
+        return bool(set(own.alt) & set(connection.alt)) or connection.as_uri() == own.as_uri()
+
+
+def _needs_consumer(queue: Any, options: dict[str, Any]) -> bool:
+    """Return False for a broadcast, and for a queue that only delays its messages."""
+    arguments = getattr(queue, "queue_arguments", None) or {}
+    expires = (
+        getattr(queue, "message_ttl", None)
+        or arguments.get("x-message-ttl")
+        or options.get("expiration")
+    )
+    is_delay = expires and "x-dead-letter-exchange" in arguments
+    return not (is_delay or getattr(queue, "alias", None))
