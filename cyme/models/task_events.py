@@ -138,7 +138,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class WorkerEvent:
-    """A worker's heartbeat, or its notice that it goes online or offline."""
+    """A worker's heartbeat, or its notice that it goes online or offline, or sends to a queue."""
 
     node: str
     at: float
@@ -149,6 +149,7 @@ class WorkerEvent:
     release: str = ""  # the release of the code that it runs; empty if it does not report one
     load: tuple[float, ...] = ()  # the load averages of its machine
     is_start: bool = False  # whether it has just connected, after its start or an outage
+    sends_to: str = ""  # a queue that its tasks send to; such a notice reports nothing else
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final, NamedTuple
 
+from cyme.latest import Latest
 from cyme.models.histogram import Histogram
 from cyme.models.task_events import (
     CONCLUDED,
@@ -176,6 +177,8 @@ class TaskLedger:
         shed: An estimate of the events that were dropped because there were too many.
         missed_at: The last time that events may have been missed, in seconds since 1970 UTC.
         waits: How long tasks waited from being sent to being started, if both times are reported.
+        destinations: The queues that workers send tasks to. Each has the first such worker, and
+            the time of the latest notice.
     """
 
     def __init__(self) -> None:
@@ -188,6 +191,7 @@ class TaskLedger:
         self.outcomes = Outcomes()
         self.runtimes: Durations = {}
         self.waits: Durations = {}
+        self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
         self._series = TaskSeries()
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
@@ -267,6 +271,9 @@ class TaskLedger:
         return worker
 
     def _take_worker(self, event: WorkerEvent, now: float) -> None:
+        if queue := event.sends_to:
+            self.destinations[queue] = self.destinations.get(queue, (event.node,))[0], now
+            return
         # The pid shows no restart in a container, where each worker has the same.
         if event.is_start and event.node in self._workers:
             self._workers[event.node].record_start(now)

@@ -15,7 +15,7 @@ from cyme.models.application import Application, Declaration
 from cyme.models.inspection import Failure, HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from tests.controller.house import BROKER, RESULTS
 from tests.controller.town import put
 from tests.features.schedules.test_broker_schedules import schedule
@@ -198,6 +198,25 @@ def test_a_queue_that_one_question_found_is_checked_by_the_question_about_everyt
     assert not diagnoses.why().stuck, "it may be another program's"
     assert diagnoses.why("undeclared").stuck
     assert [each.queue for each in diagnoses.why().findings] == ["undeclared"]
+
+
+def test_a_queue_that_a_worker_sends_to_is_tried_and_concerns_the_app_of_that_worker(town):
+    town["b1"].admin.apps.put("blog", {})
+    town["b1"].admin.instances.put("blog", "w2", {})
+    town.gossip()
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    leader.service.telemetry.collecting.judge()
+    outbox = StrayQueue(name="outbox", depth=2, task="mail")
+    leader.records.application = lambda *_: Application(tasks=("mail",))
+    leader.inspections.strays = lambda _, it, **__: [outbox] * ("outbox" in it.guesses)
+
+    def stuck(app):
+        return "outbox" in {each.queue for each in leader.service.diagnoses.of_app(app).findings}
+
+    assert not stuck("shop")
+    leader.listeners.deliver(BROKER, WorkerEvent("w1@b2", 0.0, online=True, sends_to="outbox"))
+    assert (stuck("shop"), stuck("blog")) == (True, False)
 
 
 def test_the_branch_of_a_worker_checks_its_result_backend(town):

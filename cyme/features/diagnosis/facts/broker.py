@@ -120,7 +120,7 @@ class BrokerFactFinder(UseCases):
         running = [each for each in concerned if states[each.name] is InstanceState.RUNNING]
         watched = self._watched_to_ask(asked)
         inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX], watched)
-        searching = helpers.spawn(self._queue_facts.strays, asked, list(ledger.recents))
+        searching = helpers.spawn(self._queue_facts.strays, asked, ledger)
         checking = helpers.spawn(self._backend_facts.faults, running)
         measuring = helpers.spawn(self._cluster_facts.memory_floors, running)
         helpers.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
@@ -150,7 +150,9 @@ class BrokerFactFinder(UseCases):
             facts,
             workers=tuple(workers),
             queues=tuple(
-                self._queue_facts.with_strays(asked, facts.queues, strays, facts.known_tasks)
+                self._queue_facts.with_strays(
+                    asked, facts.queues, strays, facts.known_tasks, ledger
+                )
             ),
             strays=strays,
             server=inspection.server,

@@ -26,7 +26,7 @@ from cyme.models.releases import OPEN
 from cyme.models.scaling import Scaling
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.queues import QueueMonitor
-from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
 
@@ -42,6 +42,9 @@ STRAYS_S: Final = 1.0
 BETWEEN_S: Final = 0.7
 
 _LATE: Final = "the broker did not answer in time"
+
+#: A queue that a worker has sent to is tried for this many seconds.
+SENT_S: Final = 600.0
 
 #: Maximum number of stray queues that are remembered.
 REMEMBERED_MAX: Final = 200
@@ -112,8 +115,8 @@ class QueueFactFinder(UseCases):
         }
         return [later.get(each.name, each) for each in queues]
 
-    def strays(self, asked: Asked, tasks: Iterable[SeenTask]) -> Sequence[StrayQueue]:
-        """Search for stray queues; ``tasks`` may name queues that they were sent to."""
+    def strays(self, asked: Asked, ledger: TaskLedger) -> Sequence[StrayQueue]:
+        """Search for stray queues; the ledger may name queues that tasks were sent to."""
         known = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
         remembered = [name for key, name in self._remembered if key == asked.key]
         wanted = asked.there.queues if asked.queues is None else asked.queues
@@ -121,11 +124,13 @@ class QueueFactFinder(UseCases):
         queues = [name for name in queues[:QUEUES_MAX] if not _direct_last(name)[0]]
         if not _may_guess(asked):
             queues = [name for name in queues if name in remembered]
-        sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
+        sent = [it.queue for it in ledger.recents if it.kind is TaskEventKind.SENT and it.queue]
+        since = self._clock.wall() - SENT_S
+        sent += (name for name, (_, at) in ledger.destinations.items() if at > since)
         # RabbitMQ logs each unknown name, so typos are tried only for queues without work.
         working = {row.name for row in self._watching.known() if row.out_rate or row.waiting}
         alike = [each for name in queues if name not in working for each in slips(name)]
-        guesses = (*remembered, *sorted(sent), *([DEFAULT_QUEUE] if queues else []), *alike)
+        guesses = (*remembered, *reversed(sent), *([DEFAULT_QUEUE] if queues else []), *alike)
         search = StraySearch(
             known=known,
             queues=tuple(queues),
@@ -149,6 +154,7 @@ class QueueFactFinder(UseCases):
         queues: Sequence[QueueFacts],
         strays: Iterable[StrayQueue],
         known_tasks: Collection[str],
+        ledger: TaskLedger,
     ) -> list[QueueFacts]:
         """Return the queues with the strays on the broker itself that concern the question."""
         alike = {name for each in queues if not each.depth for name in slips(each.name)}
@@ -163,8 +169,16 @@ class QueueFactFinder(UseCases):
         consumers = 0 if asked.broker.kind.counts_consumers else None
         return [
             *(replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues),
-            *(QueueFacts(name=name, depth=n, consumers=consumers) for name, n in depths.items()),
+            *(
+                QueueFacts(name=it, depth=n, consumers=consumers, sender=self._sender(ledger, it))
+                for it, n in depths.items()
+            ),
         ]
+
+    def _sender(self, ledger: TaskLedger, queue: str) -> str:
+        node, _ = ledger.destinations.get(queue, ("", 0.0))
+        instance = self._records.instance_or_tombstone(node.partition("@")[0])
+        return instance.app if instance and self._records.app(instance.app) else ""
 
     def _remember(self, asked: Asked, name: str) -> None:
         self._remembered[asked.key, name] = None

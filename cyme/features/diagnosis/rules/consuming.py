@@ -192,7 +192,8 @@ def _nobody(case: Case) -> Finding:
     queue = case.queue
     alike = near(queue.name, (name for each in case.facts.workers for name in each.queues))
     others = [each for each in case.facts.workers if alike and alike[0] in each.queues]
-    apps = {queue.app} if queue.app else {each.app for each in case.facts.workers}
+    owner = queue.app or queue.sender
+    apps = {owner} if owner else {each.app for each in case.facts.workers}
     own = [each for each in case.facts.workers if {each.app} == apps]
     # Prefer workers with a free slot, because a busy worker would not take the tasks soon.
     able = sorted(others or own, key=lambda each: not each.has_free_slot)
@@ -203,7 +204,7 @@ def _nobody(case: Case) -> Finding:
     worker = "worker" if case.facts.kind.counts_consumers else "managed worker"
     return Finding(
         cause=Cause.NO_CONSUMER,
-        app=app,
+        app=owner or app,
         reason=f"No {worker} consumes from {queue.name}{slip}.",
         evidence=case.evidence(),
         remedy=Remedy(action, app=app, instances=names(able[:1]), queue=queue.name),

@@ -46,6 +46,7 @@ class QueueFacts:
         workers_max: How many workers the scaler may run for it; None if it is not scaled.
         group: The queues of its group with commas, if that has a scaling policy of its own.
         release: The number of its app's release, while that is under way.
+        sender: The app whose workers send to a queue that no app declares.
     """
 
     name: str
@@ -72,6 +73,7 @@ class QueueFacts:
     workers_max: int | None = None
     group: str = ""
     release: int | None = None
+    sender: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
