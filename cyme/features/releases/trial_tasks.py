@@ -7,11 +7,12 @@ list, and so has each task that fails.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Container, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from math import inf
 
-from cyme.brokers.answers import active_tasks
+from cyme.brokers.answers import active_tasks, tasks_begun
 from cyme.brokers.keys import shares_queues
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
@@ -57,12 +58,18 @@ NAMES_MAX = 5
 #: A worker that does not answer is at work if it has reported a task within this many seconds.
 AT_WORK_S = 5.0
 
+#: A worker on trial whose events leave a question is asked for its counts this often, in seconds.
+COUNT_S = 3.0
+
 #: Failures do not count until a broker has been back for this long, in seconds.
 RECONNECT_S = 5.0
 
 #: Timeouts for a branch's answer, and for its worker to confirm that tasks hang, in seconds.
 ASK_S = 1.5
 CONFIRM_S = 6.0
+
+#: A step waits this long for the counts of a worker, in seconds. A busy solo worker gives none.
+ANSWER_S = 0.5
 
 _FAILED = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED, TaskState.RETRY)
 _RUN = (TaskState.STARTED, TaskState.SUCCESS, *_FAILED)
@@ -80,6 +87,9 @@ class _Memory:
     retried: Latest[str, TaskSighting] = field(default_factory=lambda: Latest(COMPARED_MAX))
     tries: Latest[str, Tries] = field(default_factory=lambda: Latest(COMPARED_MAX))  # by name
     known_to_end: set[str] = field(default_factory=set)  # tasks that a new worker has ended
+    #: By instance, the names of which its new worker has ended a task, by its own count.
+    counted: dict[str, set[str]] = field(default_factory=dict)
+    counted_at: float = -inf
     compared: tuple[Release | None, float, Comparison] = (None, 0.0, Comparison())
 
     def with_retries(
@@ -136,6 +146,8 @@ class TrialTasks(UseCases):
         of_step, at, _ = memory.compared
         if of_step != release or now - at >= COMPARE_S:
             compared = self._confirmed(fleet, self._compare(release, fleet, memory), memory)
+            # The next comparison uses the counts. By then the events of those tasks have come.
+            self._count(release, fleet, compared, memory)
             memory.compared = release, self._clock.monotonic(), compared
         return memory.compared[2]
 
@@ -145,6 +157,44 @@ class TrialTasks(UseCases):
         wanted = TaskFilter(instances=tuple(sorted(instances)), since=since, limit=COMPARED_MAX)
         seen = self._seen(release, wanted)
         return {each.instance for each in seen if each.instance and each.state != TaskState.LOST}
+
+    def _count(self, release: Release, fleet: Fleet, tasks: Comparison, memory: _Memory) -> None:
+        """Ask the workers on trial which tasks they have ended, where events show no end.
+
+        Celery sends no event for a task that raises ``Ignore``, as ``self.replace`` does. The
+        replacement also takes over the id, so the lists have the task under another name.
+        """
+        is_trial = release.kind is ReleaseKind.DEPLOY and release.state is ReleaseState.FIRST
+        if not is_trial or self._clock.monotonic() - memory.counted_at < COUNT_S:
+            return
+        unclear = {
+            each.instance
+            for report in fleet.reports.values()
+            for each in report.workers
+            if each.is_current and each.instance in releases.on_trial(release)[-WORKERS_MAX:]
+            if (tally := tasks.of(each.instance)).awaited or not tally.ended
+        }
+        for broker, names in self._nodes(fleet, unclear).items():
+            with suppress(CymeError):
+                control = self._brokers.control(broker)
+                # In this order, a task that begins between the two answers is not counted.
+                stats = control.ask([*names], "stats", {}, timeout_s=ANSWER_S)
+                begun = {node: found for node in stats if (found := tasks_begun(stats[node]))}
+                active = active_tasks(control, [*begun], timeout_s=ANSWER_S) if begun else {}
+                for node, held in active.items():
+                    ended = Counter(begun[node]) - Counter(each.name for each in held)
+                    if own := {name for name in ended if name != release.gate}:
+                        memory.counted.setdefault(names[node], set()).update(own)
+                        memory.known_to_end |= own
+            memory.counted_at = self._clock.monotonic()
+
+    def _nodes(self, fleet: Fleet, instances: Container[object]) -> dict[Broker, dict[str, str]]:
+        """Return the names of some instances, by their brokers and their node names."""
+        nodes: dict[Broker, dict[str, str]] = {}
+        for each in fleet.instances:
+            if each.name in instances:
+                nodes.setdefault(self._find.broker_of(each), {})[each.node] = each.name
+        return nodes
 
     def _confirmed(self, fleet: Fleet, tasks: Comparison, memory: _Memory) -> Comparison:
         """Report tasks as hung only if their worker confirms it. Until then they are undecided."""
@@ -180,6 +230,9 @@ class TrialTasks(UseCases):
         for name in names:
             of_new += self._since(release, new, name)
             of_old += self._since(release, old, name)
+        listed = {task.name for task in of_new if task.state != TaskState.STARTED}
+        for name in sorted(memory.known_to_end - listed)[:NAMES_MAX]:
+            of_new += self._since(release, new, name)  # frequent tasks may have hidden its end
         of_new, replaced = self._by_worker(fleet, memory.with_retries(of_new, of_old))
         runs = self._runs(release, of_new)
         if release.state is ReleaseState.FIRST and not any(each.has_ended for each in runs):
@@ -201,6 +254,7 @@ class TrialTasks(UseCases):
             earlier,
             is_strict=release.kind is ReleaseKind.DEPLOY,
             known_to_end=memory.known_to_end,
+            counted=memory.counted,
             overdue={name for name, each in memory.tries.items() if each.is_overdue(now)},
             watch_s=release.watch_s,
         )
@@ -209,7 +263,7 @@ class TrialTasks(UseCases):
         up_s = {each.instance: each.up_s for each in workers if each.instance in tried}
         others = [each for each in beside if each.instance in old]
         lagging = pace.lagging(runs, others, earlier, up_s, now - release.created_at)
-        idle = sorted(lagging.difference(each.instance for each in runs))
+        idle = sorted(lagging.difference((each.instance for each in runs), memory.counted))
         starved = (self._starved(fleet, name, others, up_s[name]) for name in idle)
         return replace(compared, lagging=lagging, starved=next(filter(None, starved), ""))
 
@@ -302,12 +356,8 @@ class TrialTasks(UseCases):
         branch is gone answers too.
         """
         busy = {task.instance for task in tasks if task.state == TaskState.STARTED}
-        nodes: dict[Broker, dict[str, str]] = {}
-        for each in fleet.instances:
-            if each.name in busy:
-                nodes.setdefault(self._find.broker_of(each), {})[each.node] = each.name
         running: dict[str | None, set[str]] = {}
-        for broker, names in nodes.items():
+        for broker, names in self._nodes(fleet, busy).items():
             with suppress(CymeError):
                 control = self._brokers.control(broker)
                 for node, active in active_tasks(control, [*names], timeout_s=ASK_S).items():

@@ -246,6 +246,37 @@ def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events,
     assert house.records.release("shop").state is state
 
 
+@pytest.mark.parametrize(
+    ("begun", "is_listed", "words"),
+    [
+        (3, False, "answers and runs tasks; shop.charge ran and reported no outcome, as after"),
+        (3, True, "ran 1 task, of which 0 failed"),
+        (2, False, "answers, but received no task"),
+    ],
+)
+def test_the_worker_is_asked_for_tasks_that_end_without_an_event(
+    town, monkeypatch, begun, is_listed, words
+):
+    house, first = on_trial(town, watch_s=120.0)
+    name, now = house.records.release("shop").first, house.clock.wall()
+    answers = {"stats": {"total": {"shop.charge": begun}}, "active": [{"name": "shop.charge"}] * 2}
+    ended = TaskSighting(uuid="1", name="shop.charge", instance=name, state="SUCCESS", at=now + 1)
+
+    def recent(wanted, **_):
+        return [ended] if is_listed and wanted.names else []
+
+    monkeypatch.setattr(house.service.task_reports, "recent", recent)
+    monkeypatch.setattr(FakeControl, "ask", lambda _, to, what, *a, **k: {to[0]: answers[what]})
+    first.supervisor.progress = lambda each: WorkerProgress(
+        instance=each, is_current=True, up_s=60.0, started_at=now
+    )
+    for _ in range(3):
+        release = driven(house, 1)
+        for each in {house, first}:
+            each.clock.advance(40.0)
+    assert release.reason.startswith(f"{name} {words}")
+
+
 def test_the_last_task_of_the_earlier_worker_does_not_count_for_the_new_one(town, monkeypatch):
     house, first = on_trial(town)
     name, now = house.records.release("shop").first, house.clock.wall()

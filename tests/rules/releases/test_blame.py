@@ -173,3 +173,26 @@ def test_a_retry_fails_only_after_an_exception_from_which_no_task_recovers(
     overdue = {"m"} if age_s > 30 else ()
     tasks = compare(new, [], every(1, "w1", 100, 200), is_strict=True, overdue=overdue)
     assert (bool(tasks.fault), bool(tasks.retrying)) == (verdict == "fault", verdict == "open")
+
+
+@pytest.mark.parametrize(
+    ("new", "words"),
+    [
+        ([TaskRun(name="next", instance="w2")], "w2 ran 1 task, of which 0 failed"),
+        ([TaskRun(name="m", instance="w2", has_ended=False)], "w2 answers and runs tasks"),
+        ([], "w2 answers and runs tasks"),
+    ],
+    ids=["replaced here", "ignored", "replaced elsewhere"],
+)
+def test_a_task_that_only_its_worker_has_counted_is_not_missed(new, words):
+    counted = {"w2": {"m", *(each.name for each in new)}}
+    tasks = compare(new, [], every(1, "w2", 0, 60), is_strict=True, counted=counted, watch_s=120.0)
+    assert next_step(first(), fleet(tasks=tasks)).reason == (
+        f"{words}; m ran and reported no outcome, as after self.replace or Ignore"
+    )
+
+
+def test_a_task_that_waits_for_a_retry_has_reported_that():
+    new, earlier = [TaskRun(name="m", instance="w2", is_retried=True)], every(1, "w2", 0, 60)
+    tally = compare(new, [], earlier, is_strict=True, counted={"w2": {"m"}}, watch_s=120.0).of("w2")
+    assert (tally.unreported, tally.awaited) == ((), ("m",))

@@ -37,7 +37,9 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
             notes.append(f"{who} {_tasks_of(fleet.tasks.of(name), release)}")
     if len(tried) > DESCRIBED_MAX:
         notes.append(f"workers of {len(tried) - DESCRIBED_MAX} more groups passed")
-    # RabbitMQ does not list its queues, so the diagnosis misses one that is chosen at run time.
+    if unreported := named(task for name in tried for task in fleet.tasks.of(name).unreported):
+        notes.append(f"{unreported} ran and reported no outcome, as after self.replace or Ignore")
+    # The diagnosis does not see every place, such as another broker that a task sends to.
     if missed := named(task for name in tried for task in fleet.tasks.of(name).awaited):
         notes.append(f"Cyme cannot tell whether {missed} is no longer sent, or waits elsewhere")
     if release.gate is not None:
@@ -62,6 +64,8 @@ def _tasks_of(tasks: Tally, release: Release) -> str:
         return f"ran {count} {noun}, of which {tasks.failed} failed{excused}{awaited}"
     if tasks.retried:
         return f"answers, but has only retried its tasks so far ({tasks.retried})"
+    if tasks.unreported:
+        return "answers and runs tasks"
     if tasks.running:
         return f"answers, but none of its {tasks.running} tasks ended during the check"
     is_deploy = release.kind is ReleaseKind.DEPLOY

@@ -84,6 +84,8 @@ class Tally:
     running: int = 0
     retried: int = 0  # those that wait for another try
     awaited: tuple[str, ...] = ()  # the names of its usual tasks of which none has ended yet
+    #: The tasks that have left it without an event, as after ``self.replace`` or ``Ignore``.
+    unreported: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,6 +124,7 @@ def compare(
     *,
     is_strict: bool,
     known_to_end: Collection[str] = (),
+    counted: Mapping[str, Collection[str]] | None = None,
     overdue: Collection[str] = (),
     watch_s: float = 0.0,
 ) -> Comparison:
@@ -129,7 +132,8 @@ def compare(
 
     With ``is_strict``, a task that has no history is expected to succeed. Tasks whose names are
     ``known_to_end`` do not hang, even if no event shows an end. Retries of the ``overdue`` names
-    have had their time.
+    have had their time. ``counted`` has the names of which each new worker has ended a task, by
+    its own count.
     """
     old_by = _by_name(sorted([*beside, *earlier], key=lambda run: run.age_s))
     new, waiting, retrying = _apart_from_open_retries(new, old_by, overdue)
@@ -160,7 +164,7 @@ def compare(
     is_due = any(run.age_s >= DOUBT_S for run in worst)
     fault = fault or (doubt if is_due and len(worst) > 1 else "")
     return Comparison(
-        tallies=_tallies(new, waiting, earlier, excused, watch_s),
+        tallies=_tallies(new, waiting, earlier, excused, counted or {}, watch_s=watch_s),
         has_baseline=bool(beside or earlier),
         is_undecided=bool(slow),
         fault=fault,
@@ -201,11 +205,16 @@ def _tallies(
     waiting: Sequence[TaskRun],
     earlier: Sequence[TaskRun],
     excused: Collection[TaskRun],
+    counted: Mapping[str, Collection[str]],
+    *,
     watch_s: float,
 ) -> dict[str, Tally]:
-    tallies, ended = {}, {run.name for run in _ended(new)}
-    for instance in {run.instance for run in (*new, *waiting, *earlier)}:
-        runs = [run for run in new if run.instance == instance]
+    reported = {run.name for run in (*_ended(new), *waiting)}
+    unreported = {instance: set(names) - reported for instance, names in counted.items()}
+    tallies, ended = {}, {run.name for run in _ended(new)}.union(*unreported.values())
+    for instance in {run.instance for run in (*new, *waiting, *earlier)}.union(counted):
+        own = unreported.get(instance, set())
+        runs = [run for run in new if run.instance == instance and run.name not in own]
         before = _by_name(run for run in earlier if run.instance == instance)
         tallies[instance] = Tally(
             ended=len(_ended(runs)),
@@ -213,6 +222,7 @@ def _tallies(
             excused=sum(run in excused for run in runs),
             running=len(runs) - len(_ended(runs)),
             retried=sum(run.instance == instance for run in waiting),
+            unreported=tuple(sorted(own)),
             awaited=tuple(
                 sorted(each for each in before.keys() - ended if _is_usual(before[each], watch_s))
             ),
