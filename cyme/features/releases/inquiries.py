@@ -20,12 +20,19 @@ from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.features.releases.rules import blame
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models.records import Release, ReleaseState
-from cyme.models.releases import is_diagnosed
+from cyme.models.releases import EVERYONE, is_diagnosed
 
 logger = logging.getLogger(__name__)
 
 #: Seconds from the start of one diagnosis to the next, once a worker has restarted.
 PERIOD_S = 4.0
+
+#: A diagnosis asks the workers, and competes with their starts. So while the parts of a release
+#: restart without a sign of a fault, the period is at least this many seconds for each instance.
+PERIOD_S_EACH = 0.1
+
+#: Diagnoses are late once those that were not whole, in a row, have taken this many seconds.
+LATE_S = 5.0
 
 #: A step waits this long for a diagnosis that it has started, in seconds.
 QUICK_S = 0.02
@@ -42,6 +49,15 @@ class _Inquiry:
     since: deque[Diagnosis] = field(default_factory=lambda: deque(maxlen=blame.TRIES_MAX))
     asking: gevent.Greenlet | None = None
     asked_at: float = -inf
+    gaps_s: float = 0.0  # how long the diagnoses since the last whole one took
+    is_unsettled: bool = False  # as in the latest ``Health``
+
+    @property
+    def is_late(self) -> bool:
+        return self.gaps_s >= LATE_S
+
+    def known_findings(self) -> tuple[str, ...] | None:
+        return blame.known_findings(self.before, is_late=self.is_late)
 
 
 class Inquiries(UseCases):
@@ -62,14 +78,25 @@ class Inquiries(UseCases):
         """Return the findings from before a release; None while they are not known."""
         if release.known_findings is not None or not is_diagnosed(release):
             return release.known_findings
-        return blame.known_findings(self._inquiry(release).before)
+        return self._inquiry(release).known_findings()
 
     def health(self, release: Release, tasks: Comparison) -> blame.Health:
         if not is_diagnosed(release):
             return blame.Health()
         if release.state is ReleaseState.CHECKING:
             return blame.Health(is_unsettled=release.known_findings is None)
-        return blame.health(release, [*self._inquiry(release).since], tasks)
+        inquiry = self._inquiry(release)
+        health = blame.health(release, [*inquiry.since], tasks, is_late=inquiry.is_late)
+        inquiry.is_unsettled = health.is_unsettled
+        return health
+
+    def _period_s(self, release: Release, inquiry: _Inquiry) -> float:
+        is_watching = release.state is ReleaseState.FIRST or (
+            release.warnings and release.reached == EVERYONE
+        )
+        if is_watching or inquiry.is_unsettled or release.waits_for:
+            return PERIOD_S
+        return max(PERIOD_S, PERIOD_S_EACH * len(self._records.instances_of(release.app)))
 
     def _inquiry(self, release: Release) -> _Inquiry:
         """Return the diagnoses so far, and start the next one if it is due."""
@@ -78,9 +105,9 @@ class Inquiries(UseCases):
             inquiry = self._inquiries[release.app] = _Inquiry(release=identity)
         now, is_before = self._clock.monotonic(), release.state is ReleaseState.CHECKING
         if is_before:
-            is_due = blame.known_findings(inquiry.before) is None
+            is_due = inquiry.known_findings() is None
         else:
-            is_due = not inquiry.since or now - inquiry.asked_at >= PERIOD_S
+            is_due = not inquiry.since or now - inquiry.asked_at >= self._period_s(release, inquiry)
         if is_due and not inquiry.asking:
             inquiry.asked_at = now
             inquiry.asking = self._pool.spawn(self._ask, release.app, inquiry, is_before=is_before)
@@ -95,4 +122,6 @@ class Inquiries(UseCases):
             logger.warning("the app %s was not diagnosed for its release: %s", app, exc.detail)
         except Exception:  # the top of a greenlet; the release must not wait for ever
             logger.exception("diagnosing %s for its release failed", app)
+        took_s = self._clock.monotonic() - inquiry.asked_at
+        inquiry.gaps_s = 0.0 if diagnosis.is_whole else inquiry.gaps_s + took_s
         (inquiry.before if is_before else inquiry.since).append(diagnosis)

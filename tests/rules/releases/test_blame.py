@@ -73,6 +73,20 @@ def test_a_diagnosis_that_is_not_whole_clears_nothing():
     assert done.reason == "it ran; Cyme could not check the queue mails"
 
 
+def test_a_gap_delays_a_deploy_only_where_another_diagnosis_may_change_its_verdict():
+    def delays(release, *diagnoses, is_late=False):
+        return health(release, [*diagnoses, GAP], BUSY, is_late=is_late).is_unsettled
+
+    assert delays(first())
+    assert delays(last(warnings=("A queue has changed.",)))
+    assert delays(last(), found(), is_late=True)
+    assert not delays(first(), is_late=True)
+    assert not delays(last())
+    assert not delays(last(), found(), Diagnosis())
+    assert not delays(last(), found(since=50.0))
+    assert known_findings([GAP] * 2, is_late=True) == known_findings([GAP] * 4) != ()
+
+
 @pytest.mark.parametrize(
     ("diagnosis", "tasks", "is_brought"),
     [

@@ -11,7 +11,10 @@ Laws:
 * A finding counts once two diagnoses in a row have given it, because restarts cause brief ones.
 * A diagnosis that is not whole does not show that a finding is absent. The deploy asks
   ``TRIES_MAX`` times, and then goes on and names the gap: its cause may be another app, or a broker
-  that never counts its messages.
+  that never counts its messages. It gives up sooner if the diagnoses are late, because more
+  questions only add to the load.
+* After the trial, such a gap delays a deploy only if there is a reason to look: the check of the
+  code has warned, or a finding of the release has not been seen to close.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.features.releases.rules.changes import ON_PURPOSE
 from cyme.features.releases.rules.task_comparison import Comparison
-from cyme.models.records import Release
+from cyme.models.records import Release, ReleaseState
 from cyme.models.releases import STRANDING, is_admitted
 
 #: A release records at most this many earlier findings, each by a key of this many characters.
@@ -52,8 +55,9 @@ _NOT_OF_CODE: Final = frozenset({
     Cause.TASKS_STOPPED, Cause.SCHEDULE_NOT_SENT, Cause.BEAT_DOUBLED, Cause.ADDITION_MISSING,
 })  # fmt: skip
 
-#: The release sees these sooner, and can tell them from an outage: it has the old workers to
-#: compare with.
+#: These findings cannot replace ``task_comparison``. They compare a task with its past, so they
+#: would blame the release for an outage that hits the old workers too. They also need more failures
+#: than a rare task has during a trial, and a minute for a task that hangs.
 _COMPARED: Final = frozenset({
     Cause.APP_NOT_LOADING, Cause.INSTANCE_NOT_RUNNING, Cause.TASK_HANGS, Cause.TASKS_FAILING,
     Cause.WORKFLOW_BROKEN, Cause.SCHEDULE_FAILING,
@@ -72,9 +76,9 @@ class Health:
     unchecked: tuple[str, ...] = ()  # what has no evidence, as it reads after 'could not check'
 
 
-def known_findings(before: Sequence[Diagnosis]) -> tuple[str, ...] | None:
+def known_findings(before: Sequence[Diagnosis], *, is_late: bool = False) -> tuple[str, ...] | None:
     """Return what a release records of its first diagnoses; None while it needs another."""
-    if _needs_another(before):
+    if not before or (_needs_another(before) and not is_late):
         return None
     keys = sorted({_key(finding) for each in before for finding in each.findings})
     is_whole = before[-1].is_whole and len(keys) < KNOWN_MAX
@@ -83,14 +87,16 @@ def known_findings(before: Sequence[Diagnosis]) -> tuple[str, ...] | None:
 
 def _needs_another(diagnoses: Sequence[Diagnosis]) -> bool:
     gaps = list(takewhile(lambda each: not each.is_whole, reversed(diagnoses)))
-    return not diagnoses or 0 < len(gaps) < TRIES_MAX
+    return 0 < len(gaps) < TRIES_MAX
 
 
 def _key(finding: Finding) -> str:
     return " ".join((finding.cause, finding.queue, *subjects_of(finding)))[:KEY_CHARS_MAX]
 
 
-def health(release: Release, diagnoses: Sequence[Diagnosis], tasks: Comparison) -> Health:
+def health(
+    release: Release, diagnoses: Sequence[Diagnosis], tasks: Comparison, *, is_late: bool = False
+) -> Health:
     """Judge the diagnoses since the first restart; the latest is last."""
     if not diagnoses:
         return Health(is_unsettled=True)
@@ -98,6 +104,10 @@ def health(release: Release, diagnoses: Sequence[Diagnosis], tasks: Comparison) 
     new = [each for each in latest.findings if _is_new(release, each)]
     brought = [each for each in new if _is_brought(release, each, tasks)]
     repeated = _still_open(before)
+    unclosed = _still_open(diagnoses).values()
+    is_suspected = any(_is_new(release, it) and _is_brought(release, it, tasks) for it in unclosed)
+    is_looking = release.state is ReleaseState.FIRST or bool(release.warnings)
+    may_wait = is_suspected or (is_looking and not is_late)
     faults = (_fault(each) for each in brought if _key(each) in repeated)
     gaps = () if latest.is_whole else latest.unknown or ("all of the app",)
     undated = (
@@ -107,7 +117,7 @@ def health(release: Release, diagnoses: Sequence[Diagnosis], tasks: Comparison) 
     )
     return Health(
         fault=next(faults, ""),
-        is_unsettled=bool(brought) or _needs_another(diagnoses),
+        is_unsettled=bool(brought) or (may_wait and _needs_another(diagnoses)),
         waiting=latest.waiting,
         is_piling_up=latest.waiting > min(each.waiting for each in diagnoses),
         others=tuple(each.reason for each in new if each not in brought and _key(each) in repeated),
@@ -115,12 +125,12 @@ def health(release: Release, diagnoses: Sequence[Diagnosis], tasks: Comparison) 
     )
 
 
-def _still_open(diagnoses: Sequence[Diagnosis]) -> set[str]:
-    """Return the keys of the findings that no later diagnosis has shown to be over."""
-    keys: set[str] = set()
+def _still_open(diagnoses: Sequence[Diagnosis]) -> dict[str, Finding]:
+    """Return the findings that no later diagnosis has shown to be over, by their keys."""
+    found: dict[str, Finding] = {}
     for each in diagnoses:
-        keys = {*map(_key, each.findings), *(() if each.is_whole else keys)}
-    return keys
+        found = ({} if each.is_whole else found) | {_key(it): it for it in each.findings}
+    return found
 
 
 def _is_new(release: Release, finding: Finding) -> bool | None:
