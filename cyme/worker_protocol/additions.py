@@ -19,7 +19,7 @@ ADDITIONS = {
     "control": "an application that sends no JSON cannot be supervised",
     "destinations": "on RabbitMQ, Cyme misses a queue that a task chooses at run time",
     "event-batches": "task events cost more, and a solo worker reports a task only after its end",
-    "event-details": "events name no queue, no group, and no later task of a workflow",
+    "event-details": "events name no queue, group, later task of a workflow or ignored task",
     "failed-tasks": "failed tasks cannot be retried",
     "fresh-memory": "max_memory may overestimate a fresh worker",
     "handover": "a successor starts only after the last task of this worker",

@@ -22,5 +22,8 @@ REQUESTED_LIMITS_KEY = "cyme_requested_limits"
 #: because it is in neither of Celery's groups, ``task`` and ``worker``.
 DESTINATION_EVENT = "cyme-destination"
 
+#: The event for a task that has raised ``Ignore``, as ``self.replace`` does. Celery sends none.
+IGNORED_EVENT = "task-ignored"
+
 #: A terminated task has this long to clean up after TERM, in seconds.
 GRACE_S = 5.0

@@ -2,15 +2,20 @@
 
 Celery's workers name no queue and no group, so both would be unknown for a task that a web server
 sent. Nor do they name the rest of a chain or a chord's callback, which a failure leaves unsent.
+They send no event for a task that raises ``Ignore``, which would count as lost with its worker.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from celery.exceptions import Ignore
+from celery.worker import state
+
 from cyme.inside.worker.deliveries import queue_of, workflow_of
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.workflows import describe, outline_of
+from cyme.worker_protocol.commands import IGNORED_EVENT
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 FOLLOWERS_MAX = 50
@@ -27,6 +32,15 @@ def install(hooks: Hooks) -> None:
 
     hooks.on_event(["task-received"], on_received)
     hooks.on_event(["task-failed", "task-revoked"], _add_followers)
+    hooks.on_failure(_report_ignored)
+
+
+def _report_ignored(request: Any, exc_info: Any) -> None:
+    error = getattr(exc_info.exception, "exc", exc_info.exception)  # the pool may have wrapped it
+    # A replacement has the same id, and this worker may have received it already.
+    is_replaced_here = state.requests.get(request.id, request) is not request
+    if isinstance(error, Ignore) and not is_replaced_here:
+        request.send_event(IGNORED_EVENT)
 
 
 def _add_followers(request: Any, fields: dict[str, Any]) -> None:
