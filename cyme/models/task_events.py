@@ -138,7 +138,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class WorkerEvent:
-    """A worker's heartbeat, or its notice that it goes online or offline, or sends to a queue."""
+    """A worker's heartbeat, its notice that it goes online or offline, or one of Cyme's notices."""
 
     node: str
     at: float
@@ -150,6 +150,7 @@ class WorkerEvent:
     load: tuple[float, ...] = ()  # the load averages of its machine
     is_start: bool = False  # whether it has just connected, after its start or an outage
     sends_to: str = ""  # a queue that its tasks send to; such a notice reports nothing else
+    ignored: str = ""  # the id of a task that has raised ``Ignore``; likewise
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -104,7 +104,7 @@ class LostTasks(PeriodicTask):
         for task in left:
             if now - task.heard_at <= QUIET_S:
                 continue  # it had an event during the calls; the next round checks it
-            if task.heard_at < ledger.missed_at or task.uuid in elsewhere:
+            if task.heard_at < ledger.missed_at or task.uuid in elsewhere or task.is_ignored:
                 ledger.recents.forget(task.uuid)
             else:
                 self.collecting.enter(key, end_of(task, now, acks_late=task.uuid in late))

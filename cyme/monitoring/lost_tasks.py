@@ -10,7 +10,7 @@ Laws:
   those leave a doubt, their tasks stay unchanged;
 * an earlier worker that lists its tasks has those and no others, regardless of its age;
 * if a task's final event may have been missed, its outcome is unknown once its worker has ended, so
-  the task is forgotten;
+  the task is forgotten. So is one that has raised ``Ignore``;
 * any later event of a task overrides the conclusion of this module.
 """
 

@@ -79,6 +79,7 @@ class SeenTask:
         waits_again: Whether no worker has reported it since.
         active_on: The worker whose count of active tasks includes it; empty for none.
         uncounted: Its events that are not counted yet, because its queue may still be reported.
+        ignored_start: The start of its latest run that has raised ``Ignore``.
     """
 
     uuid: str
@@ -122,6 +123,12 @@ class SeenTask:
     tries: tuple[Try, ...] = ()
     returned: str = ""
     deaths: int = 0
+    ignored_start: float | None = None
+
+    @property
+    def is_ignored(self) -> bool:
+        """Whether it only seems to run, because it has raised ``Ignore``."""
+        return self.kind is TaskEventKind.STARTED and self.ignored_start == self.started_at
 
     @property
     def state(self) -> str:

@@ -274,6 +274,12 @@ class TaskLedger:
         if queue := event.sends_to:
             self.destinations[queue] = self.destinations.get(queue, (event.node,))[0], now
             return
+        if event.ignored:
+            task = self.recents.find(event.ignored)
+            if task and task.active_on == event.node:
+                task.ignored_start = task.started_at
+                self._record_inactive(task)
+            return
         # The pid shows no restart in a container, where each worker has the same.
         if event.is_start and event.node in self._workers:
             self._workers[event.node].record_start(now)

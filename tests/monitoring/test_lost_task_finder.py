@@ -1,8 +1,10 @@
 import pytest
+from msgspec import structs
 
 from cyme.errors import NotFound, NotSupported
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.models.task_events import WorkerEvent
 from cyme.monitoring.local_workers import LocalWorkers
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
@@ -51,6 +53,17 @@ def test_a_task_is_lost_when_its_worker_ended(town, node):
     assert polled(listening, "u1", "u2") == ["STARTED", "RECEIVED"]
     town[branch].supervisor.running_s[name] = 1.0  # another process by now
     assert polled(listening, "u1", "u2") == ["LOST", "PENDING"]
+
+
+def test_a_task_that_raised_ignore_is_not_lost_but_its_replacement_may_be(town):
+    events = []
+    for uuid in ("u1", "u2"):
+        started = task_event("started", uuid, node="w1@b2")
+        events += started, WorkerEvent("w1@b2", started.at, online=True, ignored=uuid)
+    listening = take(town, *events, structs.replace(started, at=started.at + 1))
+    assert polled(listening, "u2") == ["LOST"]
+    with pytest.raises(NotFound):
+        listening.service.task_reports.find("u1")
 
 
 def test_a_task_is_lost_with_a_worker_that_was_killed_and_started_again_at_once(town):

@@ -37,7 +37,7 @@ from cyme.models.task_events import (
     url_in,
     why_returned,
 )
-from cyme.worker_protocol.commands import DESTINATION_EVENT
+from cyme.worker_protocol.commands import DESTINATION_EVENT, IGNORED_EVENT
 from cyme.worker_protocol.sessions.returns import RETURNED_EVENT
 
 T = TypeVar("T")
@@ -276,6 +276,8 @@ def _text(raw: msgspec.Raw, read: Callable[[Any], Any]) -> str:
 def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
     if raw.type == DESTINATION_EVENT and node and raw.queue:
         return WorkerEvent(node, at, online=True, sends_to=raw.queue[:QUEUE_CHARS_MAX])
+    if raw.type == IGNORED_EVENT and node and raw.uuid:
+        return WorkerEvent(node, at, online=True, ignored=raw.uuid[:UUID_CHARS_MAX])
     online = _WORKER_EVENTS.get(raw.type)
     if online is None or not node:
         return None
