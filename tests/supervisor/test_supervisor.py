@@ -288,14 +288,15 @@ def test_a_worker_follows_its_application_to_another_broker_whoever_had_that_loa
 
 def test_the_broker_that_a_worker_has_left_does_not_report_it_as_silent(world):
     running(world, "w1")
-    for broker in (OTHER_BROKER, BROKER):
-        world.put("w1", broker=broker)
-        world.pass_time(10)
-        for _ in range(70):
-            world.pass_time(1)
-            memory = world.supervisor._managed["w1"].memory
-            assert (memory.state, memory.missed) == (InstanceState.RUNNING, 0)
-    assert world.status("w1").restarts == 2
+    world.put("w1", broker=OTHER_BROKER)
+    world.pass_time(10)
+    assert (world.state("w1"), world.status("w1").restarts) == (InstanceState.RUNNING, 1)
+    world.controls.calls.clear()
+    for _ in range(4):
+        world.brokers.poll_soon(BROKER)
+        world.pass_time(0.5)
+        assert world.supervisor._managed["w1"].memory.missed == 0
+    assert ("poll",) in world.controls.calls, "the broker itself is still checked"
 
 
 def test_a_worker_restarts_once_for_a_queue_that_it_cannot_have(world):

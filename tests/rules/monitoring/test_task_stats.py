@@ -288,3 +288,19 @@ def test_a_task_has_the_release_of_its_worker_at_that_time():
     )
     releases = [ledger.recents.find(uuid).sighting().release for uuid in ("old", "new")]
     assert releases == ["1.4", "1.5"]
+
+
+def test_a_queue_that_workers_send_to_keeps_its_first_sender_and_its_latest_time():
+    ledger = entered(WorkerEvent("w1@b1", NOW, True, sends_to="outbox"))
+    ledger.take(WorkerEvent("w2@b1", NOW, True, sends_to="outbox"), NOW + 5)
+    assert (ledger.destinations, ledger.workers(NOW)) == ({"outbox": ("w1@b1", NOW + 5)}, [])
+
+
+@pytest.mark.parametrize(
+    ("uuid", "node", "is_ignored"),
+    [("u", "w1@b1", True), ("u", "w2@b1", False), ("v", "w1@b1", False)],
+)
+def test_only_its_own_worker_reports_that_a_task_has_raised_ignore(uuid, node, is_ignored):
+    ledger = entered(task_event("started"), WorkerEvent(node, NOW, True, ignored=uuid))
+    assert ledger.recents.find("u").is_ignored is is_ignored
+    assert [each.active for each in ledger.workers(NOW)] == [0 if is_ignored else 1]
