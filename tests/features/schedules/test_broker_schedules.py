@@ -275,7 +275,7 @@ def test_who_may_not_have_the_lease_asks_seldom(ground, monkeypatch):
     monkeypatch.setattr(broker_schedules, "REFUSED_S", 0.05)
     branch = ground.branch()
     eventually(lambda: len(asked) == 2)
-    [blocked] = branch.blocked(is_alone=False)
+    [blocked] = branch.blocked(is_alone=False, misses_others=False)
     assert (blocked.app, blocked.reason) == ("shop", "the user may not use the queue")
     monkeypatch.setattr(broker_schedules, "REFUSED_S", 0.001)
     eventually(lambda: len(asked) > 5)
@@ -286,7 +286,7 @@ def test_runs_that_pause_after_the_clock_was_set_back_are_reported(ground, monke
     eventually(lambda: branch.is_held)
     ground.clock.advance(600.0)
     eventually(lambda: 600.0 in ground.due())
-    assert not list(branch.blocked(is_alone=False))
+    assert not list(branch.blocked(is_alone=False, misses_others=False))
     monkeypatch.setattr(ground.clock, "wall", lambda: WALL_S)
-    [paused] = branch.blocked(is_alone=False)
+    [paused] = branch.blocked(is_alone=False, misses_others=False)
     assert "a clock that was ahead" in paused.reason
