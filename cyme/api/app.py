@@ -10,6 +10,7 @@ from typing import Any
 import falcon
 import msgspec
 
+from cyme.api.bundles import BundlesResource
 from cyme.api.adoptions import AdoptionsResource
 from cyme.api.alert_targets import AlertTargetsResource
 from cyme.api.apps import AppsResource
@@ -82,6 +83,7 @@ _RESOURCES = (
     QueuesResource,
     QueuedUrlsResource,
     ReleasesResource,
+    BundlesResource,
     ScalingResource,
     SchedulesResource,
     LimitsResource,

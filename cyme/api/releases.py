@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
+from cyme.api.bundles import ShipmentReply, shipment_reply
 from cyme.api.conditions import CONDITIONS, expected_version
 from cyme.api.inputs import (
     Delay,
@@ -24,7 +25,7 @@ from cyme.api.replies import cooperatively, path_of, reply
 from cyme.api.workers import BrokerReply, app_changes, spec_shown
 from cyme.application.locations import with_targets
 from cyme.models import releases
-from cyme.models.access import Clearance
+from cyme.models.access import Caller, Clearance
 from cyme.models.changes import what_changed
 from cyme.models.records import Release, ReleaseKind, ReleaseState, Revision
 from cyme.models.releases import COMPARISON, OPEN, SAME_CODE, STRANDING, RolloutOptions, read_part
@@ -34,6 +35,8 @@ Part = Annotated[
     Meta(description="a number of instances, a percentage such as 25%, or all"),
 ]
 TaskName = Annotated[str, Meta(min_length=1, max_length=255, description="the name of a task")]
+Command = Annotated[str, Meta(max_length=1024, description="a program with its arguments")]
+Commit = Annotated[str, Meta(pattern="^[0-9a-f]{7,64}$", description="the hash of a commit")]
 
 LISTED_MAX = 500
 
@@ -56,6 +59,9 @@ class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, ca
     skip_comparison: Flag = False
     allow_different_code: Flag = False
     allow_stranded_tasks: Flag = False
+    before: Command | None = None
+    commit: Commit | None = None
+    has_changes: Flag = False
     dry_run: Flag = False
 
 
@@ -104,7 +110,7 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     that wrote its latest step. ``tried`` names the instances of its trial, ``warnings`` what the
     new code changes for tasks that are in use, and ``waits_for`` what delays it. A release that is
     done has succeeded only in part if ``behind`` names instances: their branches were cut off, and
-    their workers still took tasks with the earlier code.
+    their workers still took tasks with the earlier code. ``shipment`` is null for code in place.
     """
 
     number: int
@@ -131,6 +137,7 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     driver: str
     created_at: datetime
     ended_at: datetime | None
+    shipment: ShipmentReply | None
 
 
 class ReleasesResource(Resource):
@@ -173,6 +180,9 @@ class ReleasesResource(Resource):
             watch_s=self._service.releases.default_watch_s(app) if watch_s is None else watch_s,
             start_timeout_s=given.pop("start_timeout", None),
             waived=tuple(check for flag, check in _WAIVERS.items() if given.pop(flag)),
+            before=given.pop("before", None) or "",
+            commit=given.pop("commit", None) or "",
+            has_changes=given.pop("has_changes"),
         )
         dry_run = given.pop("dry_run")
         release = self._service.releases.deploy(
@@ -223,7 +233,7 @@ class ReleasesResource(Resource):
             _release_reply(
                 releases.superseded(each) if each.number < latest else each,
                 names,
-                req.caller.clearance,
+                req.caller,
                 away=self._service.releases.out_of_reach(each) if each.number == latest else (),
                 can_go_back=each == undoable and releases.can_go_back(each),
             )
@@ -234,7 +244,7 @@ class ReleasesResource(Resource):
 def _release_reply(
     release: Release,
     instances: Sequence[str],
-    clearance: Clearance,
+    caller: Caller,
     *,
     away: Collection[str],
     can_go_back: bool,
@@ -242,7 +252,8 @@ def _release_reply(
     return reply(
         ReleaseReply,
         release,
-        changes=_changes(release, clearance),
+        changes=_changes(release, caller.clearance),
+        shipment=shipment_reply(release, caller),
         undoes=release.undoes or None,
         first=release.tried[-1] if release.tried else None,
         tried=list(dict.fromkeys([*release.tried, *(release.trial or ())])),

@@ -10,6 +10,7 @@ from functools import lru_cache, partial
 from itertools import chain
 from typing import NamedTuple, Protocol
 
+from cyme.models import bundles
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.first_targets import FirstTargets, Noted
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
@@ -232,6 +233,7 @@ class KnownApplications:
         source = self._source(wanted_spec(self._records, instance, app))
         if source is None:
             return
+        good = good.localized(self._records.branch_dir)
         if self._source(good.spec) not in chain([source], self._sources_elsewhere(instance, app)):
             self._code.adopt(_user(instance, app), good)
             return
@@ -257,7 +259,8 @@ class KnownApplications:
                 if instance and instance.name in each.names
             )
             for each in (*own, *(revision.deployed or ())):
-                yield self._source(with_targets(named, each.targets))
+                spec = with_targets(named, each.targets)
+                yield self._source(bundles.localized(spec, self._records.branch_dir))
 
     # --- loading --------------------------------------------------------------------------------
 

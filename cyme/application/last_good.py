@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
+from cyme.models import bundles
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import WorkerSpec
 
@@ -34,6 +35,7 @@ _CODE = (
     "arguments",
     "extra_config",
     "operator_urls",
+    "bundle",
 )
 
 
@@ -43,6 +45,13 @@ class LastGood:
 
     spec: WorkerSpec
     application: Application
+
+    def localized(self, branch_dir: str) -> LastGood:
+        """Return the code of another branch with the paths that its bundle has on this one."""
+        if self.spec.bundle is None:
+            return self
+        spec = bundles.localized(self.spec, branch_dir)
+        return LastGood(spec=spec, application=replace(self.application, workdir=spec.workdir))
 
 
 def with_code(spec: WorkerSpec, code: WorkerSpec) -> WorkerSpec:

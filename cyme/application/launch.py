@@ -183,7 +183,9 @@ def _broker_of(
     else:
         broker = own.broker or application.broker or default_broker
         options = application.broker_options
-    return broker and in_directory(replace(broker, options=options), own.workdir)
+    # No record names the directory of a bundle.
+    workdir = application.workdir if own.bundle and application else own.workdir
+    return broker and in_directory(replace(broker, options=options), workdir)
 
 
 @lru_cache(maxsize=1024)

@@ -174,7 +174,8 @@ class ApplicationLoader:
             )
         environment = str(Path(source.python).parent.parent)
         files = _as_named(_as_named(data["files"], workdir), environment)
-        return {**data, "files": files, "targets": targets, "load_took_s": took_s}
+        place = {"files": files, "targets": targets, "workdir": source.workdir}
+        return {**data, **place, "load_took_s": took_s}
 
     # --- stored settings ------------------------------------------------------------------------
 

@@ -62,7 +62,7 @@ def named_directories(spec: WorkerSpec) -> tuple[str, ...]:
 
 def has_own_code(own: WorkerSpec) -> bool:
     """Return whether the own settings of an instance name other code than its app does."""
-    return bool(own.application_name or own.workdir or own.python)
+    return bool(own.application_name or own.workdir or own.python or own.bundle)
 
 
 def targets_of(spec: WorkerSpec, links: Links = ()) -> Targets:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from hashlib import sha256
 
+from cyme.models import bundles
 from cyme.application.launch import explicit_spec
 from cyme.application.locations import deployed_spec
 from cyme.models import releases
@@ -71,9 +72,16 @@ def as_deployed(
 ) -> WorkerSpec:
     """Return a spec with the deployed directories of an instance or an app in place of links."""
     revision = revision_of(records, instance, app)
-    if revision is None:
-        return spec
-    return deployed_spec(spec, revision, records.branch_id, instance.name if instance else "")
+    return in_revision(records, spec, revision, instance.name if instance else "")
+
+
+def in_revision(
+    records: RecordStore, spec: WorkerSpec, revision: Revision | None, instance: str = ""
+) -> WorkerSpec:
+    """Return a spec with the directories that a revision and its bundle have on this branch."""
+    if revision is not None:
+        spec = deployed_spec(spec, revision, records.branch_id, instance)
+    return bundles.localized(spec, records.branch_dir)
 
 
 def is_held(records: RecordStore, instance: Instance) -> bool:
@@ -95,7 +103,8 @@ def as_named(spec: WorkerSpec, wanted: WorkerSpec, named: WorkerSpec) -> WorkerS
 
     A worker's digest is made of this spec, so a moved link restarts no worker by itself.
     """
-    if (spec.workdir, spec.python, spec.env) != (wanted.workdir, wanted.python, wanted.env):
+    is_wanted = (spec.workdir, spec.python, spec.env) == (wanted.workdir, wanted.python, wanted.env)
+    if spec.bundle or not is_wanted:  # the directory of a bundle is no link
         return spec
     return replace(spec, workdir=named.workdir, python=named.python, env=named.env)
 

@@ -77,7 +77,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
         end=partial(database.close, DATABASE_CLOSE_TIMEOUT_S),
         end_title="closing the database",
     )
-    records = RecordStore(database, clock, branch_id)
+    records = RecordStore(database, clock, branch_id, str(directory))
     lifetimes.step("reading the records", records.load)
     lifetimes.run(Cleanup(records, clock))
     interpreter = Interpreter(directory, worker_environment())

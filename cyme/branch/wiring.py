@@ -288,6 +288,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         alert_targets=alert_targets,
         mutes=mutes,
         machine=LocalMachine(),
+        interpreter=base.interpreter,
         event_listeners=lambda each, sink: access_to(each).listener_of(each, sink),
         cancelled=cancelled_tasks,
         known_applications=known,
@@ -408,6 +409,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
         lend = partial(service.lending.step, after_s)
         run(PeriodicTask(lend, period_s=period_s, what="lending instances"))
     run(service.adoptions.watch)
+    run(service.builder)
     run(service.release_driver)
     run(service.scaler)
     run(parts.queues)

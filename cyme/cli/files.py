@@ -6,6 +6,7 @@ at the start of a word. An ``export`` before the name is ignored.
 
 from __future__ import annotations
 
+import io
 import re
 import shlex
 import sys
@@ -18,6 +19,7 @@ BYTES_MAX = 16 * 1024 * 1024
 
 _GAP = re.compile(r"(?:\s+|#[^\n]*)+")
 _WORD = re.compile(r"""(?:[^\s'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+""", re.DOTALL)
+_REFERENCE = re.compile(r"\$\{(\w+)\}")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 
 
@@ -71,3 +73,19 @@ def read_variables(path: str) -> dict[str, str]:
             )
         end = word.end()
     return found
+
+
+def read_dotenv(path: str) -> dict[str, str]:
+    """Return the variables of a ``.env`` file, in which ``${NAME}`` is one of its earlier ones."""
+    from dotenv.parser import parse_stream  # noqa: PLC0415 - few commands need it
+
+    variables: dict[str, str] = {}
+    for entry in parse_stream(io.StringIO(read_text(path), newline=None)):
+        if entry.error:
+            raise BadUsage(f"{path}, line {entry.original.line}: it must be NAME=value.")
+        if entry.key is None or entry.value is None:
+            continue
+        is_literal = entry.original.string.partition("=")[2].lstrip().startswith("'")
+        expanded = _REFERENCE.sub(lambda name: variables.get(name[1], name[0]), entry.value)
+        variables[entry.key] = entry.value if is_literal else expanded
+    return variables

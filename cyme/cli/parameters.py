@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import quote
 
 from cyme.cli.exits import BadUsage
-from cyme.cli.files import read_text
+from cyme.cli.files import read_dotenv, read_text
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
@@ -48,6 +48,16 @@ def parameters_in(words: Sequence[str], before: Mapping[str, Any] | None = None)
         else:
             found[name] = value
     return _with_whole_broker(found, before or {})
+
+
+def parameters_with_file(
+    words: Sequence[str], before: Mapping[str, Any], env_file: str | None
+) -> dict[str, Any]:
+    """Return the parameters in words, over the variables of a ``.env`` file. Others stay."""
+    if env_file is None:
+        return parameters_in(words, before)
+    env = {**(before.get("env") or {}), **read_dotenv(env_file)}
+    return {"env": env, **parameters_in(words, {**before, "env": env})}
 
 
 def split_words(words: Sequence[str]) -> tuple[list[str], list[str]]:

@@ -13,7 +13,7 @@ from cyme.cli.options import COUNT_MAX
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of
 from cyme.models.status import ChangeState
-from cyme.text.words import first_few
+from cyme.text.words import counted, first_few
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -24,6 +24,7 @@ ROLLED = frozenset(
     {
         "celery_app",
         "worker_command",
+        "bundle",
         "workdir",
         "python",
         "env",
@@ -95,6 +96,31 @@ def _show_code(session: Session, release: Row) -> None:
             session.info(f"The code{where} has the digest {code['digest']} on {branches}.")
 
 
+def _show_shipment(session: Session, shipment: Row | None, shown: Row | None) -> None:
+    """Show each branch that has reached another state, and the new output of the command."""
+    if not shipment:
+        return
+    states = {each["branch"]: each["state"] for each in shown["builds"]} if shown else {}
+    for build in shipment["builds"]:
+        if build["state"] != states.get(build["branch"]):
+            state = "built" if build["state"] == "done" else build["state"]
+            detail = f": {build['detail']}" if build["detail"] else ""
+            session.info(f"  {build['branch']}: {state}{detail}")
+            show_output(session, build["log"])
+    if run := shipment["before"]:
+        earlier = shown["before"] if shown else None
+        seen = earlier["skipped"] + (earlier["output"] or "").count("\n") if earlier else 0
+        if run["skipped"] > seen:
+            session.info(f"  ({counted(run['skipped'] - seen, 'line')} left out)")
+        show_output(session, run["output"], max(0, seen - run["skipped"]))
+
+
+def show_output(session: Session, output: str | None, first: int = 0) -> None:
+    """Show the lines of a program that has run on a branch."""
+    for line in (output or "").split("\n")[first:-1]:
+        session.info(f"  | {line}")
+
+
 def _warn(session: Session, release: Row, before: Row | None = None) -> None:
     """Show what is new in the warnings of a release. An earlier branch reports none."""
     shown = before or {}
@@ -117,6 +143,7 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
     def poll(_is_last: bool) -> bool:
         nonlocal release, shown, since, is_explained
         before, release = release, session.get(app, "releases", number)
+        _show_shipment(session, release.get("shipment"), before.get("shipment"))
         if release.get("code") != before.get("code"):
             _show_code(session, release)
         _warn(session, release, before)

@@ -159,6 +159,7 @@ class WorkerOptions(TypedDict, total=False):
     preload: bool | None
     disabled_additions: Sequence[str] | str | None
     worker_command: str | None
+    bundle: str | None
     hostname: str | None
     port: int | None
     userid: str | None
@@ -200,6 +201,7 @@ class RunsWorkers(Model):
     preload: Field[bool | None] = Field("Whether workers are forked from a loaded application.")
     disabled_additions: Field[tuple[str, ...]] = Field("Additions that workers leave out.", names)
     worker_command: Field[str | None] = Field("The application's own command for a worker.")
+    bundle: Field[str | None] = Field("The shipped code that a worker runs.")
     created_at: Field[datetime | None] = Field("When it was created.", moment)
     updated_at: Field[datetime | None] = Field("When it was changed.", moment)
     version: Field[int] = Field("How often it was changed.")

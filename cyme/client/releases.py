@@ -6,13 +6,18 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Self, Unpack
+from os import PathLike
+from typing import TYPE_CHECKING, Any, Self, Unpack
 
+from cyme.client.bundles import failure_text, make_bundle, shipment_members, upload
 from cyme.client.calls import Calls
 from cyme.client.errors import ConnectionFailed, ReleaseFailed, Timeout, Unavailable
 from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.client.models import Field, Model, WorkerChanges, conditions, moment, names
+
+if TYPE_CHECKING:
+    from cyme.client.packing import Project
 
 #: A release is read this often while a caller waits for it, in seconds.
 POLL_S = 0.5
@@ -68,6 +73,7 @@ class Release(Model):
     waits_for: Field[str | None] = Field("What delays it, such as a long task.")
     behind: Field[tuple[str, ...]] = Field("The cut-off instances that kept the old code.", names)
     way_back: Field[str] = Field("The settings that a rollback restores.")
+    shipment: Field[Info | None] = Field("The ``commit``, the ``builds`` and the command ``before``.")
     created_at: Field[datetime | None] = Field("When it began.", moment)
     ended_at: Field[datetime | None] = Field("When it ended; None while it is under way.", moment)
 
@@ -122,6 +128,8 @@ class Releases:
         skip_comparison: bool = False,
         allow_different_code: bool = False,
         allow_stranded_tasks: bool = False,
+        before: str | None = None,
+        project: Project | None = None,
         dry_run: bool = False,
         if_match: str | None = None,
         **changes: Unpack[WorkerChanges],
@@ -136,6 +144,8 @@ class Releases:
             skip_comparison: Do not judge the release by its tasks.
             allow_different_code: Deploy although the branches have different Python files.
             allow_stranded_tasks: Deploy although tasks then wait where no worker takes them.
+            before: A command that runs once in the shipped code, before any worker restarts.
+            project: The origin of ``bundle``, whose commit the release records.
             dry_run: Only return what the release would change.
             if_match: The ``etag`` that the app must still have.
             changes: Parameters of the app; None resets one.
@@ -148,8 +158,38 @@ class Releases:
         }
         options |= {name: True for name, is_set in flags.items() if is_set}  # for earlier branches
         members = {**changes, **options, "start_timeout": start_timeout, "dry_run": dry_run}
+        members |= shipment_members(project, before)
         path, headers = self._path("releases"), conditions(if_match)
         return self._model(self._calls.info("POST", path, members=members, headers=headers))
+
+    def ship(
+        self,
+        source: str | PathLike[str],
+        *,
+        requirements: str | None = None,
+        upgrade: bool = False,
+        **options: Any,
+    ) -> Release:
+        """Ship a project to the branches, and return its release once that has begun.
+
+        Args:
+            source: A git checkout, another directory, or an archive.
+            requirements: The file with the dependencies, if it is not one of the usual ones.
+            upgrade: Resolve the versions anew that the project does not pin.
+            options: The arguments of ``add``.
+
+        Raises:
+            ReleaseFailed: The archive is refused, or its dependencies cannot be resolved.
+        """
+        from cyme.client.packing import packed  # noqa: PLC0415 - it loads the compression modules
+
+        with packed(source) as project:
+            upload(self._calls, project)
+        choices = {**options, "requirements": requirements, "upgrade": upgrade}
+        made = make_bundle(self._calls, self._app, project, choices)
+        if made["bundle"] is None:
+            raise ReleaseFailed(f"{failure_text(made)}\n{made['log']}".strip())
+        return self.add(**options, bundle=made["bundle"], project=project)
 
     def rollback(
         self, release: int | None = None, *, at_a_time: int | str | None = None

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 import gevent
 
+from cyme.models import bundles
 from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
@@ -367,7 +368,8 @@ class Applications(UseCases):
             self._default_broker,
             self._default_result_backend,
         )
-        return absolute_url(url, app.spec.workdir) if url and app.spec.workdir else url
+        workdir = bundles.localized(app.spec, self._records.branch_dir).workdir
+        return absolute_url(url, workdir) if url and workdir else url
 
 
 def _still_loading(spec: WorkerSpec) -> str:

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
+from cyme.models import bundles
 from cyme.application.launch import effective_spec
 from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import BROKERS_MAX
@@ -150,7 +151,8 @@ class Branches(UseCases):
         info = self._members.info(branch)
         if info is None or needs.suit_version_of(info):
             return ""
-        return f"it has Cyme {info.version}, which cannot use this kind of broker"
+        what = "run shipped code" if needs.bundle else "use this kind of broker"
+        return f"it has Cyme {info.version}, which cannot {what}"
 
     def _unreached_by(self, branch: BranchId, needs: Needs) -> str:
         """Return that a branch is cut off from the needed broker; empty if it is not."""
@@ -224,8 +226,13 @@ class Branches(UseCases):
             instances=instances,
             # An instance that was just created has no worker yet.
             slots=max(instances, sum(each.slots or 1 for each in self._supervisor.vitals())),
-            missing=tuple(self._machine.lacks(each.python, each.workdir) for each in needs),
+            missing=tuple(map(self._missing_here, needs)),
         )
+
+    def _missing_here(self, needs: Needs) -> str:
+        named = WorkerSpec(python=needs.python, workdir=needs.workdir, bundle=needs.bundle)
+        spec = bundles.localized(named, self._records.branch_dir)
+        return self._machine.lacks(spec.python, spec.workdir)
 
     def _count_bound(self, branch: BranchId) -> int:
         """Return how many instances a branch owns. For this branch, count incoming ones too."""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar, cast
 
+from cyme.models import bundles
 from cyme.application.launch import effective_spec, explicit_spec, settings_in
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.models.access import Caller, Role, require
@@ -83,7 +84,7 @@ class Judge:
 
     def app_spec(self, before: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
         """Return an app's spec. It has the default broker unless an application may name one."""
-        spec = spec_with(before, changes)
+        spec = bundles.with_one_place(before, spec_with(before, changes))
         self._check_versions(before, spec)
         if spec.application_name is None:
             return replace(spec, broker=spec.broker or self._default_broker)
@@ -214,10 +215,15 @@ class Judge:
         return (application.timezone if application is not None else "") or "UTC"
 
     def _check_versions(self, before: WorkerSpec, after: WorkerSpec) -> None:
-        """Refuse a new worker command while a branch could take its instances over without it."""
-        if before.worker_command is not None or after.worker_command is None:
-            return
-        for info in self._branches():
+        """Refuse a worker command or a bundle while a branch could run a worker without it."""
+        has_new_bundle = after.bundle not in (None, before.bundle)
+        has_new_command = before.worker_command is None and after.worker_command is not None
+        for info in self._branches() if has_new_bundle or has_new_command else ():
+            if has_new_bundle and not (info.ships or info.is_absent):
+                raise Conflict(
+                    f"Branch {info.id!r} has Cyme {info.version}, which cannot run shipped code. "
+                    "Upgrade it first."
+                )
             if not (info.runs_commands or info.is_absent):
                 raise Conflict(
                     f"Branch {info.id!r} has Cyme {info.version}, which lacks the parameter "

@@ -26,6 +26,7 @@ import gevent
 from gevent.event import Event
 from gevent.pool import Group
 
+from cyme.models import bundles
 from cyme.errors import WorkerStartFailed
 from cyme.interpreter.children import Child, spawn
 from cyme.models.application import ApplicationSource
@@ -78,7 +79,11 @@ class Interpreter:
 
     def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
         """Return the environment of a program or a worker that has some variables of its own."""
-        return {**self._inherited, **variables}
+        whole = {**self._inherited, **variables}
+        if shipped := whole.get(bundles.ENVIRONMENT_VARIABLE):
+            whole["VIRTUAL_ENV"] = shipped
+            whole["PATH"] = f"{shipped}/bin{os.pathsep}{whole.get('PATH', os.defpath)}"
+        return whole
 
     def directory(self, workdir: str | None) -> str:
         """Return the working directory of a program."""
@@ -240,6 +245,12 @@ def check_paths(python: str, workdir: str) -> None:
     Raises:
         WorkerStartFailed: One is not, or the interpreter may not be executed.
     """
+    for needed in (python, workdir):
+        if (bundle := bundles.bundle_in(needed)) and not Path(needed).exists():
+            raise WorkerStartFailed(
+                f"This branch has not built the bundle {bundle} yet, or that lacks {needed}. "
+                "'cyme events' shows whether a build has failed."
+            )
     path = Path(python)
     if not path.is_absolute():
         raise WorkerStartFailed(f"The interpreter {python!r} must be named by its absolute path.")

@@ -135,6 +135,7 @@ class Application:
     #: The parameters of each task, separated by spaces: the digit of its kind in ``inspect``, its
     #: name, and ``=`` if it has a default.
     signatures: tuple[tuple[str, str], ...] = field(default=(), repr=False, compare=False)
+    workdir: str | None = field(default=None, compare=False)  # that it was loaded in
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -208,6 +209,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         signatures=tuple(sorted(data.get("signatures", {}).items())),
         targets=tuple(map(tuple, data.get("targets", ()))),
         needs_cold_start=data.get("needs_cold_start", False),
+        workdir=data.get("workdir"),
         load_took_s=data.get("load_took_s", 0.0),
         has_own_tasks=data["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in data["files"]),

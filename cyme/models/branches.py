@@ -69,6 +69,11 @@ class BranchInfo:
         """Whether its version knows the parameter ``worker_command``."""
         return not self.version.startswith(("0.1.", "0.2.", "0.3."))
 
+    @property
+    def ships(self) -> bool:
+        """Whether its version knows the parameter ``bundle``."""
+        return self.runs_commands
+
     def can_use(self, kind: BrokerKind) -> bool:
         """Return whether its version can run and watch the workers on a kind of broker."""
         return self.relays or not kind.needs_local_channel

@@ -13,6 +13,7 @@ from functools import partial
 from typing import cast
 from urllib.parse import parse_qsl, urlsplit
 
+from cyme.models import bundles
 from cyme.errors import Fault, InvalidRequest
 from cyme.models.access import Role
 from cyme.models.application import Application
@@ -320,15 +321,28 @@ def _check_celery_app(value: object) -> None:
         raise _fault("must be a module, or module:attribute, such as proj.celery:app")
 
 
-def _check_worker_command(value: object) -> None:
+def check_command(parameter: str, command: str) -> None:
+    """Validate a command that Cyme runs without a shell."""
+    try:
+        _check_command(command, "python manage.py migrate", "program or script")
+    except InvalidRequest as exc:
+        raise InvalidRequest.of(parameter, exc.faults[0].detail) from None
+
+
+def _check_bundle(value: object) -> None:
+    if not bundles.is_name(_text(value, TEXT_CHARS_MAX)):
+        raise _fault("must be the name of a bundle, as 'cyme deploy --from' prints it")
+
+
+def _check_command(value: object, example: str, kind: str) -> None:
     text = _text(value, TEXT_CHARS_MAX)
     words = split_words("", text, TEXT_CHARS_MAX, "words")
     if not words or not words[0]:
-        raise _fault("must be a command, such as 'airflow celery worker'")
+        raise _fault(f"must be a command, such as {example!r}")
     if "=" in words[0]:
         raise _fault("begins with a variable, but no shell runs it; set variables in env")
     if found := _OF_SHELLS.search(_LITERAL.sub("", text)):
-        raise _fault(f"contains {found[0]!r}, but no shell runs it; name one Python program")
+        raise _fault(f"contains {found[0]!r}, but no shell runs it; name one {kind}")
     if masked_text(text, ()) != text:
         raise _fault("contains a password; pass it in env, or in the parameter broker")
 
@@ -444,7 +458,8 @@ _RULES: Mapping[str, Callable[[object], object]] = {
     "arguments": partial(_check_read, read_arguments),
     "extra_config": partial(_check_read, read_settings),
     "celery_app": _check_celery_app,
-    "worker_command": _check_worker_command,
+    "worker_command": partial(_check_command, example="airflow celery worker", kind="Python program"),
+    "bundle": _check_bundle,
     "unset_env": _check_unset_env,
 }
 

@@ -35,14 +35,15 @@ class Needs:
     workdir: str | None = None
     is_relayed: bool = False  # its broker
     broker: Broker | None = None
+    bundle: str | None = None
 
     def suit_version_of(self, branch: BranchInfo) -> bool:
-        return branch.relays or not self.is_relayed
+        return (branch.relays or not self.is_relayed) and (branch.ships or not self.bundle)
 
 
 def needs_of(spec: WorkerSpec) -> Needs:
     needs_channel = spec.broker is not None and spec.broker.kind.needs_local_channel
-    return Needs(spec.python, spec.workdir, needs_channel, spec.broker)
+    return Needs(spec.python, spec.workdir, needs_channel, spec.broker, spec.bundle)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

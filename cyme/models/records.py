@@ -21,6 +21,7 @@ from dataclasses import MISSING, dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple, NewType
 
+from cyme.models.bundles import Shipment
 from cyme.models.broker import PLAIN as PLAIN
 from cyme.models.broker import Broker as Broker
 from cyme.models.broker import BrokerOptions as BrokerOptions
@@ -312,6 +313,7 @@ class Release:
     waits_for: str | None = None  # the task that delays it, and how to end that
     known_findings: tuple[str, ...] | None = None  # those of its app before its first restart
     behind: tuple[str, ...] | None = None  # instances that were cut off, and ran on with ``before``
+    shipment: Shipment | None = None  # None unless ``after`` has a bundle
     unknown: UnknownFields | None = unknown_fields()
 
     @property

@@ -90,6 +90,9 @@ COMPARISON = "comparison"
 SAME_CODE = "same-code"
 STRANDING = "stranding"
 
+#: The reason of a release while the branches check its code.
+LOADING = "the branches load the new code"
+
 _PART = re.compile(r"[1-9][0-9]{0,5}|([1-9][0-9]?|100)%")
 _EVERYTHING = "100%"
 
@@ -103,6 +106,9 @@ class RolloutOptions:
     watch_s: float = 0.0
     start_timeout_s: float | None = None
     waived: tuple[str, ...] = ()
+    before: str = ""  # this and the next two become its ``shipment``
+    commit: str = ""
+    has_changes: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -376,7 +382,7 @@ def new_release(
         watch_s=options.watch_s,
         start_timeout_s=options.start_timeout_s,
         waived=options.waived or None,
-        reason="the branches load the new code",
+        reason=LOADING,
         stamp=writer.stamp,
         created_at=writer.now,
         updated_at=writer.now,
@@ -507,4 +513,10 @@ def way_back(release: Release) -> str:
         sentences.append(
             "Workers restart in the same directory. A rollback cannot restore files there."
         )
-    return " ".join(sentences)
+    return " ".join([*sentences, *not_undone(release)])
+
+
+def not_undone(release: Release) -> tuple[str, ...]:
+    """Return a sentence about the command of a release, if it has one."""
+    run = release.shipment.before if release.shipment else None
+    return (f"A rollback does not undo '{run.command}'.",) if run else ()

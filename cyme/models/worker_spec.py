@@ -284,6 +284,20 @@ class WorkerSpec:
             role=Role.ADMIN,
         ),
     )
+    bundle: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Bundle",
+            "The code that cyme deploy --from has shipped. In the working directory and the "
+            "environment, /bundle stands for its directory.",
+            most=64,
+            usual="none",
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
+        ),
+    )
     unknown: UnknownFields | None = unknown_fields()
 
     @property

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
+from cyme.interpreter.programs import Interpreter
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
 from cyme.brokers.monitor import Brokers
@@ -54,6 +55,7 @@ class Parts:
     supervisor: Supervision
     known_applications: KnownApplications
     machine: Machine
+    interpreter: Interpreter
     log_files: WorkerLogs
     read_stacks: ReadStacks
     foreign_workers: ForeignWorkers

@@ -3,7 +3,16 @@
 from __future__ import annotations
 
 from functools import partial
+from pathlib import Path
 
+from cyme.models import bundles
+from cyme.features.shipping.blobs import Blobs
+from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.transfer import Transfers
+from cyme.features.shipping.use_cases import Bundles
+from cyme.features.shipping.duty import Builder
+from cyme.features.shipping.commands import ReleaseCommands
+from cyme.features.shipping.shipments import Shipments
 from cyme.controller.applications import Applications
 from cyme.controller.apps import Apps
 from cyme.controller.branches import Branches
@@ -254,6 +263,7 @@ class Service:
     def _build_worker_features(self, parts: Parts, context: Context) -> None:
         applications, reports = self.applications, self.task_reports
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
+        self._build_shipping(parts, context)
         self._build_releases(parts, context)
         self.scaling = Scalings(context, applications, self.branches, instances)
         new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
@@ -283,6 +293,15 @@ class Service:
             parts.adoption_file,
         )
 
+    def _build_shipping(self, parts: Parts, context: Context) -> None:
+        root = Path(parts.records.branch_dir, bundles.DIRECTORY)
+        blobs, directories = Blobs(root / "archives"), BundleDirectories(root, parts.interpreter)
+        transfers = Transfers(context, blobs)
+        self.bundles = Bundles(context, blobs, transfers, directories)
+        self.builder = Builder(context, blobs, transfers, directories, parts.known_applications)
+        self._release_commands = ReleaseCommands(context, parts.interpreter, root / "commands")
+        self._shipments = Shipments(context, self.builder, self._release_commands)
+
     def _build_releases(self, parts: Parts, context: Context) -> None:
         applications, reports, writer = self.applications, self.task_reports, self._release_writer
         brokers, machine, known = parts.brokers, parts.machine, parts.known_applications
@@ -308,7 +327,7 @@ class Service:
         tasks = TrialTasks(context, checks, reports, brokers)
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
-            context, checks, writer, references, stand_ins, tasks, inquiries, brokers
+            context, checks, writer, references, stand_ins, tasks, inquiries, brokers, self._shipments
         )
         self.releases = Releases(
             context,
@@ -321,6 +340,7 @@ class Service:
             stand_ins,
             tasks,
             self._judge,
+            self._shipments,
         )
 
     def _build_reachability(self, parts: Parts, context: Context) -> None:
@@ -379,6 +399,8 @@ class Service:
     def stop(self, timeout_s: float) -> None:
         """Stop background work, and wait up to ``timeout_s`` for asynchronous writes."""
         self.draining.stop()
+        self.bundles.stop(timeout_s)
+        self._release_commands.stop(timeout_s)
         self.own_serializers.stop(timeout_s)
         self.application_runs.stop(timeout_s)
         self.task_retries.stop(timeout_s)

@@ -79,8 +79,9 @@ class RecordStore(RecordIndex):
     Methods that write raise the errors of ``Store``, and then change nothing in memory.
     """
 
-    def __init__(self, store: Store, clock: Clock, branch_id: str) -> None:
+    def __init__(self, store: Store, clock: Clock, branch_id: str, branch_dir: str = "") -> None:
         super().__init__(branch_id)
+        self.branch_dir = branch_dir  # the bundles that records name are below it
         self._store = store
         self._clock = clock
         self._last_stamp = EPOCH_STAMP

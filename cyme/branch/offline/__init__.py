@@ -166,7 +166,7 @@ def _served(
     database.open()
     opened.callback(database.close, CLOSE_TIMEOUT_S)
     clock = SystemClock()
-    records = RecordStore(database, clock, branch)
+    records = RecordStore(database, clock, branch, str(path))
     records.load()
     # With may_write, this process holds the branch's lock, so the branch does not run.
     workers = CeleryMulti(path / WORKERS_DIR, Interpreter(path, {})) if may_write else None
@@ -193,6 +193,7 @@ def _served(
         log_files=WorkerLogFiles(path / WORKERS_DIR),
         read_stacks=unsupported("reads the stacks of its workers"),
         foreign_workers=unsupported("adopts workers"),
+        interpreter=unsupported("ships code"),
         load=float,
         hub_lag_s=float,
         memory_bytes=int,

@@ -11,7 +11,7 @@ from cyme.cli import kinds, releases
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together, wait_timeout
-from cyme.cli.parameters import parameters_in, split_words
+from cyme.cli.parameters import parameters_with_file, split_words
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session, present
@@ -25,7 +25,7 @@ _COMMON = together(
         "How many instances restart together after the first.",
         name="part",
     ),
-    option("--dry-run", "Only show what would change, and what a rollback would restore."),
+    option("--dry-run", "Only show what would change or be shipped, and what a rollback would restore."),
     NOWAIT,
     wait_timeout("Stop waiting when one step takes this many seconds.", 3600),
     OUTPUT,
@@ -41,6 +41,8 @@ _COMMON = together(
     "that is cut off keeps the earlier code. The cluster continues the release if this command "
     "ends.",
     """
+    cyme deploy shop --from .                   ship this project to every machine
+    cyme deploy shop --from . --before 'python manage.py migrate'
     cyme deploy shop workdir=/srv/shop-43
     cyme deploy shop workdir=/srv/shop-43 --gate shop.selftest --at-a-time 25%
     cyme deploy shop                            after a link was moved, or after git pull
@@ -48,6 +50,18 @@ _COMMON = together(
     """,
 )
 @click.argument("words", nargs=-1, metavar="APP [PARAMETER=VALUE]...", type=APP_NAME)
+@option(
+    "--from PATH",
+    "Ship this checkout, directory or archive to the branches, which build its environment. The "
+    "first deploy creates the app and a worker.",
+    name="source",
+    type=click.Path(exists=True),
+)
+@option("--before COMMAND", "Run this once in the shipped code, before any worker restarts.")
+@option("--env-file FILE", "Set the app's variables from this file.", type=click.Path())
+@option("--requirements FILE", "With --from: the project's file of dependencies.")
+@option("--upgrade", "With --from: resolve the versions anew that the project does not pin.")
+@option("--take-over", "With --from: send the periodic tasks. Stop Celery's beat first.")
 @option("--gate TASK", "A task without arguments that must succeed on the first worker.")
 @option(
     "--watch SECONDS",
@@ -72,19 +86,37 @@ def deploy(
     words: Sequence[str],
     part: str | None,
     dry_run: bool,
+    source: str | None,
+    env_file: str | None,
+    requirements: str | None,
+    upgrade: bool,
+    take_over: bool,
     **options: str | float | None,
 ) -> int:
     names, parameters = split_words(words)
     if len(names) > 1:
         raise BadUsage(f"{names[1]!r} is not a parameter; write it as workdir=/srv/shop-43.")
     app = names[0] if names else session.need_app()
-    before = row_of(session, kinds.APPS, app)
-    changes = with_absolute_paths(session, parameters_in(parameters, before))
     # An earlier branch refuses a flag that it does not know, even if it is false.
     given = {name: value for name, value in options.items() if value is not False}
-    members = {**changes, **present({**given, "at_a_time": part}), "dry_run": dry_run}
-    release = releases.start(session, app, "releases", members)
-    return _finish(session, release, "done", dry_run=dry_run)
+    rollout = present({**given, "at_a_time": part})
+    if source is None:
+        if requirements or upgrade or take_over:
+            raise BadUsage("--requirements, --upgrade and --take-over need --from.")
+        before = row_of(session, kinds.APPS, app)
+        changes = with_absolute_paths(session, parameters_with_file(parameters, before, env_file))
+        members = {**changes, **rollout, "dry_run": dry_run}
+        release = releases.start(session, app, "releases", members)
+        return _finish(session, release, "done", dry_run=dry_run)
+    from cyme.cli.shipping import Shipping  # noqa: PLC0415 - it loads the readers of projects
+
+    shipping = Shipping(session, app, source, env_file)
+    if dry_run:
+        shipping.list_files()
+        return Exit.OK
+    release = shipping.start(parameters, {"requirements": requirements, "upgrade": upgrade}, rollout)
+    code = _finish(session, release, "done", dry_run=False)
+    return shipping.put_to_work(take_over=take_over) if code == Exit.OK else code
 
 
 @command(

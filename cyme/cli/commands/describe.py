@@ -74,7 +74,7 @@ _SHOWN_BELOW = frozenset(
     | {"workflow", "is_workflow_whole"}
 )
 #: Parameters that are rarely set, and are shown only then.
-_RARE = frozenset({"disabled_additions", "own_env", "unset_env", "worker_command"})
+_RARE = frozenset({"bundle", "disabled_additions", "own_env", "unset_env", "worker_command"})
 #: Timestamps, which are shown with their age.
 _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
 #: Labels for the members whose names in the API do not explain them.

@@ -85,8 +85,7 @@ def find_application(
             celery_app=command, origin="--worker-command", workdir=directory, is_command=True
         )
     elif named is None:
-        every = started or installed or _in_modules(directory, environ)
-        found = _only(every or _installed(directory, by_hints(directory, environ)), directory)
+        found = _only(applications_of(directory, environ), directory)
     else:
         same = (each for each in (*started, *installed) if each.celery_app == named)
         given = next(same, None) or _located(named, directory, environ)
@@ -98,6 +97,16 @@ def find_application(
     if settings and _SETTINGS not in {**environ, **found.env} and not _sets_settings(found):
         return replace(found, env={**found.env, _SETTINGS: settings})
     return found
+
+
+def applications_of(directory: Path, environ: Mapping[str, str]) -> list[Found]:
+    """Return the applications of a project, by the first kind of evidence that shows any."""
+    return (
+        _in_process_files(directory, environ)
+        or _installed(directory, by_files(directory, environ))
+        or _in_modules(directory, environ)
+        or _installed(directory, by_hints(directory, environ))
+    )
 
 
 def find_python(directory: Path, named: str | None, environ: Mapping[str, str]) -> tuple[str, str]:

@@ -73,7 +73,9 @@ def written(fleet: Fleet) -> Exported:
     tables: dict[tuple[str, ...], Mapping[str, Any]] = {}
     for name, app in sorted(fleet.apps.items()):
         following = {FOLLOWS_BEAT: True} if app.follows_beat else {}
-        tables["apps", name] = {**following, **writer.parameters(app.parameters, name)}
+        # A file that named the bundle would undo the next deploy.
+        lasting = {key: value for key, value in app.parameters.items() if key != "bundle"}
+        tables["apps", name] = {**following, **writer.parameters(lasting, name)}
         paused = {SCALING_PAUSED: True} if app.is_scaling_paused else {}
         if app.scaling or paused:
             tables["apps", name, SCALING] = {**writer.parameters(app.scaling or {}, name), **paused}

@@ -72,6 +72,7 @@ _CHOOSE_BROKER = frozenset(
         "python",
         "workdir",
         "worker_command",
+        "bundle",
     }
 )
 

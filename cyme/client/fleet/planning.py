@@ -36,7 +36,7 @@ from cyme.models.variables import ALL_VARIABLES, env_of_instance
 #: The parameters of each kind, and those that the cluster chooses by default. If a file leaves one
 #: of the latter out, it keeps its value.
 _PARAMETERS: Mapping[Kind, tuple[Mapping[str, type], frozenset[str]]] = {
-    Kind.APP: (WORKER_PARAMETERS, frozenset({"broker"})),
+    Kind.APP: (WORKER_PARAMETERS, frozenset({"broker", "bundle"})),
     Kind.LIMIT: (LIMIT_PARAMETERS, frozenset()),
     Kind.QUEUE: (QUEUE_PARAMETERS, frozenset()),
     Kind.INSTANCE: (INSTANCE_PARAMETERS, frozenset({"branch", "pinned"})),

@@ -31,6 +31,8 @@ from cyme import errors
 from cyme.cluster.codec.messages import (
     APP,
     CODE,
+    BUILD,
+    COMMAND_RUN,
     INSTANCE,
     POLICY,
     QUEUE,
@@ -326,6 +328,8 @@ _READERS: Mapping[object, Callable[..., _Read]] = {
     **{each: partial(partial, _scalar, each) for each in (NoneType, bool, int, float, str, bytes)},
     **{cls: partial(_record, row) for cls, row in _RECORDS.items()},
     CODE.cls: lambda: partial(converted, type_=CODE.type),
+    BUILD.cls: lambda: partial(converted, type_=BUILD.type),
+    COMMAND_RUN.cls: lambda: partial(converted, type_=COMMAND_RUN.type),
     Literal: lambda *members: _first_of(map(_exactly, members)),
     Union: lambda *types: _first_of(map(_reader_of, types)),
     UnionType: lambda *types: _first_of(map(_reader_of, types)),

@@ -17,6 +17,7 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import astuple
 
+from cyme.models.bundles import Build, CommandRun, Shipment
 from cyme.cluster.codec.rows import (
     DURATION_S_MAX,
     FIELD_CHARS_MAX,
@@ -204,9 +205,12 @@ _code = listed(CODE.type, PAIRS_MAX)
 REVISION = RowFormat(
     Revision, appended=2, links=_pairs, deployed=_code | None, restarted=_code | None
 )
+BUILD = RowFormat(Build)
+COMMAND_RUN = RowFormat(CommandRun)
+SHIPMENT = RowFormat(Shipment, builds=listed(BUILD.type, PAIRS_MAX))
 RELEASE = RowFormat(
     Release,
-    appended=6,
+    appended=7,
     name=text(15, r"\A[1-9][0-9]*\Z"),
     at_a_time=text(8, r"\A[1-9][0-9]*%?\Z"),
     watch_s=_duration,

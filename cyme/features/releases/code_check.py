@@ -6,11 +6,11 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+from cyme.application.released import in_revision
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.known import KnownApplications
 from cyme.application.launch import broker_of
 from cyme.application.locations import (
-    deployed_spec,
     deployed_targets,
     has_own_code,
     named_directories,
@@ -115,7 +115,7 @@ class CodeChecker(UseCases):
 
     def new_spec(self, release: Release, own: WorkerSpec) -> WorkerSpec:
         """Return the spec of an instance with a release, in the directories of that release."""
-        return deployed_spec(own.over(release.after.spec), release.after, self._peers.here)
+        return in_revision(self._records, own.over(release.after.spec), release.after)
 
     def _try_out(self, old: App, release: Release, own: WorkerSpec) -> Application | None:
         """Check everything about a worker's start that can be checked without starting it."""
@@ -139,7 +139,7 @@ class CodeChecker(UseCases):
     def _earlier(self, old: App, release: Release, own: WorkerSpec) -> Application:
         """Return the application that a release replaces."""
         known = self._records.application(None, old) or Application()
-        spec = deployed_spec(old.spec, release.before, self._peers.here)
+        spec = in_revision(self._records, old.spec, release.before)
         if (
             spec != old.spec
             and not self._known.is_here(spec)

@@ -10,6 +10,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from cyme.features.shipping.shipments import Shipments
+from cyme.features.shipping.rules.progress import is_ready
 from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
@@ -63,6 +65,7 @@ class ReleaseDriver(UseCases):
     _trial_tasks: TrialTasks
     _inquiries: Inquiries
     _brokers: Brokers
+    _shipments: Shipments
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -146,6 +149,18 @@ class ReleaseDriver(UseCases):
             if was_overtaken:
                 self._start_again(app, release, UNKNOWN_AUTHOR)
             return STANDBY_S
+        return self._advance(app, release) if self._ship(app, release) else STEP_S
+
+    def _ship(self, app: App, release: Release) -> bool:
+        """Take a step on the way of a release's bundle; return whether none was left."""
+        if release.state is not ReleaseState.CHECKING or release.after.spec.bundle is None:
+            return True
+        step = self._shipments.next_step(app, release)
+        if step != release:
+            self._write(app, release, step)
+        return step == release and is_ready(release)
+
+    def _advance(self, app: App, release: Release) -> float:
         try:
             self._stand_ins.follow(app, release)
         except Conflict as exc:

@@ -37,6 +37,8 @@ def loading(
         chosen = list(instances)
         if release.trial and all(is_stand_in(each.name, each.queues) for each in chosen):
             found = {BranchId(name): {WorkerSpec()} for name in by_name(release.after.deployed)}
+        if release.shipment and not chosen:
+            found = {BranchId(each.branch): {WorkerSpec()} for each in release.shipment.builds}
     for each in chosen:
         found.setdefault(each.owner, set()).add(each.spec)
     return found

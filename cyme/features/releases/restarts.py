@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
+from cyme.models import bundles
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.known import KnownApplications
 from cyme.application.locations import (
@@ -54,7 +55,10 @@ class Restarts(UseCases):
     def moved(self, instance: Instance) -> WorkerSpec | None:
         targets = self._followed(instance)
         app = self._records.app(instance.app)
-        return with_targets(named_spec(self._records, instance, app), targets) if targets else None
+        if not targets:
+            return None
+        spec = with_targets(named_spec(self._records, instance, app), targets)
+        return bundles.localized(spec, self._records.branch_dir)
 
     def _followed(self, instance: Instance) -> Targets:
         app, release = self._records.app(instance.app), self._records.release(instance.app)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from cyme.features.shipping.shipments import Shipments
 from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge, allow_change
 from cyme.controller.use_cases import UseCases
@@ -46,6 +47,7 @@ class Releases(UseCases):
     _stand_ins: StandIns
     _trial_tasks: TrialTasks
     _judge: Judge
+    _shipments: Shipments
 
     def all(self, app: str) -> list[Release]:
         return self._release_writer.all(app)
@@ -127,7 +129,8 @@ class Releases(UseCases):
             is_same_spec = not releases.restarts_workers(running.spec, spec)
             release = replace(
                 release,
-                is_in_place=is_same_spec and locations.has_unmoved,
+                is_in_place=is_same_spec and locations.has_unmoved and spec.bundle is None,
+                shipment=self._shipments.planned(release, options, caller),
                 trial=self._stand_ins.needed(replace(app, spec=spec), has_gate=bool(options.gate))
                 or None,
             )
@@ -138,6 +141,8 @@ class Releases(UseCases):
 
     def _previewed(self, app: App, release: Release, timeout_s: float) -> Release:
         """Return a dry run with what the branches find when they load its code."""
+        if release.after.spec.bundle not in (None, release.before.spec.bundle):
+            return release  # no branch has built it
         owners = loading(app, release, self._records.instances_of(app.name))
         present = sorted(each for each in owners if not self._peers.is_absent(each))
         check = self._release_checks.check_code_here
@@ -154,7 +159,7 @@ class Releases(UseCases):
         instances = self._records.instances_of(app.name)
         specs = (each for some in loading(app, release, instances).values() for each in some)
         has_code = any(each.over(release.after.spec).application_name for each in specs)
-        if release.trial or has_code or enabled(app, instances):
+        if release.trial or release.shipment or has_code or enabled(app, instances):
             return release
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
         return self._release_writer.take_step(app, release, next_step(release, nobody), deadline)
@@ -252,7 +257,7 @@ class Releases(UseCases):
         release = self._release_writer.new(
             app, revisions, ReleaseKind.ROLLBACK, caller.name, options
         )
-        return replace(release, undoes=undone.number)
+        return replace(release, undoes=undone.number, warnings=releases.not_undone(undone) or None)
 
     def _at_driver(
         self, app: App, perform: Callable[..., Release], *, timeout_s: float, **arguments: object

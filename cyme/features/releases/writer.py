@@ -29,7 +29,7 @@ KEPT_MAX = 50
 _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 _position = attrgetter("state", "reached", "reason")
-_notes = attrgetter("waits_for", "known_findings")
+_notes = attrgetter("waits_for", "known_findings", "shipment")
 
 
 class ReleaseWriter(UseCases):

@@ -218,4 +218,9 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "worker_command", "{text}"),
         AddColumn("cyme_instance", "worker_command", "{text}"),
     ),
+    # The shipped code.
+    (
+        AddColumn("cyme_app", "bundle", "{text}"),
+        AddColumn("cyme_instance", "bundle", "{text}"),
+    ),
 )

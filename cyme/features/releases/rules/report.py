@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
+from cyme.models.releases import not_undone
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import Fleet
 from cyme.features.releases.rules.task_comparison import COMPARED_MAX, Tally
@@ -115,4 +116,4 @@ def absentees(away: Collection[str]) -> list[str]:
 def after_rollback(release: Release) -> str:
     """Return the cause of an automatic rollback, after what matters first: that it has worked."""
     what = "settings apply" if release.kind is ReleaseKind.CHANGE else "code runs"
-    return f"the earlier {what} again: {release.reason}"
+    return ". ".join([f"the earlier {what} again: {release.reason}", *not_undone(release)])

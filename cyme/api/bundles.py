@@ -1,0 +1,172 @@
+"""Shipped code: upload an archive, and make a bundle of it. A release then deploys the bundle."""
+
+from __future__ import annotations
+
+import gzip
+import zlib
+from collections.abc import Iterator, Sequence
+from typing import Annotated
+from urllib.parse import parse_qsl
+
+from msgspec import Meta, Struct
+
+from cyme.api.inputs import Flag, WorkerParameters, whole
+from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.parameters import Parameters
+from cyme.api.replies import reply
+from cyme.api.workers import app_changes
+from cyme.archives import DIGEST_DIGITS
+from cyme.errors import InvalidRequest
+from cyme.features.shipping.blobs import PIECE_BYTES
+from cyme.models.access import Caller, Role
+from cyme.models.bundles import StepState
+from cyme.models.records import Release
+
+Digest = Annotated[str, Meta(max_length=64, description="the SHA-256 of an uploaded archive")]
+File = Annotated[str, Meta(max_length=1024, description="the path of a file in the archive")]
+
+
+class UploadParameters(Struct, kw_only=True):
+    """Where the body belongs in its archive, and the size of the whole archive."""
+
+    offset: Annotated[int, whole(0, 2**53 - 1)] = 0
+    size: Annotated[int, whole(1, 2**53 - 1)] | None = None
+
+
+_UPLOAD = Parameters(UploadParameters)
+
+
+class BundleParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, call-arg] # derived
+    """An archive, and the settings that its deploy will change."""
+
+    archive: Digest
+    requirements: File | None = None
+    upgrade: Flag = False
+
+
+class ArchiveReply(Struct, frozen=True):
+    """How many bytes of an archive the branch has."""
+
+    received: int
+    is_complete: bool
+
+
+class BundleReply(Struct, frozen=True, kw_only=True):
+    """A bundle that is ``running``, ``done`` or ``failed``.
+
+    ``file`` has its dependencies. That and ``python`` are null for an app with its own interpreter.
+    """
+
+    state: StepState
+    branch: str
+    bundle: str | None
+    file: str | None
+    python: str | None
+    detail: str
+    log: str
+
+
+class BuildReply(Struct, frozen=True, kw_only=True):
+    """How far a branch has prepared a bundle. ``log`` is null for a viewer."""
+
+    branch: str
+    state: str
+    detail: str
+    log: str | None
+
+
+class CommandReply(Struct, frozen=True, kw_only=True):
+    """The command before a release. ``output`` lacks ``skipped`` lines; a viewer gets null."""
+
+    command: str
+    branch: str
+    state: str
+    output: str | None
+    skipped: int
+
+
+class ShipmentReply(Struct, frozen=True, kw_only=True):
+    """The shipped code of a release. ``has_changes`` is true if it differed from its commit."""
+
+    bundle: str | None
+    commit: str | None
+    has_changes: bool
+    builds: Sequence[BuildReply]
+    before: CommandReply | None
+
+
+class BundlesResource(Resource):
+    @operation("Show an upload", "GET /cluster/archives/{digest}", role=Role.ADMIN)
+    def show_archive(self, req: ApiRequest, digest: str) -> ArchiveReply:
+        return self._received(req, digest)
+
+    @operation("Upload an archive", "PUT /cluster/archives/{digest}", role=Role.ADMIN, takes=None)
+    def upload_archive(self, req: ApiRequest, digest: str) -> ArchiveReply:
+        """Store the body. For a part, the query has its ``offset`` and the whole ``size``."""
+        given = _UPLOAD.accept(parse_qsl(req.query_string))
+        size = given.get("size") or req.content_length
+        if not size:
+            raise InvalidRequest.of("size", "is missing, and the request has no Content-Length")
+        self._service.bundles.upload(
+            _short(digest), _pieces(req), offset=given["offset"], size=size, caller=req.caller
+        )
+        return self._received(req, digest)
+
+    @operation(
+        "Make a bundle",
+        "POST /{app}/bundles",
+        role=Role.ADMIN,
+        takes=BundleParameters,
+        statuses=(200, 202),
+    )
+    def make_bundle(self, req: ApiRequest, app: str) -> BundleReply:
+        """Resolve the dependencies of an archive. Repeat the request while the status is 202."""
+        given = dict(req.given)
+        archive, upgrade = _short(given.pop("archive")), given.pop("upgrade")
+        requirements = given.pop("requirements", None)
+        resolution = self._service.bundles.make(
+            app,
+            archive,
+            app_changes(self._service, app, given),
+            requirements=requirements,
+            upgrade=upgrade,
+            caller=req.caller,
+        )
+        if resolution.state is StepState.RUNNING:
+            req.resp.status = 202
+        return reply(BundleReply, resolution)
+
+    def _received(self, req: ApiRequest, digest: str) -> ArchiveReply:
+        return ArchiveReply(*self._service.bundles.received(_short(digest), caller=req.caller))
+
+
+def _short(digest: str) -> str:
+    return digest.lower()[:DIGEST_DIGITS]
+
+
+def _pieces(req: ApiRequest) -> Iterator[bytes]:
+    body = req.env["wsgi.input"]
+    if req.get_header("Content-Encoding") == "gzip":
+        body = gzip.GzipFile(fileobj=body, mode="rb")
+    try:
+        while piece := body.read(PIECE_BYTES):
+            yield piece
+    except (gzip.BadGzipFile, zlib.error, EOFError) as exc:
+        raise InvalidRequest("The body is not compressed with gzip, or is cut off.") from exc
+
+
+def shipment_reply(release: Release, caller: Caller) -> ShipmentReply | None:
+    if release.shipment is None:
+        return None
+
+    def shown(output: str) -> str | None:
+        return output if caller.role >= Role.OPERATOR else None
+
+    shipment, run = release.shipment, release.shipment.before
+    return ShipmentReply(
+        bundle=release.after.spec.bundle,
+        commit=shipment.commit or None,
+        has_changes=shipment.has_changes,
+        builds=[reply(BuildReply, each, log=shown(each.log)) for each in shipment.builds],
+        before=reply(CommandReply, run, output=shown(run.output)) if run else None,
+    )

@@ -1,0 +1,192 @@
+"""Unpacks the archive of a project, which may be a tar file with any compression, or a zip file.
+
+Laws:
+
+* Nothing is written outside the target. Paths stay inside it, and links are created after all
+  files, so no write passes through one.
+* A member that exceeds a limit is refused before its content is read.
+
+A branch runs this file as a program, so that a large archive takes none of its memory. It therefore
+imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import lzma
+import os
+import shutil
+import stat
+import sys
+import tarfile
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path, PurePosixPath
+from typing import IO
+
+MIB = 1024 * 1024
+ARCHIVE_BYTES_MAX = 512 * MIB
+UNPACKED_BYTES_MAX = 1024 * MIB
+FILES_MAX = 50_000
+
+#: A digest is this many hexadecimal digits of a SHA-256.
+DIGEST_DIGITS = 16
+
+_LINK_BYTES_MAX = 4096
+#: zipfile raises RuntimeError for an encrypted member, and tarfile KeyError for a broken hard link.
+_DAMAGE = (
+    *(tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError),
+    *(EOFError, KeyError, RuntimeError, ValueError),
+)
+
+
+class BadArchive(Exception):
+    """An archive is damaged, too large, or leads out of its directory."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Member:
+    name: str
+    size: int = 0
+    mode: int = 0
+    link: str | None = None
+    content: Callable[[], IO[bytes] | None] | None = None  # None for a directory or a link
+
+
+def digest_of(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()[:DIGEST_DIGITS]
+
+
+def check_size(size: int) -> None:
+    if size > ARCHIVE_BYTES_MAX:
+        raise BadArchive(f"The archive is larger than the limit of {ARCHIVE_BYTES_MAX // MIB} MiB.")
+
+
+def check_count(files: int) -> None:
+    if files > FILES_MAX:
+        raise BadArchive(f"The project has more than the limit of {FILES_MAX:,} files.")
+
+
+def is_inside(link: Path, root: Path) -> bool:
+    """Return whether a symbolic link stays in a directory, wherever that directory is moved."""
+    target = link.readlink()
+    lexical = Path(os.path.normpath(link.parent.relative_to(root) / target))
+    if target.is_absolute() or ".." in lexical.parts:
+        return False
+    return Path(os.path.realpath(link)).is_relative_to(root.resolve())
+
+
+def is_environment(name: str) -> bool:
+    """Return whether a path is in the place of the environment that a branch builds."""
+    return PurePosixPath(name).parts[:1] == (".venv",)
+
+
+def unpack(archive: Path, target: Path) -> None:
+    """Unpack into a new directory, or raise ``BadArchive`` or ``OSError``."""
+    check_size(archive.stat().st_size)
+    target.mkdir()
+    target = target.resolve()
+    links: dict[Path, str] = {}
+    size = 0
+    try:
+        for count, member in enumerate(_members(archive), 1):
+            check_count(count)
+            size += member.size
+            if size > UNPACKED_BYTES_MAX:
+                limit = UNPACKED_BYTES_MAX // MIB
+                raise BadArchive(f"The archive unpacks to more than the limit of {limit} MiB.")
+            path = _path_of(member, target)
+            if is_environment(member.name):
+                continue
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if member.link is None:
+                _write(member, path)
+            else:
+                links[path] = member.link
+        _link(links, target)
+    except (FileExistsError, IsADirectoryError, NotADirectoryError) as exc:
+        name = os.path.relpath(exc.filename2 or exc.filename, target)
+        raise BadArchive(f"The archive has two different things at {name!r}.") from exc
+    except _DAMAGE as exc:
+        raise BadArchive(f"The archive is damaged: {exc}.") from exc
+
+
+def _path_of(member: _Member, target: Path) -> Path:
+    name = PurePosixPath(member.name)
+    if name.is_absolute() or ".." in name.parts:
+        raise BadArchive(f"The path {member.name!r} leads out of the archive.")
+    return target / name
+
+
+def _write(member: _Member, path: Path) -> None:
+    content = member.content() if member.content else None
+    if content is None:
+        path.mkdir(exist_ok=True)
+        return
+    with content, path.open("wb") as file:
+        shutil.copyfileobj(content, file)
+    path.chmod(0o755 if member.mode & stat.S_IXUSR else 0o644)
+
+
+def _link(links: dict[Path, str], target: Path) -> None:
+    # All parents exist as directories by now, so no link can take the place of one.
+    for path, to in links.items():
+        path.symlink_to(to)
+    for path in links:
+        if not is_inside(path, target):
+            name = str(path.relative_to(target))
+            raise BadArchive(f"The link {name!r} leads out of the archive.")
+
+
+def _members(archive: Path) -> Iterator[_Member]:
+    # This comes first, because a tar file that ends with a wheel also passes for a zip file.
+    if tarfile.is_tarfile(archive):
+        with tarfile.open(archive) as tar:
+            yield from (_of_tar(tar, each) for each in tar)
+    elif zipfile.is_zipfile(archive):
+        with zipfile.ZipFile(archive) as zipped:
+            check_count(len(zipped.infolist()))
+            yield from (_of_zip(zipped, each) for each in zipped.infolist())
+    else:
+        raise BadArchive("The archive is neither a tar file nor a zip file.")
+
+
+def _of_tar(tar: tarfile.TarFile, info: tarfile.TarInfo) -> _Member:
+    if info.isdir():
+        return _Member(info.name)
+    if info.issym():
+        return _Member(info.name, link=info.linkname)
+    original = tar.getmember(info.linkname) if info.islnk() else info
+    if not original.isfile() or original.size < 0:
+        raise BadArchive(f"{info.name!r} is neither a file, a directory nor a link.")
+    return _Member(info.name, original.size, info.mode, content=partial(tar.extractfile, original))
+
+
+def _of_zip(zipped: zipfile.ZipFile, info: zipfile.ZipInfo) -> _Member:
+    name = info.filename.replace("\\", "/")  # as Windows PowerShell writes it
+    mode = info.external_attr >> 16
+    if name.endswith("/"):
+        return _Member(name)
+    if stat.S_ISLNK(mode):
+        with zipped.open(info) as link:
+            return _Member(name, link=os.fsdecode(link.read(_LINK_BYTES_MAX)))
+    return _Member(name, info.file_size, mode, content=partial(zipped.open, info))
+
+
+def main(archive: str, target: str) -> None:
+    import resource  # noqa: PLC0415 - the client also runs on systems without it
+
+    # tarfile reads an extended header whole, whatever size it claims.
+    resource.setrlimit(resource.RLIMIT_DATA, (512 * MIB, 512 * MIB))
+    try:
+        unpack(Path(archive), Path(target))
+    except (BadArchive, OSError) as exc:
+        sys.exit(str(exc))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,156 @@
+"""Runs the command before a release, at most once.
+
+The branch notes a run in a file before it begins. If it later finds that note without an outcome,
+it has restarted in between, and the command has ended with it.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import shlex
+import sys
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import msgspec
+from gevent.pool import Group
+
+from cyme.application.launch import source_of
+from cyme.controller.use_cases import UseCases
+from cyme.errors import Conflict, CymeError
+from cyme.features.shipping import programs
+from cyme.features.shipping.programs import BuildFailed, Output, failure_of
+from cyme.features.shipping.rules.progress import NOT_REPEATED, open_command
+from cyme.greenlets.threads import in_thread
+from cyme.interpreter.programs import Interpreter
+from cyme.models import bundles
+from cyme.models.bundles import CommandRun, StepState
+from cyme.models.records import App, Release, ReleaseState, WorkerSpec, env_map
+from cyme.peers.remote import remote
+from cyme.store.files import flush, replace_file
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class _Note:
+    """The latest run of an app on this branch."""
+
+    release: tuple[int, float]  # its number and its start
+    run: CommandRun
+
+
+@dataclass(slots=True)
+class _Running:
+    note: _Note
+    output: Output = field(default_factory=Output)
+
+    def report(self) -> CommandRun:
+        return self.note.run._replace(output=str(self.output), skipped=self.output.skipped)
+
+
+class ReleaseCommands(UseCases):
+    _interpreter: Interpreter
+    _directory: Path
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._latest: dict[str, _Running] = {}  # by app
+        self._greenlets = Group()
+
+    def stop(self, timeout_s: float) -> None:
+        self._greenlets.kill(timeout=timeout_s)
+
+    @remote(writes=False)  # a repeated call only reports
+    def run_command_here(self, app: App, release: Release) -> CommandRun:
+        """Begin the command of a release unless it has begun, and report how far it is."""
+        self._owners.merge([app, release])
+        run, latest = open_command(release), self._latest.get(app.name)
+        if run is None or run.branch != self._peers.here:
+            raise Conflict(f"Release {release.number} has no command for this branch.")
+        if latest is not None and latest.note.release == _identity(release):
+            return latest.report()
+        if latest is not None and latest.note.run.state == StepState.RUNNING:
+            return run  # the command of an earlier release ends first
+        if earlier := self._before_restart(release, run):
+            return earlier
+        known = self._current(release)
+        if known is None or known.state is not ReleaseState.CHECKING:
+            raise Conflict(f"Release {release.number} has ended or was replaced.")
+        note = _Note(_identity(release), run._replace(state=StepState.RUNNING))
+        latest = self._latest[app.name] = _Running(note)
+        self._greenlets.spawn(self._run, release, latest)
+        return latest.report()
+
+    def _current(self, release: Release) -> Release | None:
+        known = self._records.release(release.app)
+        return known if known and _identity(known) == _identity(release) else None
+
+    def _before_restart(self, release: Release, run: CommandRun) -> CommandRun | None:
+        """Return the outcome of a run that an earlier life of this branch has begun."""
+        with suppress(OSError, msgspec.DecodeError):
+            note = msgspec.json.decode(self._file(release).read_bytes(), type=_Note)
+            if note.release == _identity(release):
+                if note.run.state != StepState.RUNNING:
+                    return note.run
+                run = run._replace(state=StepState.RUNNING)
+        if run.state == StepState.WAITING:
+            return None
+        detail = f"the branch has restarted, which ended the command. {NOT_REPEATED}"
+        return run._replace(state=StepState.FAILED, detail=detail)
+
+    def _run(self, release: Release, running: _Running) -> None:
+        note, state, detail = running.note, StepState.FAILED, ""
+        spec = bundles.localized(release.after.spec, self._records.branch_dir)
+        program, *arguments = shlex.split(note.run.command)
+        python = spec.python or sys.executable
+        try:
+            self._store(release, note)
+            programs.run(
+                self._interpreter,
+                [python if program in {"python", "python3"} else program, *arguments],
+                what="it",
+                env=self._variables(spec, python),
+                cwd=Path(str(spec.workdir)),
+                check=lambda: self._check_wanted(release),
+                output=running.output,
+            )
+            state = StepState.DONE
+        except (CymeError, OSError) as exc:
+            detail = failure_of(exc).detail
+        except Exception:  # the top of a greenlet; the release must not wait for ever
+            logger.exception("the command of release %d of %s failed", release.number, release.app)
+            detail = "internal error; see the branch's log"
+        outcome = running.report()._replace(state=state, detail=detail)
+        with suppress(OSError):  # the first note still prevents a second run
+            self._store(release, replace(note, run=outcome))
+        note.run = outcome
+
+    def _variables(self, spec: WorkerSpec, python: str) -> dict[str, str]:
+        source = source_of(spec, python)
+        variables = self._interpreter.environment(dict(source.env) if source else env_map(spec))
+        path = f"{Path(python).parent}{os.pathsep}{variables.get('PATH', os.defpath)}"
+        return {"PYTHONUNBUFFERED": "1", **variables, "PATH": path}
+
+    def _check_wanted(self, release: Release) -> None:
+        """End the command only at a caller's request. Half a migration is worse than a whole."""
+        known = self._current(release)
+        if known is not None and known.taken_back_by:
+            raise BuildFailed(f"{known.taken_back_by} rolled the release back")
+
+    def _file(self, release: Release) -> Path:
+        return self._directory / f"{release.app}.json"
+
+    def _store(self, release: Release, note: _Note) -> None:
+        def write() -> None:
+            self._directory.mkdir(parents=True, exist_ok=True)
+            flush(self._directory.parent)
+            replace_file(self._file(release), msgspec.json.encode(note))
+
+        in_thread(write)
+
+
+def _identity(release: Release) -> tuple[int, float]:
+    return release.number, release.created_at

@@ -1,0 +1,178 @@
+"""The directories of the bundles on this branch.
+
+Laws:
+
+* Code and environment are built elsewhere, flushed, and then renamed. The environment comes last,
+  and a worker cannot start without it. So no worker runs a part of a bundle.
+* A bundle is renamed before it is removed.
+* A file that was written after the build is moved to ``written``, and never removed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from itertools import count
+from pathlib import Path
+
+import psutil
+
+from cyme.application.locations import location_of_worker
+from cyme.features.shipping import disk
+from cyme.features.shipping.dependencies import recode_tables
+from cyme.features.shipping.programs import BuildFailed
+from cyme.features.shipping.tools import Lock, Tools
+from cyme.greenlets.threads import in_thread
+from cyme.interpreter.programs import Interpreter
+from cyme.models import bundles
+from cyme.models.bundles import ENVIRONMENT
+
+#: uv's cache is emptied when it has this many bytes that no environment shares.
+CACHE_BYTES_MAX = 1024**3
+
+#: The size and the time of each file of a bundle, at the end of its build.
+_INVENTORY = ".cyme-files.json"
+
+
+class BundleDirectories:
+    """All methods may raise ``OSError``."""
+
+    def __init__(self, root: Path, interpreter: Interpreter) -> None:
+        self.root = root
+        self._interpreter = interpreter
+        self._scratch, self._cache = root / "scratch", root / "cache"
+
+    def names(self) -> set[str]:
+        return {each.name for each in self.root.glob("*") if bundles.is_name(each.name)}
+
+    def is_ready(self, bundle: str) -> bool:
+        _, lock = bundles.parts_of(bundle)
+        return (self.root / bundle / (f"{ENVIRONMENT}/bin/python" if lock else "")).exists()
+
+    def recover(self) -> None:
+        """Remove what an interrupted build has left. A power cut may have damaged the cache."""
+        if self._is_busy():
+            disk.remove(self._cache)
+            disk.remove(self._scratch)
+
+    def _is_busy(self) -> bool:
+        return any(self._scratch.glob("*"))
+
+    @contextmanager
+    def tools(self, variables: Mapping[str, str]) -> Iterator[Tools]:
+        self._scratch.mkdir(parents=True, exist_ok=True)
+        scratch = Path(tempfile.mkdtemp(dir=self._scratch))
+        try:
+            yield Tools(self._interpreter, variables, scratch, self._cache)
+        finally:
+            is_full = not disk.has_room(scratch)
+            disk.remove(scratch)
+            if is_full:
+                disk.remove(self._cache)
+
+    # --- building -------------------------------------------------------------------------------
+
+    def build(self, bundle: str, archive: Path, lock: Lock | None, tools: Tools) -> None:
+        """Prepare a bundle, or raise ``BuildFailed``."""
+        code = self.root / bundle
+        if not code.exists():
+            unpacked = tools.unpack(archive)
+            if lock is not None:
+                recode_tables(unpacked / lock.directory)
+            in_thread(lambda: _take_inventory(unpacked))
+            tools.flush()
+            unpacked.rename(code)
+        if lock is None:
+            return
+        is_untouched = lock.has_local and not self.written_in(bundle)
+        self._install(bundle, lock, tools)
+        if is_untouched:  # the installation of the project writes its metadata beside the code
+            in_thread(lambda: _take_inventory(code))
+        tools.flush()
+        disk.remove(code / ENVIRONMENT)  # it exists if its interpreter was removed from the machine
+        tools.environment.rename(code / ENVIRONMENT)
+
+    def _install(self, bundle: str, lock: Lock, tools: Tools) -> None:
+        is_cloned = self._clone(bundle, tools)
+        if not is_cloned:
+            tools.create_environment(lock.python)
+        if lock.has_local or not is_cloned:
+            tools.install(lock, self.root / bundle)
+
+    def _clone(self, bundle: str, tools: Tools) -> bool:
+        _, lock = bundles.parts_of(bundle)
+        twins = [each for each in self.root.glob(f"*-{lock}") if self.is_ready(each.name)]
+        if twins:
+            with suppress(BuildFailed):  # some file systems have no hard links
+                tools.clone_environment(max(twins, key=os.path.getmtime) / ENVIRONMENT)
+                return True
+            disk.remove(tools.environment)
+        return False
+
+    # --- removing -------------------------------------------------------------------------------
+
+    def in_use(self) -> set[str]:
+        """Return the bundles that a process of this machine runs in."""
+        locations = in_thread(lambda: list(filter(None, map(location_of_worker, psutil.pids()))))
+        paths = (path or "" for each in locations for path in (each.workdir, each.environment))
+        own = (path for path in paths if Path(path).is_relative_to(self.root.resolve()))
+        return set(filter(None, map(bundles.bundle_in, own)))
+
+    def written_in(self, bundle: str) -> list[str]:
+        """Return the files of a bundle that were created or changed after its build."""
+        return in_thread(lambda: _written(self.root / bundle))
+
+    def remove(self, bundle: str) -> Path | None:
+        """Remove a bundle. Return where its written files are now, if it has any."""
+        names = (f"{bundle}.{number}" if number else bundle for number in count())
+        kept = next(path for name in names if not (path := self.root / "written" / name).exists())
+        kept.parent.mkdir(exist_ok=True)
+        (self.root / bundle).rename(kept)
+        in_thread(lambda: _keep_only(kept, set(_written(kept))))
+        return kept if kept.exists() else None
+
+    def bound_cache(self) -> None:
+        if not self._is_busy() and in_thread(self._unshared_bytes) > CACHE_BYTES_MAX:
+            disk.remove(self._cache)
+
+    def _unshared_bytes(self) -> int:
+        return sum(each.st_size for _, each in _files(self._cache) if each.st_nlink == 1)
+
+
+def _files(top: Path) -> Iterator[tuple[str, os.stat_result]]:
+    for directory, directories, files in os.walk(top):
+        directories[:] = [each for each in directories if each not in {ENVIRONMENT, "__pycache__"}]
+        for path in (Path(directory, name) for name in files if name != _INVENTORY):
+            with suppress(FileNotFoundError):  # a task has just removed it
+                yield str(path.relative_to(top)), path.lstat()
+
+
+def _version(status: os.stat_result) -> str:
+    return f"{status.st_size} {status.st_mtime_ns}"
+
+
+def _take_inventory(code: Path) -> None:
+    inventory = {name: _version(status) for name, status in _files(code)}
+    (code / _INVENTORY).unlink(missing_ok=True)  # the archive may have a link of this name
+    (code / _INVENTORY).write_text(json.dumps(inventory))
+
+
+def _written(code: Path) -> list[str]:
+    try:
+        inventory = json.loads((code / _INVENTORY).read_bytes())
+    except (OSError, ValueError):
+        inventory = {}
+    return sorted(name for name, status in _files(code) if inventory.get(name) != _version(status))
+
+
+def _keep_only(top: Path, names: set[str]) -> None:
+    for directory, directories, files in os.walk(top, topdown=False):
+        links = (name for name in directories if Path(directory, name).is_symlink())
+        for path in (Path(directory, name) for name in (*files, *links)):
+            if str(path.relative_to(top)) not in names:
+                path.unlink()
+        with suppress(OSError):  # it has a file that stays
+            Path(directory).rmdir()

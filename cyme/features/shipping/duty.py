@@ -1,0 +1,214 @@
+"""Prepares the bundles that this branch may need, and removes those that it does not."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+
+import gevent
+from gevent.lock import BoundedSemaphore
+
+from cyme.application.known import KnownApplications
+from cyme.controller.use_cases import UseCases
+from cyme.errors import CymeError, WorkerStartFailed
+from cyme.features.shipping.blobs import Blobs
+from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.programs import BuildFailed, failure_of
+from cyme.features.shipping.rules import keeping
+from cyme.features.shipping.tools import Lock
+from cyme.features.shipping.transfer import Transfers
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models import bundles
+from cyme.models.bundles import Build, StepState
+from cyme.models.records import App, Record, Release, WorkerSpec, env_map
+from cyme.peers.remote import remote
+from cyme.text.sizes import rounded_size
+from cyme.text.words import listed
+from cyme.timers import timer_s
+
+logger = logging.getLogger(__name__)
+
+PERIOD_S = timer_s(10.0)
+BUILDS_MAX = 2
+
+#: The first and the longest pause after a failed build, in seconds. It doubles.
+RETRY_S_MIN = 10.0
+RETRY_S_MAX = 600.0
+
+#: A report waits this many seconds for a build, so that a quick one needs one round.
+REPORT_S = 0.5
+DETAIL_CHARS_MAX = 300
+
+
+@dataclass(slots=True, kw_only=True)
+class _Attempt:
+    """The latest attempt to prepare a bundle."""
+
+    build: Build
+    release: float | None  # when the app's latest release was created
+    pause_s: float
+    retry_at: float = inf
+    greenlet: gevent.Greenlet = None
+
+
+class Builder(UseCases):
+    _blobs: Blobs
+    _transfers: Transfers
+    _directories: BundleDirectories
+    _known: KnownApplications
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._attempts: dict[str, _Attempt] = {}
+        self._turns = BoundedSemaphore(BUILDS_MAX)
+        self._loop = PeriodicTask(self.step, period_s=PERIOD_S, is_due=True, what="keeping bundles")
+
+    def start(self) -> None:
+        self._directories.recover()
+        self._records.listen(self._on_records)
+        self._loop.start()
+
+    def stop(self, timeout_s: float) -> None:
+        self._loop.stop(timeout_s)
+        gevent.killall([each.greenlet for each in self._attempts.values()], timeout=timeout_s)
+
+    def _on_records(self, records: Sequence[Record], _here: bool) -> None:
+        if any(isinstance(each, App) and each.spec.bundle for each in records):
+            self._loop.wake()
+
+    @remote(writes=False)
+    def build_here(self, app: App, release: Release) -> Build:
+        """Prepare the bundle of a release, and report how far that is."""
+        self._owners.merge([app, release])
+        if not self._loop.is_running:
+            return Build(self._peers.here)
+        attempt = self._prepare(app, release.after.spec)
+        attempt.greenlet.join(REPORT_S)
+        return attempt.build
+
+    def step(self) -> None:
+        here, needed = self._peers.info(self._peers.here), set[str | None]()
+        if here is None or not self._members.is_unfenced():
+            return
+        for app in self._records.apps():
+            instances = self._records.instances_of(app.name)
+            for spec in keeping.needed(app, self._releases(app), instances):
+                needed.add(spec.bundle)
+                if keeping.could_run(here, spec, instances):
+                    self._prepare(app, spec)
+        for bundle in self._attempts.keys() - needed:
+            self._attempts.pop(bundle).greenlet.kill(block=False)
+        if self._directories.root.exists():
+            try:
+                self._remove_unused()
+            except OSError as exc:
+                logger.warning("old bundles stay for now: %s", exc)
+
+    def _releases(self, app: App) -> list[Release]:
+        releases = self._records.releases_of(app.name)
+        return [each for each in releases if each.app_created_at == app.created_at]
+
+    # --- preparing ------------------------------------------------------------------------------
+
+    def _prepare(self, app: App, spec: WorkerSpec) -> _Attempt:
+        """Return the attempt to prepare a bundle, which is new if one is due."""
+        bundle, latest = str(spec.bundle), self._records.release(app.name)
+        last, release = self._attempts.get(bundle), latest.created_at if latest else None
+        if last is not None and not self._is_due(bundle, last, release):
+            return last
+        pause_s = min(2 * last.pause_s, RETRY_S_MAX) if last else RETRY_S_MIN
+        attempt = _Attempt(build=Build(self._peers.here), release=release, pause_s=pause_s)
+        attempt.greenlet = gevent.spawn(self._try, app, spec, attempt)
+        self._attempts[bundle] = attempt
+        return attempt
+
+    def _is_due(self, bundle: str, last: _Attempt, release: float | None) -> bool:
+        if last.build.state == StepState.DONE:
+            return not self._directories.is_ready(bundle)
+        if last.build.state != StepState.FAILED:
+            return False
+        return (release or 0) > (last.release or 0) or time.monotonic() >= last.retry_at
+
+    def _try(self, app: App, spec: WorkerSpec, attempt: _Attempt) -> None:
+        bundle, note = str(spec.bundle), ""
+        try:
+            if not self._directories.is_ready(bundle):
+                self._build(bundle, spec, attempt)
+                note = self._note_of_written(app, bundle)
+        except (CymeError, OSError) as exc:
+            self._fail(app, bundle, attempt, failure_of(exc))
+        except Exception:  # the top of a greenlet; a release must not wait for ever
+            logger.exception("building the bundle %s failed", bundle)
+            self._fail(app, bundle, attempt, BuildFailed("internal error; see the branch's log"))
+        else:
+            attempt.build = Build(self._peers.here, StepState.DONE, note[:DETAIL_CHARS_MAX])
+            self._load_again(bundle)
+
+    def _build(self, bundle: str, spec: WorkerSpec, attempt: _Attempt) -> None:
+        here, (archive, lock) = self._peers.here, bundles.parts_of(bundle)
+
+        def show(received: int, size: int) -> None:
+            detail = f"{100 * received // size} % of {rounded_size(size)}"
+            attempt.build = Build(here, StepState.FETCHING, detail)
+
+        attempt.build = Build(here, StepState.FETCHING)
+        for digest in filter(None, (lock, archive)):
+            self._blobs.discard_if_damaged(digest)
+            self._transfers.fetch(digest, show)
+        attempt.build = Build(here, StepState.WAITING, "other bundles are being built")
+        with self._turns, self._directories.tools(env_map(spec)) as tools:
+            attempt.build = Build(here, StepState.BUILDING)
+            locked = Lock.read(self._blobs.path(lock)) if lock else None
+            self._directories.build(bundle, self._blobs.path(archive), locked, tools)
+
+    def _fail(self, app: App, bundle: str, attempt: _Attempt, failure: BuildFailed) -> None:
+        detail = failure.detail[:DETAIL_CHARS_MAX]
+        attempt.build = Build(self._peers.here, StepState.FAILED, detail, failure.log)
+        attempt.retry_at = time.monotonic() + attempt.pause_s
+        reason = f"branch {self._peers.here} cannot build the bundle {bundle}: {detail}"
+        logger.warning("%s\n%s", reason, failure.log)
+        self._journal.record("app.build-failed", reason, app=app.name)
+
+    def _note_of_written(self, app: App, bundle: str) -> str:
+        running = app.spec.bundle
+        written = self._directories.written_in(running) if running and running != bundle else []
+        if not written:
+            return ""
+        names = listed([ascii(each) for each in written])
+        return f"the new directory lacks what was written into the running one: {names}"
+
+    def _load_again(self, bundle: str) -> None:
+        """Load the applications that have failed while this branch lacked their bundle."""
+        for source in self._known.wanted_here():
+            if bundles.bundle_in(source.workdir or "") == bundle and self._known.has_failed(source):
+                with suppress(WorkerStartFailed):  # the watch on the code reports it
+                    self._known.load(source)
+
+    # --- removing -------------------------------------------------------------------------------
+
+    def _kept(self) -> set[str]:
+        kept = set(self._attempts)
+        for app in self._records.apps():
+            kept |= keeping.kept(app, self._releases(app), self._records.instances_of(app.name))
+        for instance in self._records.instances_owned():  # it may run with its last good code
+            spec = self._known.spec_in_use(instance, self._records.app(instance.app))
+            kept.update(filter(None, [spec.bundle]))
+        return kept
+
+    def _remove_unused(self) -> None:
+        if unused := self._directories.names() - self._kept():
+            unused -= self._directories.in_use()
+        for bundle in unused:
+            if bundle in self._kept():  # a release may have begun meanwhile
+                continue
+            if written := self._directories.remove(bundle):
+                reason = f"the files that were written into an old bundle are now in {written}"
+                logger.warning("%s", reason)
+                self._journal.record("branch.files-kept", reason)
+        if unused:
+            self._directories.bound_cache()
+        self._blobs.keep_only({part for each in self._kept() for part in bundles.parts_of(each)})

@@ -1,0 +1,121 @@
+"""Runs the programs of a build, and the command before a release. They end with the branch."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from collections import deque
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+import gevent.os
+
+from cyme.errors import CymeError
+from cyme.interpreter.children import spawn
+from cyme.interpreter.programs import GRACE_S, Interpreter
+from cyme.text.masking import masked_text, secrets_of
+
+#: A program may run for this many seconds.
+PROGRAM_S = 3600.0
+CHECK_S = 0.1
+
+#: The output keeps this many characters. It leaves a longer line out.
+OUTPUT_CHARS_MAX = 16_000
+#: A failed build keeps this many characters of it.
+LOG_CHARS_MAX = 3000
+
+
+class BuildFailed(CymeError):
+    """A step on the way of a bundle has failed. ``log`` is the end of its program's output."""
+
+    def __init__(self, detail: str, log: str = "") -> None:
+        super().__init__(detail)
+        self.log = log[-LOG_CHARS_MAX:]
+
+
+def failure_of(error: CymeError | OSError) -> BuildFailed:
+    if isinstance(error, OSError):
+        where = f" ({error.filename})" if error.filename else ""
+        return BuildFailed(f"{error.strerror or error}{where}")
+    return error if isinstance(error, BuildFailed) else BuildFailed(error.detail)
+
+
+class Output:
+    """The last whole lines of a program. A cut line could show a part of a secret."""
+
+    def __init__(self) -> None:
+        self.skipped = 0
+        self._lines: deque[str] = deque()
+        self._chars = 0
+
+    def __str__(self) -> str:
+        return "".join(self._lines)
+
+    def read(self, fd: int, secrets: Collection[str]) -> None:
+        """Read a pipe to its end."""
+        rest = b""
+        try:
+            while piece := gevent.os.nb_read(fd, OUTPUT_CHARS_MAX):
+                *lines, rest = (rest + piece).split(b"\n")
+                rest = rest[-OUTPUT_CHARS_MAX:]
+                for line in lines:
+                    self._add(line, secrets)
+                gevent.sleep(0)  # a pipe that is never empty would stop all other greenlets
+        finally:
+            if rest:
+                self._add(rest, secrets)
+
+    def _add(self, line: bytes, secrets: Collection[str]) -> None:
+        shown = line.rstrip(b"\r").rpartition(b"\r")[2]  # the last state of a progress bar
+        text = shown.decode(errors="replace") if len(shown) < OUTPUT_CHARS_MAX else "(a long line)"
+        self._lines.append(masked_text(text.replace("\0", ""), secrets) + "\n")
+        self._chars += len(self._lines[-1])
+        while self._chars > OUTPUT_CHARS_MAX:
+            self._chars -= len(self._lines.popleft())
+            self.skipped += 1
+
+
+def run(
+    interpreter: Interpreter,
+    command: Sequence[str | Path],
+    *,
+    what: str,
+    env: Mapping[str, str],
+    cwd: Path,
+    check: Callable[[], None],
+    output: Output | None = None,
+) -> None:
+    """Run a program to its end, or raise ``BuildFailed`` or ``OSError``.
+
+    Args:
+        what: Names the program in an error.
+        check: Is called while the program runs, and ends it by raising.
+    """
+    output, deadline = output or Output(), time.monotonic() + PROGRAM_S
+    name, *arguments = map(str, command)
+    path = shutil.which(str(cwd / name) if "/" in name else name, path=env.get("PATH"))
+    if path is None:
+        raise BuildFailed(f"there is no program {name!r} that the branch may execute")
+    check()
+    with ExitStack() as stack:
+        source, sink = os.pipe()
+        stack.callback(os.close, source)
+        try:
+            child = spawn([path, *arguments], env=env, cwd=str(cwd), output_fd=sink, error_fd=sink)
+        finally:
+            os.close(sink)
+        program = interpreter.watch(child)
+        os.set_blocking(source, False)
+        reader = gevent.spawn(output.read, source, secrets_of(env))
+        stack.callback(reader.kill)
+        stack.callback(reader.join, GRACE_S)
+        stack.callback(program.end)
+        while (status := program.ended.wait(CHECK_S)) is None and time.monotonic() < deadline:
+            check()
+    if status is None:
+        raise BuildFailed(f"{what} has not ended after {PROGRAM_S:.0f} s", str(output))
+    if status != 0:
+        how = f"with exit code {status}" if status > 0 else f"by signal {-status}"
+        raise BuildFailed(f"{what} ended {how}", str(output))
