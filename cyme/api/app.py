@@ -10,13 +10,13 @@ from typing import Any
 import falcon
 import msgspec
 
-from cyme.api.bundles import BundlesResource
 from cyme.api.adoptions import AdoptionsResource
 from cyme.api.alert_targets import AlertTargetsResource
 from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
 from cyme.api.branches import BranchesResource
 from cyme.api.browsers import BrowserGuard, is_browser
+from cyme.api.bundles import BundlesResource
 from cyme.api.comparisons import ComparisonsResource
 from cyme.api.consumers import ConsumersResource
 from cyme.api.diagnosis import DiagnosisResource

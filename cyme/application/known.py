@@ -10,7 +10,6 @@ from functools import lru_cache, partial
 from itertools import chain
 from typing import NamedTuple, Protocol
 
-from cyme.models import bundles
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.first_targets import FirstTargets, Noted
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
@@ -27,6 +26,7 @@ from cyme.application.released import (
 )
 from cyme.errors import WorkerStartFailed
 from cyme.latest import Latest
+from cyme.models import bundles
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.clock import Clock
 from cyme.models.load_failures import LoadFailure

@@ -5,10 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from hashlib import sha256
 
-from cyme.models import bundles
 from cyme.application.launch import explicit_spec
 from cyme.application.locations import deployed_spec
-from cyme.models import releases
+from cyme.models import bundles, releases
 from cyme.models.application import Application
 from cyme.models.records import App, Instance, Release, Revision, WorkerSpec
 from cyme.store.records import RecordStore

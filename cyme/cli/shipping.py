@@ -99,7 +99,7 @@ class Shipping:
     def _with_application(
         self, project: Project, app: Row, changes: Mapping[str, Any]
     ) -> dict[str, Any]:
-        """Return the changes with the application, its directory and the variables that it needs."""
+        """Return the changes with the application, its directory and its variables."""
         named = changes if application_of(changes) else app
         env = changes.get("env", app.get("env")) or {}
         found = _find(project.root, named, changes.get("workdir"), env)
@@ -114,7 +114,7 @@ class Shipping:
         needed = {
             name: shipped(value)
             for name, value in found.env.items()
-            if name == "DJANGO_SETTINGS_MODULE" or name == "PYTHONPATH" or shipped(value) != value
+            if name in {"DJANGO_SETTINGS_MODULE", "PYTHONPATH"} or shipped(value) != value
         }
         is_below = project.root in found.workdir.parents
         return {

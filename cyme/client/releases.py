@@ -73,7 +73,9 @@ class Release(Model):
     waits_for: Field[str | None] = Field("What delays it, such as a long task.")
     behind: Field[tuple[str, ...]] = Field("The cut-off instances that kept the old code.", names)
     way_back: Field[str] = Field("The settings that a rollback restores.")
-    shipment: Field[Info | None] = Field("The ``commit``, the ``builds`` and the command ``before``.")
+    shipment: Field[Info | None] = Field(
+        "The ``commit``, the ``builds`` and the command ``before``."
+    )
     created_at: Field[datetime | None] = Field("When it began.", moment)
     ended_at: Field[datetime | None] = Field("When it ended; None while it is under way.", moment)
 

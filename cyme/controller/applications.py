@@ -13,7 +13,6 @@ from typing import Any, TypeVar
 
 import gevent
 
-from cyme.models import bundles
 from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
@@ -33,6 +32,7 @@ from cyme.errors import (
     WorkerStartFailed,
 )
 from cyme.greenlets.gather import for_all
+from cyme.models import bundles
 from cyme.models.access import Role
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.load_failures import LoadFailure

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
-from cyme.models import bundles
 from cyme.application.launch import effective_spec
 from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import BROKERS_MAX
@@ -22,6 +21,7 @@ from cyme.errors import (
     TooLarge,
     Unavailable,
 )
+from cyme.models import bundles
 from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchVitals, ClusterView
 from cyme.models.placement import UNKNOWN, Candidate, Needs, Resources, needs_of, place
 from cyme.models.records import App, BranchId, Instance, WorkerSpec

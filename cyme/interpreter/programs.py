@@ -26,9 +26,9 @@ import gevent
 from gevent.event import Event
 from gevent.pool import Group
 
-from cyme.models import bundles
 from cyme.errors import WorkerStartFailed
 from cyme.interpreter.children import Child, spawn
+from cyme.models import bundles
 from cyme.models.application import ApplicationSource
 
 #: The script that runs workers and programs in an application's interpreter.

@@ -13,8 +13,8 @@ from functools import partial
 from typing import cast
 from urllib.parse import parse_qsl, urlsplit
 
-from cyme.models import bundles
 from cyme.errors import Fault, InvalidRequest
+from cyme.models import bundles
 from cyme.models.access import Role
 from cyme.models.application import Application
 from cyme.models.fields import (
@@ -458,7 +458,9 @@ _RULES: Mapping[str, Callable[[object], object]] = {
     "arguments": partial(_check_read, read_arguments),
     "extra_config": partial(_check_read, read_settings),
     "celery_app": _check_celery_app,
-    "worker_command": partial(_check_command, example="airflow celery worker", kind="Python program"),
+    "worker_command": partial(
+        _check_command, example="airflow celery worker", kind="Python program"
+    ),
     "bundle": _check_bundle,
     "unset_env": _check_unset_env,
 }

@@ -21,10 +21,10 @@ from dataclasses import MISSING, dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple, NewType
 
-from cyme.models.bundles import Shipment
 from cyme.models.broker import PLAIN as PLAIN
 from cyme.models.broker import Broker as Broker
 from cyme.models.broker import BrokerOptions as BrokerOptions
+from cyme.models.bundles import Shipment
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.names import node_name
 from cyme.models.unknown import UnknownFields, known_fields, unknown_fields

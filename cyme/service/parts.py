@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
-from cyme.interpreter.programs import Interpreter
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
 from cyme.brokers.monitor import Brokers
@@ -20,6 +19,7 @@ from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.joining.use_cases import Credentials
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.tokens.shared import SharedTokens
+from cyme.interpreter.programs import Interpreter
 from cyme.models.alerts import Alert
 from cyme.models.branches import BranchInfo
 from cyme.models.clock import Clock

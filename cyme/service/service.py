@@ -5,14 +5,6 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
-from cyme.models import bundles
-from cyme.features.shipping.blobs import Blobs
-from cyme.features.shipping.directories import BundleDirectories
-from cyme.features.shipping.transfer import Transfers
-from cyme.features.shipping.use_cases import Bundles
-from cyme.features.shipping.duty import Builder
-from cyme.features.shipping.commands import ReleaseCommands
-from cyme.features.shipping.shipments import Shipments
 from cyme.controller.applications import Applications
 from cyme.controller.apps import Apps
 from cyme.controller.branches import Branches
@@ -79,6 +71,13 @@ from cyme.features.schedules.runs import ScheduleRuns
 from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
+from cyme.features.shipping.blobs import Blobs
+from cyme.features.shipping.commands import ReleaseCommands
+from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.duty import Builder
+from cyme.features.shipping.shipments import Shipments
+from cyme.features.shipping.transfer import Transfers
+from cyme.features.shipping.use_cases import Bundles
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.use_cases import WatchedWorkers
@@ -86,6 +85,7 @@ from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.use_cases import Workflows
 from cyme.greenlets.background_pool import BackgroundPool
 from cyme.greenlets.deadlines import Deadlines
+from cyme.models import bundles
 from cyme.models.access import Caller
 from cyme.models.records import App
 from cyme.monitoring.event_leaders import EventLeaders
@@ -327,7 +327,15 @@ class Service:
         tasks = TrialTasks(context, checks, reports, brokers)
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
-            context, checks, writer, references, stand_ins, tasks, inquiries, brokers, self._shipments
+            context,
+            checks,
+            writer,
+            references,
+            stand_ins,
+            tasks,
+            inquiries,
+            brokers,
+            self._shipments,
         )
         self.releases = Releases(
             context,

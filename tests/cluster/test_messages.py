@@ -101,7 +101,7 @@ ORDER = {
     "WorkerSpec": (
         "broker result_backend pool min_concurrency max_concurrency arguments extra_config "
         "is_enabled celery_app workdir python env labels stop_timeout show_arguments restart_order"
-        " max_memory preload disabled_additions unset_env operator_urls worker_command"
+        " max_memory preload disabled_additions unset_env operator_urls worker_command bundle"
     ),
     "Stamp": "time_ms counter origin",
 }
@@ -242,6 +242,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
     appended = {"stop_timeout": 30.0, "show_arguments": True, "restart_order": "stop-first"}
     appended |= {"max_memory": 2**33, "preload": True, "disabled_additions": ("limits",)}
     appended |= {"unset_env": ("DEBUG",), "operator_urls": ("redis://r",), "worker_command": "a"}
+    appended |= {"bundle": "b"}
     spec = dataclasses.replace(app.spec, **appended)
     sent = items(dataclasses.replace(app, spec=spec, paused_queues=("orders",)))
     known = body(sent)[1][0][1][1][: -len(appended)]

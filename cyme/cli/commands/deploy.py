@@ -25,7 +25,9 @@ _COMMON = together(
         "How many instances restart together after the first.",
         name="part",
     ),
-    option("--dry-run", "Only show what would change or be shipped, and what a rollback would restore."),
+    option(
+        "--dry-run", "Only show what would change or be shipped, and what a rollback would restore."
+    ),
     NOWAIT,
     wait_timeout("Stop waiting when one step takes this many seconds.", 3600),
     OUTPUT,
@@ -114,7 +116,9 @@ def deploy(
     if dry_run:
         shipping.list_files()
         return Exit.OK
-    release = shipping.start(parameters, {"requirements": requirements, "upgrade": upgrade}, rollout)
+    release = shipping.start(
+        parameters, {"requirements": requirements, "upgrade": upgrade}, rollout
+    )
     code = _finish(session, release, "done", dry_run=False)
     return shipping.put_to_work(take_over=take_over) if code == Exit.OK else code
 

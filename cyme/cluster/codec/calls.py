@@ -30,8 +30,8 @@ import msgpack
 from cyme import errors
 from cyme.cluster.codec.messages import (
     APP,
-    CODE,
     BUILD,
+    CODE,
     COMMAND_RUN,
     INSTANCE,
     POLICY,

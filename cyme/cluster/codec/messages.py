@@ -17,7 +17,6 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import astuple
 
-from cyme.models.bundles import Build, CommandRun, Shipment
 from cyme.cluster.codec.rows import (
     DURATION_S_MAX,
     FIELD_CHARS_MAX,
@@ -58,6 +57,7 @@ from cyme.cluster.protocol.messages import (
 )
 from cyme.errors import ProtocolError
 from cyme.models.branches import BranchState
+from cyme.models.bundles import Build, CommandRun, Shipment
 from cyme.models.fields import Kind
 from cyme.models.member import PROTOCOL, Profile, Statement
 from cyme.models.names import (

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from cyme.application.released import in_revision
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.known import KnownApplications
 from cyme.application.launch import broker_of
@@ -15,6 +14,7 @@ from cyme.application.locations import (
     has_own_code,
     named_directories,
 )
+from cyme.application.released import in_revision
 from cyme.brokers.keys import shares_queues
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases

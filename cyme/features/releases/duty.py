@@ -10,8 +10,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from cyme.features.shipping.shipments import Shipments
-from cyme.features.shipping.rules.progress import is_ready
 from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
@@ -26,6 +24,8 @@ from cyme.features.releases.rules.rollout import is_loaded, next_step, stranded
 from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.shipping.rules.progress import is_ready
+from cyme.features.shipping.shipments import Shipments
 from cyme.models import releases
 from cyme.models.records import (
     App,

@@ -9,7 +9,6 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from cyme.models import bundles
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.known import KnownApplications
 from cyme.application.locations import (
@@ -23,7 +22,7 @@ from cyme.errors import CymeError
 from cyme.features.releases.groups import enabled
 from cyme.features.releases.rules import code
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.models import releases
+from cyme.models import bundles, releases
 from cyme.models.application import Application
 from cyme.models.records import (
     BranchId,

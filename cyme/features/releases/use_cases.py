@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from cyme.features.shipping.shipments import Shipments
 from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge, allow_change
 from cyme.controller.use_cases import UseCases
@@ -22,6 +21,7 @@ from cyme.features.releases.rules.rollout import next_step
 from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.shipping.shipments import Shipments
 from cyme.models import releases
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed

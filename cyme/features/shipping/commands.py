@@ -76,6 +76,8 @@ class ReleaseCommands(UseCases):
             return run  # the command of an earlier release ends first
         if earlier := self._before_restart(release, run):
             return earlier
+        if fault := self._records.storage_fault():
+            return run._replace(state=StepState.FAILED, detail=f"it has not begun: {fault}")
         known = self._current(release)
         if known is None or known.state is not ReleaseState.CHECKING:
             raise Conflict(f"Release {release.number} has ended or was replaced.")

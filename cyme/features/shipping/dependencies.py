@@ -169,7 +169,9 @@ def _lines(
 
 
 def _python(directories: list[Path], of_lock: str) -> str:
-    for path in (each / name for each in directories for name in (".python-version", "runtime.txt")):
+    for path in (
+        each / name for each in directories for name in (".python-version", "runtime.txt")
+    ):
         if path.is_file() and (version := _VERSION.search(_text(path))):
             return version[1]
     project = _project(directories[0])

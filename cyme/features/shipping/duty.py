@@ -84,6 +84,8 @@ class Builder(UseCases):
     def build_here(self, app: App, release: Release) -> Build:
         """Prepare the bundle of a release, and report how far that is."""
         self._owners.merge([app, release])
+        if fault := self._records.storage_fault():
+            return Build(self._peers.here, StepState.FAILED, f"it cannot store a release: {fault}")
         if not self._loop.is_running:
             return Build(self._peers.here)
         attempt = self._prepare(app, release.after.spec)

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, CymeError, InvalidRequest, NotSupported, StorageUnavailable
+from cyme.errors import Conflict, CymeError, InvalidRequest, NotSupported
 from cyme.features.shipping.commands import ReleaseCommands
 from cyme.features.shipping.duty import Builder
 from cyme.features.shipping.rules import progress
@@ -93,9 +93,6 @@ class Shipments(UseCases):
         )
         for branch in reports.failed_with(NotSupported):
             reports[branch] = Build(branch, StepState.FAILED, "its Cyme is too old; upgrade it")
-        for branch, error in reports.errors.items():
-            if isinstance(error, StorageUnavailable):
-                reports[branch] = Build(branch, StepState.FAILED, error.detail)
         return list((builds | reports).values())
 
     def _report_of(self, run: CommandRun, app: App, release: Release) -> CommandRun:

@@ -12,7 +12,14 @@ from gevent.pool import Pool
 
 from cyme import archives
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CymeError, InvalidRequest, NotFound, Overloaded, StorageUnavailable, TooLarge
+from cyme.errors import (
+    CymeError,
+    InvalidRequest,
+    NotFound,
+    Overloaded,
+    StorageUnavailable,
+    TooLarge,
+)
 from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.dependencies import read_dependencies, recode_tables
 from cyme.features.shipping.directories import BundleDirectories

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from cyme.models.releases import not_undone
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import Fleet
 from cyme.features.releases.rules.task_comparison import COMPARED_MAX, Tally
 from cyme.models.names import is_stand_in
 from cyme.models.records import Release, ReleaseKind
-from cyme.models.releases import COMPARISON
+from cyme.models.releases import COMPARISON, not_undone
 
 #: A reason names at most this many instances, branches or tasks in one list.
 NAMED_MAX = 5

@@ -189,7 +189,11 @@ class _Rollout:
 
     def _begun(self) -> Release:
         release, checks = self.release, self.fleet.checks
-        warnings = (*(release.warnings or ()), *self.fleet.warnings, *code.unmoved_links(release, checks))
+        warnings = (
+            *(release.warnings or ()),
+            *self.fleet.warnings,
+            *code.unmoved_links(release, checks),
+        )
         release = replace(code.recorded(release, checks), warnings=warnings or None)
         # A stand-in has never run anything but this release.
         failing = [

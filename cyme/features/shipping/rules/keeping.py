@@ -23,7 +23,9 @@ def could_run(branch: BranchInfo, spec: WorkerSpec, instances: Sequence[Instance
     return any(set(labels or ()) <= set(branch.labels) for labels in demands)
 
 
-def needed(app: App, releases: Sequence[Release], instances: Iterable[Instance]) -> list[WorkerSpec]:
+def needed(
+    app: App, releases: Sequence[Release], instances: Iterable[Instance]
+) -> list[WorkerSpec]:
     """Return the specs whose bundles a worker may start with now, or after one rollback."""
     specs = [each.after.spec for each in releases[:1] if each.state in OPEN]
     specs += [app.spec, *(each.spec.over(app.spec) for each in instances if each.spec.bundle)]

@@ -31,7 +31,9 @@ def with_builds(release: Release, builds: Iterable[Build]) -> Release:
     kept = tuple(each if each in failed[:LOGS_MAX] else each._replace(log="") for each in builds)
     release = replace(release, shipment=(release.shipment or Shipment())._replace(builds=kept))
     if failed:
-        return _failed(release, f"its build failed on branch {failed[0].branch}: {failed[0].detail}")
+        return _failed(
+            release, f"its build failed on branch {failed[0].branch}: {failed[0].detail}"
+        )
     if not is_built(release):
         return replace(release, reason="the branches build the bundle")
     return release
