@@ -24,7 +24,6 @@ from cyme.client.packing import Project, packed
 from cyme.models.bundles import PLACE, subdirectory
 from cyme.models.names import check_name, is_stand_in
 from cyme.models.parameters import check_command
-from cyme.text.sizes import rounded_size
 from cyme.text.words import counted, first_few, listed
 
 if TYPE_CHECKING:
@@ -70,10 +69,13 @@ class Shipping:
             except NotFound as exc:
                 raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
         bundle = self._bundle(project, {**changes, **choices})
-        if not app:
-            actions.create(session, kinds.APPS, self.app, {}, may_exist=True)
         members = {**changes, **rollout, **bundles.shipment_members(project), "bundle": bundle}
-        return releases.start(session, self.app, "releases", members)
+        if app:
+            return releases.start(session, self.app, "releases", members)
+        actions.create(session, kinds.APPS, self.app, {}, may_exist=True)
+        release: Row = session.calls.value("POST", path_of(self.app, "releases"), members=members)
+        session.info(f"Release {release['number']} of {self.app} begins, with the bundle {bundle}.")
+        return release
 
     def _changes(self, words: Sequence[str], app: Row) -> dict[str, Any]:
         changes = parameters_with_file(words, app, self.env_file)
@@ -88,7 +90,7 @@ class Shipping:
             origin += " with uncommitted changes" if project.has_changes else ""
             self.session.info(
                 f"Packed {counted(len(project.files), 'file')}{origin}: "
-                f"{rounded_size(project.size)}, digest {project.digest}."
+                f"{project.size // 1024:,} KiB, digest {project.digest}."
             )
             left_out = [first_few(project.left_out, LEFT_OUT_SHOWN_MAX)] if project.left_out else []
             left_out += ["the files that git ignores"] if project.is_checkout else []

@@ -90,7 +90,8 @@ COMPARISON = "comparison"
 SAME_CODE = "same-code"
 STRANDING = "stranding"
 
-#: The reason of a release while the branches check its code.
+#: The reasons of a release while it is checked.
+BUILDING = "the branches build the bundle"
 LOADING = "the branches load the new code"
 
 _PART = re.compile(r"[1-9][0-9]{0,5}|([1-9][0-9]?|100)%")
@@ -382,7 +383,7 @@ def new_release(
         watch_s=options.watch_s,
         start_timeout_s=options.start_timeout_s,
         waived=options.waived or None,
-        reason=LOADING,
+        reason=BUILDING if revisions[1].spec.bundle else LOADING,
         stamp=writer.stamp,
         created_at=writer.now,
         updated_at=writer.now,

@@ -28,7 +28,7 @@ import os, subprocess
 import celery
 from shop.release import RELEASE
 
-app = celery.Celery("shop", task_acks_late=True)
+app = celery.Celery("shop", backend=os.environ["RESULTS"], task_acks_late=True)
 app.conf.beat_schedule = {"tick": {"task": "note", "schedule": 2, "args": ["tick"]}}
 
 @app.task(name="note")
@@ -69,6 +69,7 @@ class Company:
         url = f"http://{package_index.LOGIN}@{self.index_host.host.address}:8080"
         (self.project / ".env").write_text(
             f"SECRET_KEY={SECRET}\nOUT={self.out}\nUV_DEFAULT_INDEX={url}\n"
+            f"RESULTS={self.office.broker}\n"
             "UV_COMPILE_BYTECODE=0\nUV_HTTP_RETRIES=0\nUV_HTTP_TIMEOUT=20\n"
         )
         self.edit(1)

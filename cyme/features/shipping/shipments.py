@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotSupported
@@ -15,7 +14,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
 from cyme.models.parameters import check_command
 from cyme.models.records import App, BranchId, Release, ReleaseKind, ReleaseState
-from cyme.models.releases import LOADING, RolloutOptions
+from cyme.models.releases import RolloutOptions
 
 #: A branch has this many seconds for its report.
 REPORT_S = 2.0
@@ -79,10 +78,7 @@ class Shipments(UseCases):
         # The record shows all builds before the command begins, and no later build interrupts it.
         if run is not None and progress.is_built(release):
             return progress.with_command(release, self._report_of(run, app, release))
-        step = progress.with_builds(release, self._builds(app, release))
-        if progress.is_ready(step) and not progress.is_ready(release):
-            return replace(step, reason=LOADING)
-        return step
+        return progress.with_builds(release, self._builds(app, release))
 
     def _builds(self, app: App, release: Release) -> list[Build]:
         known = {each.branch: each for each in (release.shipment or Shipment()).builds}

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
 from cyme.models.records import Release, ReleaseState
-from cyme.models.releases import LOADING
+from cyme.models.releases import BUILDING, LOADING
 
 #: A release keeps the logs of this many failed builds.
 LOGS_MAX = 3
@@ -35,7 +35,9 @@ def with_builds(release: Release, builds: Iterable[Build]) -> Release:
             release, f"its build failed on branch {failed[0].branch}: {failed[0].detail}"
         )
     if not is_built(release):
-        return replace(release, reason="the branches build the bundle")
+        return replace(release, reason=BUILDING)
+    if is_ready(release) and release.reason == BUILDING:
+        return replace(release, reason=LOADING)
     return release
 
 
