@@ -339,6 +339,10 @@ def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revisi
     Raises:
         Conflict: That release changed nothing that can be restored.
     """
+    if _ships_first_code(undone):
+        raise Conflict(
+            f"Release {undone.number} shipped the app's first code, so there is none to go back to."
+        )
     if not can_go_back(undone):
         raise Conflict(
             f"Release {undone.number} changed no setting and moved no link, and Cyme has no copy "
@@ -480,8 +484,15 @@ def undoable(known: Sequence[Release]) -> Release | None:
 def can_go_back(release: Release) -> bool:
     """Return whether reverting a release would change anything."""
     if release.state is ReleaseState.DONE:
-        return release.before.spec != release.after.spec or bool(moved_links(release))
+        has_changed = release.before.spec != release.after.spec or bool(moved_links(release))
+        return has_changed and not _ships_first_code(release)
     return release.state is not ReleaseState.REVERTING
+
+
+def _ships_first_code(release: Release) -> bool:
+    """Workers without the application would discard its tasks."""
+    before, after = release.before.spec, release.after.spec
+    return after.bundle is not None and not (before.bundle or before.application_name)
 
 
 def moved_links(release: Release) -> list[tuple[str, str]]:

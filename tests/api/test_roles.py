@@ -38,6 +38,7 @@ WAITING = frozenset({"/events", "/{app}/query/{task}/wait"})
 
 NAMES = {
     "app": "foo",
+    "digest": "0123456789abcdef",
     "name": "i1",
     "node": "celery@host",
     "number": "1",
@@ -58,8 +59,9 @@ def role_meant(verb, template):
     is_alert_target = template == "/cluster/alert-targets/{name}"
     if template.startswith(TOKENS) or is_alert_target or template == "/cluster/invitations":
         return "admin"
-    if template.startswith("/cluster/adoptions") and (verb == "POST" or "candidates" in template):
-        return "admin"  # which reads the processes of the machine, and chooses code
+    adopts = "/adoptions" in template and (verb == "POST" or "candidates" in template)
+    if adopts or template in {"/cluster/archives/{digest}", "/{app}/bundles"}:
+        return "admin"  # which chooses code, or reads the processes of the machine
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"
     is_for_operators = template.startswith(QUEUES_URLS) or template.endswith("/stack")
