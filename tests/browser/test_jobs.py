@@ -7,6 +7,7 @@ states its number of steps, which is also the number in the table of ``docs/moni
 
 import json
 import re
+import sys
 import time
 from datetime import datetime, timedelta
 from secrets import token_hex
@@ -14,6 +15,7 @@ from secrets import token_hex
 import pytest
 from playwright.sync_api import expect
 
+from cyme.client import Client
 from cyme.monitoring.vitals import QueueVitals
 from tests.alert_targets import alert_target
 from tests.browser.actions import GO, WORKER_MS, dialog, log_in, told
@@ -327,6 +329,19 @@ def test_a_worker_that_hangs_or_eats_memory(begin, shop):
     job.press("Restart")
     shop.runs_anew(before)
     job.took(3)
+
+
+def test_see_why_shipped_code_has_failed(begin, branch, shop, axe):
+    with Client(branch.url, token=branch.admin_token) as client:
+        before = "python -c 'exit(\"<no table>\")'"
+        client.add(shop.name).releases.ship(shop.code(2), python=sys.executable, before=before)
+    job = begin("operator")
+    job.open("Apps")
+    job.click(job.main.get_by_role("link", name=shop.name, exact=True))
+    releases = job.page.get_by_role("region", name="Releases")
+    expect(releases.locator("pre")).to_have_text("<no table>", timeout=WORKER_MS)
+    expect(releases).to_contain_text(re.compile(r"Built on (\d) of \1 machine"))
+    assert barriers(job.page, axe) == []
 
 
 def test_deploy_and_go_back(begin, shop, axe):

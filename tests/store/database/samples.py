@@ -4,6 +4,7 @@ from dataclasses import fields, replace
 
 from hypothesis import strategies as st
 
+from cyme.models.bundles import Build, CommandRun, Shipment
 from cyme.models.records import (
     App,
     Broker,
@@ -97,6 +98,8 @@ _MADE["tuple[str, ...]"] = _MADE["tuple[QueueName, ...]"]
 _MADE["UnknownFields"] = st.tuples(st.tuples(st.integers(100, 130), st.binary(max_size=9)))
 _code = st.builds(DeployedCode, _MADE["tuple[str, ...]"], _MADE["Pairs"], _names)
 _MADE["tuple[DeployedCode, ...]"] = st.tuples(_code)
+_builds, _run = st.tuples(st.builds(Build, _names)), st.builds(CommandRun, _MADE["str"], _names)
+_MADE["Shipment"] = st.builds(Shipment, _names, st.booleans(), _builds, st.none() | _run)
 _MADE["WorkerSpec"] = _made(WorkerSpec)
 _MADE["Revision"] = _made(Revision)
 _MADE["ReleaseKind"], _MADE["ReleaseState"] = map(st.sampled_from, (ReleaseKind, ReleaseState))

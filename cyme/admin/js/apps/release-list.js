@@ -97,7 +97,7 @@ function releaseRow(release, goBack) {
     goBack,
     changeList(release.changes),
     h("p", { class: "release-reason" }, progress, release.reason),
-    release.shipment && shipmentParts(release.shipment),
+    release.shipment && shipmentParts(release.shipment, Boolean(release.ended_at)),
     release.code.map((each) => each.digest && h("p", { class: "release-reason" }, codeText(each))),
     [...release.warnings, release.waits_for].map(
       (body) => body && h("div", { class: "release-changes" }, notice({ kind: "warn", body })),
@@ -106,21 +106,24 @@ function releaseRow(release, goBack) {
 }
 
 /** The commit of shipped code, each machine's build, and the command before the release. */
-function shipmentParts({ commit, has_changes: hasChanges, builds, before }) {
+function shipmentParts({ commit, has_changes: hasChanges, builds, before }, hasEnded) {
+  // A release that has ended follows its builds and its command no further.
+  const isKnown = (step) => !hasEnded || step.state === "done" || step.state === "failed";
+  const stateOf = (step) => isKnown(step) && badge(step.state, toneOf(step));
   const line = (...parts) => h("p", { class: "release-reason" }, parts);
   const output = (text) => text && h("div", { class: "release-changes" }, code(text));
   const built = builds.filter((each) => each.state === "done");
-  const notable = builds.filter((each) => each.state !== "done" || each.detail);
+  const notable = builds.filter((each) => isKnown(each) && (each.state !== "done" || each.detail));
   return [
     line(
       commit && `Commit ${commit.slice(0, 10)}${hasChanges ? " with uncommitted changes" : ""}. `,
       builds.length > 0 && `Built on ${built.length} of ${plural(builds.length, "machine")}.`,
     ),
     ...notable.flatMap((each) => [
-      line(h("strong", {}, each.branch), " ", badge(each.state, toneOf(each)), " ", each.detail),
+      line(h("strong", {}, each.branch), " ", stateOf(each), " ", each.detail),
       output(each.log),
     ]),
-    before && line(h("code", {}, before.command), ` on ${before.branch} `, badge(before.state, toneOf(before))),
+    before && line(h("code", {}, before.command), ` on ${before.branch} `, stateOf(before)),
     before && output(before.output),
   ];
 }
