@@ -336,8 +336,7 @@ def test_see_why_shipped_code_has_failed(begin, branch, shop, axe):
         before = "python -c 'exit(\"<no table>\")'"
         client.add(shop.name).releases.ship(shop.code(2), python=sys.executable, before=before)
     job = begin("operator")
-    job.open("Apps")
-    job.click(job.main.get_by_role("link", name=shop.name, exact=True))
+    job.page.goto(f"{branch.url}/admin/apps/{shop.name}")
     releases = job.page.get_by_role("region", name="Releases")
     expect(releases.locator("pre")).to_have_text("<no table>", timeout=WORKER_MS)
     expect(releases).to_contain_text(re.compile(r"Built on (\d) of \1 machine"))

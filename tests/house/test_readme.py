@@ -20,13 +20,18 @@ GETTING_STARTED = (ROOT / "docs" / "getting-started.rst").read_text()
 HTTP_API = (ROOT / "docs" / "http-api.rst").read_text()
 
 PAGES = [ROOT / "README.rst", *sorted((ROOT / "docs").glob("*.rst"))]
-#: These read the command lines of Celery and of other programs, so they name their options.
+#: These read or write the command lines of Celery and other programs, so they name their options.
 READERS = {
     *(ROOT / "cyme/importing").glob("*.py"),
     ROOT / "cyme/features/adoption/rules/process_managers.py",
     ROOT / "cyme/models/command_lines.py",
     ROOT / "cyme/application/worker_commands.py",
     ROOT / "cyme/models/worker_options.py",
+    ROOT / "cyme/client/packing.py",
+    *(
+        ROOT / f"cyme/features/shipping/{it}.py"
+        for it in ("dependencies", "foreign_locks", "tools")
+    ),
 }
 MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)
 
@@ -41,7 +46,6 @@ FOREIGN_FLAGS = {
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
     *("--path", "--venv"),  # of Poetry and Pipenv
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
-    "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl
     *("--home-dir", "--shell", "--system", "--user-group"),  # of useradd
