@@ -16,9 +16,10 @@ from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
 from cyme.api.branches import BranchesResource
 from cyme.api.browsers import BrowserGuard, is_browser
-from cyme.api.bundles import BundlesResource
 from cyme.api.comparisons import ComparisonsResource
 from cyme.api.consumers import ConsumersResource
+from cyme.api.deploys.bundles import BundlesResource
+from cyme.api.deploys.releases import ReleasesResource
 from cyme.api.diagnosis import DiagnosisResource
 from cyme.api.dry_runs import DryRunsResource
 from cyme.api.earlier_workers import EarlierWorkersResource
@@ -37,7 +38,6 @@ from cyme.api.operations import ASYNC_SEGMENT, SLASH_IN_NAME, ApiRequest, Route,
 from cyme.api.page.files import ROOT, PageResource, is_page, is_visit
 from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
-from cyme.api.releases import ReleasesResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
 from cyme.api.sessions import Authenticate, Sessions

@@ -14,7 +14,7 @@ from cyme.api.metering.dashboard import dashboard
 from cyme.api.metering.table import OTHER
 from cyme.api.operations import ApiRequest, operation
 from cyme.greenlets.late_import import late_import
-from cyme.models.histogram import Histogram
+from cyme.monitoring.histogram import Histogram
 
 if TYPE_CHECKING:
     from cyme.api.metering.collector import MetricsCollector

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cyme.brokers.measures import BrokerMeasures
-from cyme.models.histogram import Histogram
+from cyme.monitoring.histogram import Histogram
 
 #: The histogram buckets for the duration of a supervisor pass, in seconds.
 RECONCILE_BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)

@@ -18,7 +18,6 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from cyme.latest import Latest
-from cyme.models.histogram import Histogram
 from cyme.models.task_events import (
     CONCLUDED,
     TaskEvent,
@@ -26,6 +25,7 @@ from cyme.models.task_events import (
     WorkerEvent,
     exception_class,
 )
+from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.lost_tasks import MARGIN_S
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask

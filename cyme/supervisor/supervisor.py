@@ -23,11 +23,11 @@ from cyme.application.known import LoadedApplications
 from cyme.brokers.interfaces import BrokerView
 from cyme.brokers.monitor import Brokers
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record
 from cyme.models.releases import is_paced
 from cyme.models.status import NO_SUCCESSOR, UNSEEN, ChangeState, InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
+from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.measures import RECONCILE_BOUNDS_S
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.supervisor.actions import LEARN_PERIOD_S, ActionRunner

@@ -17,9 +17,9 @@ from cyme.errors import (
 from cyme.events.event import Event
 from cyme.models.access import Caller, Role, require
 from cyme.models.branches import BranchInfo, BranchState
-from cyme.models.histogram import Histogram
 from cyme.models.tasks import PENDING, TaskState
 from cyme.models.workers import Launch
+from cyme.monitoring.histogram import Histogram
 
 
 def test_each_role_includes_those_below_it():

@@ -25,10 +25,10 @@ from cyme.build import build_version
 from cyme.greenlets.late_import import late_import
 from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
-from cyme.models.histogram import Histogram
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import CONCLUDED, TaskEventKind
+from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.measures import BranchMeasures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals

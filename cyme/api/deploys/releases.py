@@ -8,8 +8,8 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
-from cyme.api.bundles import ShipmentReply, shipment_reply
 from cyme.api.conditions import CONDITIONS, expected_version
+from cyme.api.deploys.bundles import ShipmentReply, shipment_reply
 from cyme.api.inputs import (
     Delay,
     Flag,

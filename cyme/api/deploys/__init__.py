@@ -1,0 +1,1 @@
+"""The resources of deploys: releases, and the bundles of shipped code."""
