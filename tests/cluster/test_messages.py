@@ -85,10 +85,13 @@ ORDER = {
         "app name kind by before after app_created_at app_stamp is_declared undoes gate at_a_time "
         "watch_s start_timeout_s state reason is_in_place first reached excused tried has_passed "
         "taken_back_by hung stamp version created_at updated_at deleted trial waived "
-        "warnings waits_for known_findings behind"
+        "warnings waits_for known_findings behind shipment"
     ),
     "Policy": "app name content app_created_at stamp version created_at updated_at deleted",
     "Revision": "spec code links deployed restarted",
+    "Shipment": "commit has_changes builds before",
+    "Build": "branch state detail log",
+    "CommandRun": "command branch state detail output skipped",
     "DeployedCode": "names targets digest",
     "StatusUpdate": (
         "instance branch epoch boot seq state reason pids restarts since change is_blocked"
@@ -110,6 +113,7 @@ ORDER = {
 def test_the_order_of_fields_on_the_wire_is_for_ever():
     rows = [*messages.MESSAGES.values(), *messages.LETTERS.values()]
     rows += [messages.PROFILE, messages.SPEC, messages.REVISION, messages.CODE, messages.STAMP]
+    rows += [messages.SHIPMENT, messages.BUILD, messages.COMMAND_RUN]
     assert {row.cls.__name__: " ".join(row.names) for row in rows} == ORDER
 
 
@@ -295,7 +299,7 @@ def test_an_unknown_field_that_could_not_be_sent_on_is_refused(value):
         (BEAT, (), 4),
         (items(STATUS_UPDATE), (1, 0, 1), 2),
         (items(STATEMENT), (1, 0, 1, 5), 0),
-        (items(records.app()), SPEC_PATH, 9),
+        (items(records.app()), SPEC_PATH, 10),
     ],
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):

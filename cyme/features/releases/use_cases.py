@@ -80,6 +80,8 @@ class Releases(UseCases):
     ) -> Release:
         """Start a release of changed settings or, without any, of new code in the same location."""
         require(caller, Role.OPERATOR, "deploy")
+        if options.before:
+            require(caller, Role.ADMIN, "run a command before a release")
         check_changes(changes)
         return self._at_driver(
             self._find.app(app),
@@ -130,7 +132,7 @@ class Releases(UseCases):
             release = replace(
                 release,
                 is_in_place=is_same_spec and locations.has_unmoved and spec.bundle is None,
-                shipment=self._shipments.planned(release, options, caller),
+                shipment=self._shipments.planned(release, options),
                 trial=self._stand_ins.needed(replace(app, spec=spec), has_gate=bool(options.gate))
                 or None,
             )

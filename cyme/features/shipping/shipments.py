@@ -10,7 +10,6 @@ from cyme.features.shipping.commands import ReleaseCommands
 from cyme.features.shipping.duty import Builder
 from cyme.features.shipping.rules import progress
 from cyme.features.shipping.rules.keeping import could_run
-from cyme.models.access import Caller, Role, require
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
 from cyme.models.parameters import check_command
 from cyme.models.records import App, BranchId, Release, ReleaseKind, ReleaseState
@@ -24,7 +23,7 @@ class Shipments(UseCases):
     _builder: Builder
     _commands: ReleaseCommands
 
-    def planned(self, release: Release, options: RolloutOptions, caller: Caller) -> Shipment | None:
+    def planned(self, release: Release, options: RolloutOptions) -> Shipment | None:
         """Return the shipment of a new deploy; None if its code is in place."""
         self._check_no_command_runs(release.app)
         if release.after.spec.bundle is None:
@@ -37,7 +36,6 @@ class Shipments(UseCases):
         shipment = Shipment(options.commit, options.has_changes, tuple(map(Build, branches)))
         if not options.before:
             return shipment
-        require(caller, Role.ADMIN, "run a command before a release")
         check_command("before", options.before)
         return shipment._replace(before=CommandRun(options.before, self._runner(release, branches)))
 
