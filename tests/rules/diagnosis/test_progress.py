@@ -414,3 +414,17 @@ def test_a_question_about_another_queue_neither_shows_nor_closes_a_finding():
 def test_the_catalogue_has_every_cause_and_every_kind_of_alert():
     assert list(CATALOGUE) == list(Cause)
     assert {each.raises for each in CATALOGUE.values()} - {None} | set(OBSERVED) == set(AlertKind)
+
+
+def test_held_tasks_stay_a_finding_while_the_free_worker_runs_a_quick_task():
+    open_findings = OpenFindings()
+
+    def causes(*workers):
+        seen = facts(*workers, depth=0, queue={"per_minute": 100.0})
+        return [each.cause for each in open_findings.after(diagnose(seen), seen, None).findings]
+
+    hoarding = worker("w1", active(60.0), reserved("a"))
+    assert causes(hoarding, worker("w2")) == [Cause.TASKS_HELD]
+    working = worker("w2", active(0.1), slots=2)
+    assert causes(hoarding, working) == [Cause.TASKS_HELD]
+    assert causes(worker("w1", active(60.0)), working) == []

@@ -20,6 +20,7 @@ class Ends(Enum):
     WITH_ITS_RULE = auto()
     WHEN_WORK_MOVES = auto()
     WHEN_QUEUE_DRAINS = auto()
+    WHEN_ITS_TASKS_MOVE = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,7 @@ CATALOGUE: Final = {
     Cause.PREFETCH_FULL: Entry(_STUCK, ends=_DRAINS),
     Cause.CONSUMER_STALLED: Entry(_STUCK, ends=_MOVES),
     Cause.SLOTS_UNUSED: Entry(_STUCK, ends=_DRAINS, older=Cause.CONSUMER_STALLED),
-    Cause.TASKS_HELD: Entry(_STUCK, ends=_DRAINS),
+    Cause.TASKS_HELD: Entry(_STUCK, ends=Ends.WHEN_ITS_TASKS_MOVE),
     Cause.TASK_HANGS: Entry(_STUCK),
     Cause.WORKER_DIFFERS: Entry(_STUCK, older=Cause.SLOTS_BUSY),
     Cause.TASK_SLOWER: Entry(_STUCK, ends=_DRAINS, older=Cause.SLOTS_BUSY),

@@ -27,6 +27,7 @@ from cyme.features.diagnosis.rules.findings import (
     together,
 )
 from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.models.inspection import Holding
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +123,10 @@ def _has_recovered(earlier: _Open, case: Case) -> bool:
             backlog = case.progress.backlog
             is_small = 2 * case.waiting <= case.per_minute and not backlog.has_grown(MINUTE_S)
             return is_small or backlog.is_shrinking
+        case Ends.WHEN_ITS_TASKS_MOVE:
+            held = (task for worker in case.running for task in worker.tasks)
+            reserved = {task.uuid for task in held if task.holding is Holding.RESERVED}
+            return not reserved.issuperset(earlier.finding.tasks)
     return True
 
 
