@@ -1,6 +1,7 @@
 """A private package index, whose wheels are made of what this environment has installed."""
 
 import base64
+import hashlib
 import sys
 import zipfile
 from functools import partial
@@ -31,11 +32,11 @@ def add_installed(index, *names):
         add_installed(index, *(each.name for each in usual))
 
 
-def add_module(index, name, version):
+def add_module(index, name, version, source=""):
     """Add a package that has only its ``VERSION``, and a program that prints that."""
     info = f"{name}-{version}.dist-info"
     files = {
-        f"{name}.py": f"VERSION = {version!r}\ndef main(): print(VERSION)\n",
+        f"{name}.py": f"VERSION = {version!r}\ndef main(): print(VERSION)\n{source}",
         f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n",
         f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
         f"{info}/entry_points.txt": f"[console_scripts]\n{name} = {name}:main\n",
@@ -52,6 +53,10 @@ def _write_wheel(index, name, version, files):
         for each, content in files.items():
             is_record = each.endswith(".dist-info/RECORD")
             wheel.writestr(each, "".join(f"{it},,\n" for it in files) if is_record else content)
+    # uv writes only those hashes into a lock that the index names.
+    hashes = {it.name: hashlib.sha256(it.read_bytes()) for it in directory.glob("*.whl")}
+    links = (f'<a href="{it}#sha256={hashes[it].hexdigest()}">{it}</a>' for it in hashes)
+    (directory / "index.html").write_text("\n".join(links))
 
 
 class _Handler(SimpleHTTPRequestHandler):

@@ -118,6 +118,9 @@ class Shipping:
             for name, value in found.env.items()
             if name in {"DJANGO_SETTINGS_MODULE", "PYTHONPATH"} or shipped(value) != value
         }
+        if _has_src_layout(found.workdir):
+            # A developer installs such a project by hand, so its requirements rarely name it.
+            needed.setdefault("PYTHONPATH", shipped(found.workdir / "src"))
         is_below = project.root in found.workdir.parents
         return {
             "worker_command" if found.is_command else "celery_app": found.celery_app,
@@ -207,6 +210,13 @@ class Shipping:
 def _sent(entries: Sequence[Row]) -> list[str]:
     sent = (each["entry"] for each in entries if each["done"] not in {"refused", "stops"})
     return [name for name in sent if name != _CLEANUP]
+
+
+def _has_src_layout(directory: Path) -> bool:
+    is_package = any((directory / name).is_file() for name in ("pyproject.toml", "setup.py"))
+    has_packages = any(directory.glob("src/*/__init__.py"))
+    # A module there with the name of a library, as src/celery.py, would hide that library.
+    return is_package and has_packages and not any(directory.glob("src/*.py"))
 
 
 def _find(root: Path, named: Row, workdir: str | None, env: Mapping[str, str]) -> Found:

@@ -29,7 +29,12 @@ FILES = (
 _COMMENT = re.compile(r"(?m)(^|[ \t])#.*$")
 _INCLUDE = re.compile(r"(-r|--requirement|-c|--constraint)[\s=]*(?!.*://)(.+)")
 _OPTION = re.compile(r"-(?!e|r|c|-editable|-requirement|-constraint)")
-_LOCAL = re.compile(r"(-e|--editable)?[\s=]*(\.|file:|[\w.-]+/)|.*@\s*(file:|\.|\$\{PROJECT_ROOT)")
+_LOCAL = re.compile(
+    r"(-e|--editable|-f|--find-links)(?!.*://)"
+    r"|(-e|--editable)?[\s=]*(\.|file:|[\w.+-]+(/|\.(whl|zip|tar\.gz)\b))"
+    r"|.*@\s*(file:|\.|\$\{PROJECT_ROOT)"
+)
+_LOCAL_LINKS = re.compile(r"(?:-f|--find-links)[\s=]*(?!.*(?:://|\$))(.+)")
 _VERSION = re.compile(r"(?m)^\s*(?:c?python[-@]?)?(3\.\d+)")
 
 
@@ -59,6 +64,19 @@ class Dependencies:
     def digest(self) -> str:
         return hashlib.sha256(repr(self).encode()).hexdigest()
 
+    def options_in(self, root: Path) -> list[str]:
+        """Return the options for a requirements file that is outside of the project."""
+
+        def absolute(line: str) -> str:
+            if not (links := _LOCAL_LINKS.fullmatch(line)):
+                return line
+            # pip looks beside the file first, and then where it runs.
+            beside = (root / self.file).parent / links[1]
+            path = beside if beside.exists() else root / self.directory / links[1]
+            return f"--find-links {path.as_uri()}"
+
+        return list(map(absolute, self.options))
+
 
 def read_dependencies(root: Path, workdir: str, chosen: str | None) -> Dependencies:
     """Read the chosen file, or the nearest one from ``workdir`` upwards; raise ``BuildFailed``."""
@@ -77,9 +95,11 @@ def read_dependencies(root: Path, workdir: str, chosen: str | None) -> Dependenc
 
 
 def _find(directories: list[Path]) -> Path:
-    # The lock of a workspace is above the ``pyproject.toml`` of its member.
     paths = [each / name for each in directories for name in FILES if (each / name).is_file()]
-    for path in sorted(paths, key=lambda each: each.name == "pyproject.toml"):
+    if any(each.name == "uv.lock" for each in paths):
+        # The lock of a workspace is above the ``pyproject.toml`` of its member.
+        paths.sort(key=lambda each: each.name == "pyproject.toml")
+    for path in paths:
         if path.name == "setup.py" and "project" in _project(path.parent):
             continue
         if path.name != "pyproject.toml" or _is_package(_table(path)):

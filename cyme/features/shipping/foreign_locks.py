@@ -33,7 +33,8 @@ def of_pipenv(lock: Mapping[str, Any]) -> list[str]:
     """Return the default packages."""
     # Pipenv names its default source "pypi". The machine's own default may be a mirror of that.
     sources = (each["url"] for each in lock["_meta"].get("sources", ()) if each["name"] != "pypi")
-    lines = [f"--extra-index-url {url}" for url in sources]
+    # Pipenv also expands $NAME, and uv only ${NAME}.
+    lines = ["--extra-index-url " + re.sub(r"\$([A-Z_]\w*)", r"${\1}", url) for url in sources]
     for name, package in lock["default"].items():
         if "version" not in package or package.keys() & {"git", "path", "file"}:
             raise _needs_export(f"{name} has its own source", _EXPORT_PIPENV)

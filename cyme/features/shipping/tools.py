@@ -14,8 +14,9 @@ from uv import find_uv_bin
 
 from cyme import archives
 from cyme.features.shipping import programs
-from cyme.features.shipping.dependencies import Dependencies, Format
+from cyme.features.shipping.dependencies import Dependencies, Format, read_dependencies
 from cyme.features.shipping.disk import check_room
+from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 
 #: uv does not read pip's variables, and would look for a private package on the public index.
@@ -37,7 +38,6 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True):
     python: str  # the minor version, such as 3.12
     inputs: str  # the digest of the ``Dependencies`` that it was resolved from
     has_local: bool
-    options: str = ""
     pins: str = ""  # a requirements file; empty if uv reads the project's own lock
 
     @classmethod
@@ -86,7 +86,7 @@ class Tools:
 
     def resolve(self, dependencies: Dependencies, code: Path, preferred: str) -> str:
         """Return exact versions with hashes. Those in ``preferred`` stay where they still fit."""
-        lines = [*dependencies.options, *dependencies.requirements]
+        lines = [*dependencies.options_in(code), *dependencies.requirements]
         pins = self._file("pins.txt", preferred)
         inputs: list[str | Path] = ["pyproject.toml"]
         if not dependencies.is_project:
@@ -109,7 +109,11 @@ class Tools:
         elif lock.format is Format.PYLOCK:
             command = "pip", "sync", code / lock.file
         else:
-            command = "pip", "sync", self._file("pins.txt", f"{lock.options}\n{lock.pins}")
+            # The options may have a password, so the lock has no copy of them.
+            options = in_thread(lambda: read_dependencies(code, "", lock.file)).options_in(code)
+            command = "pip", "sync", self._file("pins.txt", "\n".join([*options, lock.pins]))
+            if lock.has_local and Path(lock.file).name == "pyproject.toml":
+                command += ("pyproject.toml",)  # the pins do not say which index a package is from
         what = f"installing {lock.file}"
         self._uv(what, *command, "--python", self.environment, cwd=code / lock.directory)
 

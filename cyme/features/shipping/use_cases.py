@@ -178,7 +178,6 @@ class Bundles(UseCases):
             python=python,
             inputs=dependencies.digest,
             has_local=dependencies.has_local,
-            options="\n".join(dependencies.options),
             pins=pins,
         )
 

@@ -1,0 +1,113 @@
+"""Which file names a project's dependencies, and what Cyme reads there."""
+
+import json
+
+import pytest
+
+from cyme.features.shipping.dependencies import read_dependencies
+from cyme.features.shipping.programs import BuildFailed
+
+PROJECT = '[project]\nname = "shop"\n'
+POETRY = '[[package]]\nname = "a"\nversion = "1"\n'
+
+
+def write(root, files, encoding="utf-8"):
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text, encoding, newline="\n" if encoding == "utf-8" else "\r\n")
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(files, workdir="", encoding="utf-8"):
+        write(tmp_path, files, encoding)
+        return read_dependencies(tmp_path, workdir, None)
+
+    return read
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ("uv.lock", "requirements.txt"),
+        ("uv.lock", "api/pyproject.toml"),
+        ("api/requirements.txt", "requirements.txt"),
+        ("api/pyproject.toml", "requirements.txt"),
+        ("requirements/prod.txt", "pyproject.toml"),
+        ("pyproject.toml", "setup.py"),
+    ],
+)
+def test_which_file_counts(read, first, second):
+    files = {name: PROJECT if "pyproject" in name else "" for name in (first, second)}
+    assert read(files, "api").file == first
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_requirements_with_includes_however_they_were_saved(read, encoding):
+    files = {
+        "requirements.txt": "a  # café\n-r more\\b.txt\n--pre\n",
+        "more/b.txt": "b\\\n>1\n--constraint=c.txt\n-r ../requirements.txt",
+        "more/c.txt": "c<2",
+    }
+    it = read(files, encoding=encoding)
+    assert (it.requirements, it.constraints, it.options) == (["a", "b >1"], ["c<2"], ["--pre"])
+
+
+@pytest.mark.parametrize(
+    ("line", "is_local"),
+    [
+        ("-e .[redis]", True),
+        ("libs/a", True),
+        ("-e shared", True),
+        ("a-1-py3-none-any.whl", True),
+        ("--find-links=wheels", True),
+        ("-f https://example.org/wheels", False),
+        ("a @ https://example.org/a-1-py3-none-any.whl", False),
+        ("a.b>=1", False),
+    ],
+)
+def test_what_is_installed_from_the_archive(read, line, is_local):
+    assert read({"requirements.txt": line}).has_local is is_local
+
+
+@pytest.mark.parametrize(
+    ("files", "python"),
+    [
+        ({".python-version": "# ours\n3.12.4\n"}, "3.12"),
+        ({"runtime.txt": "python-3.10.1"}, "3.10"),
+        ({"pyproject.toml": f'{PROJECT}requires-python = ">=3.12"'}, ">=3.12"),
+        ({"pyproject.toml": '[tool.poetry.dependencies]\npython = "^3.9"'}, ">=3.9"),
+    ],
+)
+def test_the_python_of_a_project(read, files, python):
+    assert read({"requirements.txt": "", **files}).python == python
+
+
+def test_the_lock_of_poetry_gives_its_main_group(read):
+    lock = f'{POETRY}groups = ["main"]\nmarkers = {{main = "m"}}\n{POETRY}groups = ["dev"]'
+    assert read({"poetry.lock": lock}).requirements == ["a==1 ; m"]
+
+
+def test_the_lock_of_pipenv_gives_its_default_packages_and_its_index(read):
+    meta = {"sources": [{"name": "own", "url": "https://$USER:${WORD}@example.org"}]}
+    lock = {"_meta": meta, "default": {"a": {"version": "==1"}}, "develop": {"b": {}}}
+    it = read({"Pipfile.lock": json.dumps(lock)})
+    assert it.requirements == ["a==1"]
+    assert it.options == ["--extra-index-url https://${USER}:${WORD}@example.org"]
+
+
+@pytest.mark.parametrize(
+    ("files", "words"),
+    [
+        ({"pyproject.toml": "[tool.ruff]"}, "--requirements"),
+        ({"requirements.txt": "-r ../other.txt"}, "not among the shipped files"),
+        ({"uv.lock": "<<<<<<<"}, "uv.lock cannot be read"),
+        ({"Pipfile.lock": "{}"}, "unexpected structure"),
+        ({"Pipfile": ""}, "pipenv lock"),
+        ({"poetry.lock": POETRY}, "poetry export"),
+        ({"pyproject.toml": "[tool.poetry]"}, "poetry lock"),
+    ],
+)
+def test_a_refusal_says_why(read, files, words):
+    with pytest.raises(BuildFailed, match=words):
+        read(files)
