@@ -86,7 +86,11 @@ class Tools:
 
     def resolve(self, dependencies: Dependencies, code: Path, preferred: str) -> str:
         """Return exact versions with hashes. Those in ``preferred`` stay where they still fit."""
-        lines = [*dependencies.options_in(code), *dependencies.requirements]
+        options = dependencies.options_in(code)
+        lines = [*options, *dependencies.requirements]
+        if any(each.startswith("--find-links file:") for each in options):
+            # uv would keep the old hash of a vendored wheel that was built again.
+            preferred = re.sub(r"[\s\\]+--hash=\S+", "", preferred)
         pins = self._file("pins.txt", preferred)
         inputs: list[str | Path] = ["pyproject.toml"]
         if not dependencies.is_project:

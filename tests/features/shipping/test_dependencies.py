@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from cyme.cli.shipping import _has_src_layout
 from cyme.features.shipping.dependencies import read_dependencies
 from cyme.features.shipping.programs import BuildFailed
 
@@ -111,3 +112,10 @@ def test_the_lock_of_pipenv_gives_its_default_packages_and_its_index(read):
 def test_a_refusal_says_why(read, files, words):
     with pytest.raises(BuildFailed, match=words):
         read(files)
+
+
+def test_src_is_on_the_path_unless_it_could_hide_a_library(tmp_path):
+    write(tmp_path, {"pyproject.toml": PROJECT, "src/shop/__init__.py": ""})
+    assert _has_src_layout(tmp_path)
+    write(tmp_path, {"src/celery.py": ""})
+    assert not _has_src_layout(tmp_path)
