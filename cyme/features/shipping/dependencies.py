@@ -136,11 +136,18 @@ def _read(root: Path, path: Path, into: Dependencies) -> None:
     elif path.name == "setup.py":
         _add(["-e ."], into)
     else:
-        for is_constraint, line in _lines(root, path, set(), is_constraint=False):
-            if is_constraint and not _OPTION.match(line):
-                into.constraints.append(line)
-            else:
-                _add([line], into)
+        _read_requirements(root, path, into)
+
+
+def _read_requirements(root: Path, path: Path, into: Dependencies) -> None:
+    for is_constraint, line in _lines(root, path, set(), is_constraint=False):
+        if is_constraint and not _OPTION.match(line):
+            into.constraints.append(line)
+        else:
+            _add([line], into)
+    # A file with hashes is a lock. A resolution would replace them with those of the index.
+    indexed = [each for each in into.requirements if not _LOCAL.match(each) and "://" not in each]
+    into.is_pinned = bool(indexed) and all("--hash" in each for each in indexed)
 
 
 def _add(lines: list[str], into: Dependencies) -> None:
