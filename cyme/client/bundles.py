@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from cyme.client.calls import Calls
-from cyme.client.errors import Conflict, ConnectionFailed, Timeout
+from cyme.client.errors import Conflict, ConnectionFailed, NotFound, Timeout
 from cyme.client.info import Info
 from cyme.client.messages import path_of
 
@@ -61,8 +61,16 @@ def make_bundle(
     members["archive"] = project.digest
     deadline = time.monotonic() + RESOLUTION_S
 
-    def ask() -> Info:
+    def post() -> Info:
         return calls.info("POST", path_of(app, "bundles"), members=members, is_idempotent=True)
+
+    def ask() -> Info:
+        for _ in range(CUTS_MAX):
+            try:
+                return post()
+            except NotFound:  # another branch answers now, or a restart has dropped the upload
+                upload(calls, project)
+        return post()
 
     made = ask()
     if made["state"] == "running":

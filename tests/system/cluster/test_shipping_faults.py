@@ -28,7 +28,6 @@ pytestmark = [pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(1800)]
 
 MB = 10**6
 NAMES = ("m1", "m2", "m3")
-UPLOADER = "m1"
 DEPLOY = ("cyme", "deploy", "shop", "--from", ".", "--watch=2")
 STEPS = ("upload", "fetch", "build", "before", "trial")
 ROUNDS = list(product(("full disk", "kill", "partition", "kill of the driver"), STEPS))
@@ -120,22 +119,29 @@ def filled(_company, machine):
 FAULTS = {"kill": killed, "kill of the driver": killed, "partition": cut_off, "full disk": filled}
 
 
+def reader_of(uploader):
+    return min(set(NAMES) - {uploader})
+
+
 def begin_deploy(company, number, step):
-    """Return the process of a deploy that has just reached a step."""
-    uploader, reader = company.machines[UPLOADER], company.machines["m2"]
-    known = archives_of(uploader) | archives_of(reader)
+    """Return the process of a deploy that has just reached a step, and the branch of its upload."""
+    machines = company.machines
+    known = set().union(*map(archives_of, machines.values()))
+    company.edit(number)
+    process = company.begin(*DEPLOY, "--before", f"python prepare.py {5 * (step == 'before')}")
+    # After a fault, the laptop may talk to another branch.
+    uploader, *_ = eventually(lambda: [it for it in NAMES if archives_of(machines[it]) - known], 90)
+    reader = machines[reader_of(uploader)]
     signs = {
-        "upload": lambda: archives_of(uploader) - known,
+        "upload": lambda: True,
         "fetch": lambda: archives_of(reader) - known,
         "build": lambda: signs["fetch"]() and any(reader.directory.glob("bundles/scratch/*")),
         "before": lambda: str(number) in company.lines("prepared"),
         "trial": lambda: any(each.endswith(f" {number}") for each in company.lines("notes")[-20:]),
     }
-    company.edit(number)
-    process = company.begin(*DEPLOY, "--before", f"python prepare.py {5 * (step == 'before')}")
     eventually(lambda: signs[step]() or process.poll() is not None, 120)
     assert process.poll() is None, process.communicate()[0]
-    return process
+    return process, uploader
 
 
 def runs_release(machine, number):
@@ -146,7 +152,7 @@ def runs_release(machine, number):
     return False
 
 
-def victim_of(company, number, fault, step):
+def victim_of(company, number, fault, step, uploader):
     if fault == "kill of the driver":
         branches = [SimpleNamespace(id=name, state=BranchState.ALIVE) for name in NAMES]
         return ranking("releases of shop", branches)[0]
@@ -155,14 +161,14 @@ def victim_of(company, number, fault, step):
     if step == "trial":
         return max(NAMES, key=lambda name: runs_release(company.machines[name], number))
     is_source = step == "upload" or (step == "fetch" and fault != "full disk")
-    return UPLOADER if is_source else "m2"
+    return uploader if is_source else reader_of(uploader)
 
 
 def deploy_with_fault(company, number, fault, step):
     """Return the exit code of the command, once the cluster is whole again."""
     began = time.monotonic()
-    process = begin_deploy(company, number, step)
-    victim = victim_of(company, number, fault, step)
+    process, uploader = begin_deploy(company, number, step)
+    victim = victim_of(company, number, fault, step, uploader)
     with FAULTS[fault](company, company.machines[victim]), suppress(subprocess.TimeoutExpired):
         process.wait(FAULT_S)
     printed, _ = process.communicate(timeout=180)
@@ -176,6 +182,7 @@ def deploy_with_fault(company, number, fault, step):
         flush=True,
     )
     assert "Traceback" not in printed
+    assert "no archive named" not in printed
     return process.returncode
 
 
