@@ -68,7 +68,7 @@ class Shipping:
                 bundles.upload(session.calls, project)
             except NotFound as exc:
                 raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
-        bundle = self._bundle(project, {**changes, **choices})
+            bundle = self._bundle(project, {**changes, **choices})
         members = {**changes, **rollout, **bundles.shipment_members(project), "bundle": bundle}
         if app:
             return releases.start(session, self.app, "releases", members)

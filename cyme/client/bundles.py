@@ -56,7 +56,10 @@ def make_bundle(
     parameters: Mapping[str, Any],
     on_waiting: Callable[[str], None] = lambda _branch: None,
 ) -> Info:
-    """Return the branch's last reply, whose ``bundle`` is None after a failure."""
+    """Return the branch's last reply, whose ``bundle`` is None after a failure.
+
+    The archive must still exist, because another branch may need it.
+    """
     members = {name: parameters[name] for name in _OF_BUNDLE if name in parameters}
     members["archive"] = project.digest
     deadline = time.monotonic() + RESOLUTION_S

@@ -185,10 +185,10 @@ class Releases:
         """
         from cyme.client.packing import packed  # noqa: PLC0415 - it loads the compression modules
 
+        choices = {**options, "requirements": requirements, "upgrade": upgrade}
         with packed(source) as project:
             upload(self._calls, project)
-        choices = {**options, "requirements": requirements, "upgrade": upgrade}
-        made = make_bundle(self._calls, self._app, project, choices)
+            made = make_bundle(self._calls, self._app, project, choices)
         if made["bundle"] is None:
             raise ReleaseFailed(f"{failure_text(made)}\n{made['log']}".strip())
         return self.add(**options, bundle=made["bundle"], project=project)

@@ -92,14 +92,18 @@ class ReleaseCommands(UseCases):
 
     def _before_restart(self, release: Release, run: CommandRun) -> CommandRun | None:
         """Return the outcome of a run that an earlier life of this branch has begun."""
-        with suppress(OSError, msgspec.DecodeError):
-            note = msgspec.json.decode(self._file(release).read_bytes(), type=_Note)
-            if note.release == _identity(release):
-                if note.run.state != StepState.RUNNING:
-                    return note.run
-                run = run._replace(state=StepState.RUNNING)
-        if run.state == StepState.WAITING:
-            return None
+        path = self._file(release)
+        try:
+            note = msgspec.json.decode(path.read_bytes(), type=_Note)
+        except FileNotFoundError:
+            note = None
+        except (OSError, msgspec.DecodeError):
+            detail = f"Cyme cannot read in {path} whether it has run; check, and remove that file"
+            return run._replace(state=StepState.FAILED, detail=detail)
+        if note is not None and note.release == _identity(release):
+            run = note.run
+        if run.state != StepState.RUNNING:
+            return None if run.state == StepState.WAITING else run
         detail = f"the branch has restarted, which ended the command. {NOT_REPEATED}"
         return run._replace(state=StepState.FAILED, detail=detail)
 

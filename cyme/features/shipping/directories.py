@@ -5,7 +5,8 @@ Laws:
 * Code and environment are built elsewhere, flushed, and then renamed. The environment comes last,
   and a worker cannot start without it. So no worker runs a part of a bundle.
 * A bundle is renamed before it is removed.
-* A file that was written after the build is moved to ``written``, and never removed.
+* A file that was written after the build is moved to ``written``, and never removed. That
+  does not cover the environment and Python's caches.
 """
 
 from __future__ import annotations
@@ -145,7 +146,8 @@ class BundleDirectories:
 def _files(top: Path) -> Iterator[tuple[str, os.stat_result]]:
     for directory, directories, files in os.walk(top):
         directories[:] = [each for each in directories if each not in {ENVIRONMENT, "__pycache__"}]
-        for path in (Path(directory, name) for name in files if name != _INVENTORY):
+        links = (name for name in directories if Path(directory, name).is_symlink())
+        for path in (Path(directory, name) for name in (*files, *links) if name != _INVENTORY):
             with suppress(FileNotFoundError):  # a task has just removed it
                 yield str(path.relative_to(top)), path.lstat()
 
