@@ -77,9 +77,16 @@ class _Handler(SimpleHTTPRequestHandler):
             log.write(f"{self.path}\n")
 
 
+class _Server(ThreadingHTTPServer):
+    request_queue_size = 128  # uv opens fifty connections at once
+
+    def handle_error(self, *_):
+        """uv hangs up when it has read the metadata of a wheel."""
+
+
 def server(index, host, port):
     """Return the server of an index. It notes each request in the file ``requests`` there."""
-    return ThreadingHTTPServer((host, port), partial(_Handler, directory=str(index)))
+    return _Server((host, port), partial(_Handler, directory=str(index)))
 
 
 if __name__ == "__main__":

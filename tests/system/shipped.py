@@ -51,6 +51,8 @@ time.sleep(float(sys.argv[1]))
     "requirements.txt": "celery\nredis\npackaging\ndjango\ntax\n",
 }
 SECRET = "hush-of-django"
+#: A short trial, and time for a start on a busy machine.
+PACE = ("--watch=1", "--start-timeout=200")
 
 
 class Company:
@@ -70,7 +72,7 @@ class Company:
         (self.project / ".env").write_text(
             f"SECRET_KEY={SECRET}\nOUT={self.out}\nUV_DEFAULT_INDEX={url}\n"
             f"RESULTS={self.office.broker}\n"
-            "UV_COMPILE_BYTECODE=0\nUV_HTTP_RETRIES=0\nUV_HTTP_TIMEOUT=20\n"
+            "UV_COMPILE_BYTECODE=0\nUV_HTTP_RETRIES=0\nUV_HTTP_TIMEOUT=90\n"
         )
         self.edit(1)
 
@@ -109,7 +111,7 @@ class Company:
         return printed
 
     def deploy(self, *options, code=0):
-        return self.run("cyme", "deploy", "shop", "--from", ".", "--watch=1", *options, code=code)
+        return self.run("cyme", "deploy", "shop", "--from", ".", *PACE, *options, code=code)
 
     def versions(self):
         return self.run("cyme", "send", "shop", "versions", "--wait")

@@ -7,7 +7,7 @@ import pytest
 
 from tests import package_index
 from tests.house.checkout import ROOT
-from tests.system.shipped import SECRET
+from tests.system.shipped import PACE, SECRET
 from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
@@ -31,7 +31,7 @@ def readme_lines():
 def test_the_readme_ships_a_project_that_outlasts_all_its_first_machines(company):
     first = [company.add_machine(name) for name in ("m1", "m2", "m3")]
     ship, ship_again, roll_back = readme_lines()
-    printed = company.run(*ship)
+    printed = company.run(*ship, *PACE)
     assert "Left out: .env." in printed
     assert all(f"{name}: built" in printed for name in company.machines)
     assert printed.count("Applying contenttypes.0001_initial") == 1
@@ -43,7 +43,7 @@ def test_the_readme_ships_a_project_that_outlasts_all_its_first_machines(company
     package_index.add_module(company.index, "tax", "2.0")
     requests = (company.index / "requests").read_text()
     company.edit(2)
-    printed += company.run(*ship_again, "--watch=1")
+    printed += company.run(*ship_again, *PACE)
     company.run(
         "cyme", "apply", "-f", company.out / "fleet.toml", "--env-file", company.out / "env"
     )
@@ -85,7 +85,7 @@ def test_a_failed_build_or_command_restarts_no_worker_and_runs_nothing_twice(com
     company.edit(2)
     package_index.add_module(company.index, "tax", "2.0")
     company.office.network.cut(company.machines["m2"].host, company.index_host.host)
-    slow = ("env.UV_HTTP_TIMEOUT=10", "--before", "python prepare.py 0")
+    slow = ("env.UV_HTTP_TIMEOUT=25", "--before", "python prepare.py 0")
     printed = company.deploy("--upgrade", *slow, code=1)
     assert "its build failed on branch m2" in printed
     assert "| error" in printed
