@@ -10,6 +10,7 @@ from functools import lru_cache, partial
 from itertools import chain
 from typing import NamedTuple, Protocol
 
+from cyme.application.builds import Builds
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.first_targets import FirstTargets, Noted
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
@@ -108,6 +109,7 @@ class KnownApplications:
         self._specs: Latest[User, _KeptSpec] = Latest(SPECS_MAX)
         self._breaks = 0  # how many loads were given up
         self.first_targets = FirstTargets()
+        self.builds = Builds()
         self._saved: tuple[int, Mapping[ApplicationSource, Failure], Noted] = (0, {}, {})
 
     def follow_records(self) -> None:

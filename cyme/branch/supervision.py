@@ -131,6 +131,7 @@ def start_supervisor(
         brokers=brokers,
         turns=turns,
         applications=applications,
+        builds=applications.builds,
         policy=policy_of(settings),
         parallel_starts=settings.parallel_starts or STARTS_PER_PROCESSOR * machine.processors(),
         on_status=cluster.driver.on_status,

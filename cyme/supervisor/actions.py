@@ -18,6 +18,7 @@ from contextlib import ExitStack
 import gevent
 from gevent.pool import Pool
 
+from cyme.application.builds import Builds
 from cyme.application.known import LoadedApplications
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
@@ -77,11 +78,12 @@ class ActionRunner:
         instances: ManagedInstances,
         brokers: Brokers,
         applications: LoadedApplications,
+        builds: Builds,
         policy: Policy,
     ) -> None:
         self._instances, self._workers, self._clock = instances, instances.workers, instances.clock
         self._brokers, self._applications, self._policy = brokers, applications, policy
-        self._accept = instances.accept
+        self._builds, self._accept = builds, instances.accept
         self._pool = Pool(ACTIONS_MAX)
 
     def stop(self, timeout_s: float) -> None:
@@ -311,6 +313,7 @@ class ActionRunner:
         if source is None:
             return False
         try:
+            self._builds.wait_for(source)
             application = self._applications.load(source)
         except WorkerStartFailed as exc:
             if managed.source == source:

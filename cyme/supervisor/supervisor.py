@@ -19,6 +19,7 @@ from math import inf
 
 import gevent
 
+from cyme.application.builds import Builds
 from cyme.application.known import LoadedApplications
 from cyme.brokers.interfaces import BrokerView
 from cyme.brokers.monitor import Brokers
@@ -95,6 +96,7 @@ class Supervisor:
         brokers: Brokers,
         turns: RestartTurns,
         applications: LoadedApplications,
+        builds: Builds,
         policy: Policy,
         parallel_starts: int,
         on_status: Callable[[str, InstanceStatus], None],
@@ -102,7 +104,8 @@ class Supervisor:
         self._instances, self._managed = instances, instances.by_name
         self._brokers, self._turns, self._policy = brokers, turns, policy
         self._clock, self._parallel_starts = instances.clock, parallel_starts
-        self._actions = ActionRunner(instances, brokers, applications, policy)
+        self._builds = builds
+        self._actions = ActionRunner(instances, brokers, applications, builds, policy)
         self._was_unfenced = False
         self._broker_views: Mapping[Broker, BrokerView] = {}
         self._on_status = on_status
@@ -227,7 +230,8 @@ class Supervisor:
             managed.survived |= not instances.is_unfenced()
         managed.waits_for = self._waits_for(managed)
         managed.waits_for_code = managed.needs_load(now)
-        if managed.waits_for_code and now >= managed.learn_at:
+        is_load_due = managed.waits_for_code and now >= managed.learn_at
+        if is_load_due and not self._builds.is_pending(managed.source):
             managed.learn_at = now + LEARN_PERIOD_S
             self._actions.learn(managed)
         # The application may choose the broker, which is unknown until it has loaded.

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import gevent
 
+from cyme.application.builds import Builds
 from cyme.application.launch import WorkerDefaults
 from cyme.brokers.monitor import Brokers
 from cyme.events.log import Journal
@@ -92,6 +93,7 @@ class World:
         self.statuses = []
         self.broken_off = []
         self.stretch = 1.0
+        self.builds = Builds()
         self.clock = clock if clock is not None else FakeClock()
         self.store = store if store is not None else MemoryStore()
         self.workers = workers if workers is not None else FakeWorkers(self.clock)
@@ -126,6 +128,7 @@ class World:
             brokers=self.brokers,
             turns=RestartTurns(peers, self.clock),
             applications=self,
+            builds=self.builds,
             policy=POLICY,
             parallel_starts=2,
             on_status=lambda name, status: self.statuses.append((name, status)),

@@ -24,7 +24,7 @@ from cyme.features.shipping.transfer import Transfers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models import bundles
 from cyme.models.bundles import Build, StepState
-from cyme.models.records import App, Record, Release, WorkerSpec, env_map
+from cyme.models.records import App, Instance, Record, Release, WorkerSpec, env_map
 from cyme.peers.remote import remote
 from cyme.text.sizes import rounded_size
 from cyme.text.words import listed
@@ -77,7 +77,9 @@ class Builder(UseCases):
         gevent.killall([each.greenlet for each in self._attempts.values()], timeout=timeout_s)
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
-        if any(isinstance(each, App) and each.spec.bundle for each in records):
+        specs = [each.spec for each in records if isinstance(each, App | Instance)]
+        specs += [each.after.spec for each in records if isinstance(each, Release)]
+        if any(each.bundle for each in specs):
             self._loop.wake()
 
     @remote(writes=False)
@@ -104,6 +106,7 @@ class Builder(UseCases):
                     self._prepare(app, spec)
         for bundle in self._attempts.keys() - needed:
             self._attempts.pop(bundle).greenlet.kill(block=False)
+            self._known.builds.forget(bundle)
         if self._directories.root.exists():
             try:
                 self._remove_unused()
@@ -148,6 +151,7 @@ class Builder(UseCases):
             self._fail(app, bundle, attempt, BuildFailed("internal error; see the branch's log"))
         else:
             attempt.build = Build(self._peers.here, StepState.DONE, note[:DETAIL_CHARS_MAX])
+            self._known.builds.note_end(bundle)
             self._load_again(bundle)
 
     def _build(self, bundle: str, spec: WorkerSpec, attempt: _Attempt) -> None:
@@ -171,6 +175,7 @@ class Builder(UseCases):
         detail = failure.detail[:DETAIL_CHARS_MAX]
         attempt.build = Build(self._peers.here, StepState.FAILED, detail, failure.log)
         attempt.retry_at = time.monotonic() + attempt.pause_s
+        self._known.builds.note_end(bundle, detail)
         reason = f"branch {self._peers.here} cannot build the bundle {bundle}: {detail}"
         logger.warning("%s\n%s", reason, failure.log)
         self._journal.record("app.build-failed", reason, app=app.name)

@@ -20,7 +20,7 @@ from cyme.branch.directory import AUTHORITY_FILE, LOCK_FILE
 from cyme.models.branches import BranchState
 from cyme.models.releases import OPEN
 from cyme.peers.ranking import ranking
-from tests import waiting
+from tests import package_index, waiting
 from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
@@ -222,6 +222,37 @@ def test_a_fault_at_any_step_mixes_no_code_and_loses_no_task(company, disks, hal
     assert not [each for each in company.releases() if each["state"] in OPEN]
     # After the build, a release may get by without that disk.
     assert all(codes.get(("full disk", step)) != 0 for step in STEPS[:3])
+
+
+def test_a_release_waits_for_the_build_of_a_branch_that_returns(company):
+    for name in NAMES:
+        company.add_machine(name)
+    company.deploy("--env-file", ".env")
+    late = company.machines["m3"]
+    company.run("cyme", "create", "instance", "z", "-a", "shop", "--branch", "m3", "pinned=true")
+    eventually(lambda: is_whole(company), 180)
+    late.kill_all()
+    eventually(
+        lambda: '"failed"' in company.laptop.output("cyme", "get", "branches", "-o", "json"), 60
+    )
+
+    company.edit(2)
+    package_index.add_module(company.index, "tax", "2.0")
+    deploy = company.begin(*DEPLOY, "--upgrade", "--watch=30", "--start-timeout=200")
+    eventually(lambda: latest_release(company.laptop)["state"] == "first", 180)
+    (index,) = map(psutil.Process, company.index_host.pids())
+    index.suspend()
+    late.output("cyme-branch", "init")
+    eventually(lambda: latest_release(company.laptop)["state"] != "first", 180)
+    with suppress(subprocess.TimeoutExpired):
+        deploy.wait(FAULT_S)
+    assert latest_release(company.laptop)["state"] == "running"
+    index.resume()
+
+    printed, _ = deploy.communicate(timeout=180)
+    assert deploy.returncode == 0, printed
+    assert runs_release(late, 2)
+    assert "app.code-broken" not in company.laptop.output("cyme", "events", "--limit=1000")
 
 
 def request_s(machine):
