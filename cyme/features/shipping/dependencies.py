@@ -122,7 +122,7 @@ def _read(root: Path, path: Path, into: Dependencies) -> None:
     elif path.match("pylock*.toml"):
         _read_lock(path, Format.PYLOCK, into)
     elif path.name == "poetry.lock":
-        _add(foreign_locks.of_poetry(_table(path)), into)
+        _add(foreign_locks.of_poetry(_table(path), project), into)
         into.is_pinned = True
     elif path.name == "Pipfile.lock":
         lock = _table(path)

@@ -89,6 +89,41 @@ def test_the_lock_of_poetry_gives_its_main_group(read):
     assert read({"poetry.lock": lock}).requirements == ["a==1 ; m"]
 
 
+def older_poetry(main, **packages):
+    """Return the files of a project of Poetry 1, whose lock has no groups."""
+    lock = (
+        f'[[package]]\nname = "{name}"\nversion = "1"\nfiles = [{{hash = "h"}}]\n'
+        f"[package.dependencies]\n{needs}\n"
+        for name, needs in packages.items()
+    )
+    project = f'[tool.poetry.dependencies]\npython = "^3.9"\n{main}'
+    return {"pyproject.toml": project, "poetry.lock": "".join(lock)}
+
+
+def test_an_older_lock_of_poetry_gives_what_the_main_group_needs(read):
+    files = older_poetry(
+        'A_a = {extras = ["x"]}\nunused = {optional = true}',
+        **{"a-a": """b = {optional = true, markers = 'extra == "x"'}\n"""
+                  """c = {optional = true, markers = 'extra == "y"'}"""},
+        b='"a.a" = "*"', c="", unused="", pytest='b = "*"',
+    )  # fmt: skip
+    assert read(files).requirements == ["a-a==1 --hash=h", "b==1 --hash=h"]
+
+
+def test_an_older_lock_of_poetry_passes_its_markers_on(read):
+    files = older_poetry(
+        'a = {markers = "m"}\nb = {python = ">=3.9,<3.11", platform = "linux"}\nd = "*"',
+        a='c = [{markers = "n"}, {markers = "o"}]\nd = "*"', b="", c="", d="",
+    )  # fmt: skip
+    assert [each.removesuffix(" --hash=h") for each in read(files).requirements] == [
+        "a==1 ; (m)",
+        'b==1 ; (python_version < "3.11") and (python_version >= "3.9")'
+        ' and (sys_platform == "linux")',
+        "c==1 ; (m) and (n) or (m) and (o)",
+        "d==1",
+    ]
+
+
 def test_the_lock_of_pipenv_gives_its_default_packages_and_its_index(read):
     meta = {"sources": [{"name": "own", "url": "https://$USER:${WORD}@example.org"}]}
     lock = {"_meta": meta, "default": {"a": {"version": "==1"}}, "develop": {"b": {}}}
@@ -106,6 +141,9 @@ def test_the_lock_of_pipenv_gives_its_default_packages_and_its_index(read):
         ({"Pipfile.lock": "{}"}, "unexpected structure"),
         ({"Pipfile": ""}, "pipenv lock"),
         ({"poetry.lock": POETRY}, "poetry export"),
+        (older_poetry('b = "*"', a=""), "lacks b.*poetry lock"),
+        (older_poetry('a = "*"', a="", A=""), "several versions.*poetry export"),
+        (older_poetry('a = {python = "3.8 || 3.9"}', a=""), "poetry export"),
         ({"pyproject.toml": "[tool.poetry]"}, "poetry lock"),
     ],
 )
