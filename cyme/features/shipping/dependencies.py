@@ -35,6 +35,7 @@ _LOCAL = re.compile(
     r"|.*@\s*(file:|\.|\$\{PROJECT_ROOT)"
 )
 _LOCAL_LINKS = re.compile(r"(?:-f|--find-links)[\s=]*(?!.*(?:://|\$))(.+)")
+_LOGIN = re.compile(r"""(?:(?<=http://)|(?<=https://))(?![^\s/@]*\$\{)[^\s/"']+(?=@)""")
 _VERSION = re.compile(r"(?m)^\s*(?:c?python[-@]?)?(3\.\d+)")
 
 
@@ -59,10 +60,16 @@ class Dependencies:
     is_project: bool = False  # whether uv reads the requirements from ``pyproject.toml``
     has_local: bool = False  # whether a package is installed from the archive itself
     settings: object = None  # all else that decides what is installed
+    #: The logins in the URLs of packages, by the variables that stand for them in a lock.
+    logins: dict[str, str] = field(default_factory=dict, repr=False)
 
     @property
     def digest(self) -> str:
         return hashlib.sha256(repr(self).encode()).hexdigest()
+
+    def without_logins(self, text: str) -> str:
+        variables = {login: f"${{{name}}}" for name, login in self.logins.items()}
+        return _LOGIN.sub(lambda login: variables.get(login[0], login[0]), text)
 
     def options_in(self, root: Path) -> list[str]:
         """Return the options for a requirements file that is outside of the project."""
@@ -88,6 +95,7 @@ def read_dependencies(root: Path, workdir: str, chosen: str | None) -> Dependenc
             file=str(path.relative_to(root)), directory=str(directory.relative_to(root))
         )
         _read(root, path, dependencies)
+        _take_logins(_project(directory), dependencies)
         dependencies.python = _python([directory, *directories], dependencies.python)
     except (AttributeError, KeyError, TypeError, RecursionError) as exc:
         raise BuildFailed(f"the dependencies have an unexpected structure ({exc!r})") from exc
@@ -137,6 +145,15 @@ def _read(root: Path, path: Path, into: Dependencies) -> None:
         _add(["-e ."], into)
     else:
         _read_requirements(root, path, into)
+
+
+def _take_logins(project: Mapping[str, Any], into: Dependencies) -> None:
+    """Replace the logins with variables, which uv keeps in the versions that it resolves."""
+    sources = project.get("tool", {}).get("uv", {}).get("sources")
+    named = into.requirements, into.constraints, project.get("project"), sources
+    logins = dict.fromkeys(_LOGIN.findall(repr(named)))
+    into.logins = {f"CYME_URL_AUTH_{number}": login for number, login in enumerate(logins)}
+    into.requirements = list(map(into.without_logins, into.requirements))
 
 
 def _read_requirements(root: Path, path: Path, into: Dependencies) -> None:

@@ -102,38 +102,54 @@ class Tools:
             *("pip", "compile", *inputs, "--python", self.environment, "--output-file", pins),
             *("--quiet", "--no-header", "--no-annotate", "--no-strip-markers", "--generate-hashes"),
             cwd=code / dependencies.directory,
+            logins=dependencies.logins,
         )
-        return pins.read_text()
+        return dependencies.without_logins(pins.read_text())
 
     def install(self, lock: Lock, code: Path) -> None:
         """Make the environment match a lock. uv leaves the packages alone that match already."""
         command: tuple[str | Path, ...]
+        logins = {}
         if lock.format is Format.UV:
             command = "sync", "--frozen", "--no-dev", "--all-packages"
         elif lock.format is Format.PYLOCK:
             command = "pip", "sync", code / lock.file
         else:
-            # The options may have a password, so the lock has no copy of them.
-            options = in_thread(lambda: read_dependencies(code, "", lock.file)).options_in(code)
+            # The options and the logins may have a password, so the lock has no copy of them.
+            dependencies = in_thread(lambda: read_dependencies(code, "", lock.file))
+            options, logins = dependencies.options_in(code), dependencies.logins
             command = "pip", "sync", self._file("pins.txt", "\n".join([*options, lock.pins]))
             if lock.has_local and Path(lock.file).name == "pyproject.toml":
                 command += ("pyproject.toml",)  # the pins do not say which index a package is from
-        what = f"installing {lock.file}"
-        self._uv(what, *command, "--python", self.environment, cwd=code / lock.directory)
+        command += "--python", self.environment
+        self._uv(f"installing {lock.file}", *command, cwd=code / lock.directory, logins=logins)
 
     def _file(self, name: str, text: str) -> Path:
         (self.scratch / name).write_text(text, "utf-8")
         return self.scratch / name
 
-    def _uv(self, what: str, *arguments: str | Path, cwd: Path | None = None) -> None:
-        self._run(what, find_uv_bin(), "--no-progress", "--color=never", *arguments, cwd=cwd)
+    def _uv(
+        self,
+        what: str,
+        *arguments: str | Path,
+        cwd: Path | None = None,
+        logins: Mapping[str, str] | None = None,
+    ) -> None:
+        uv = find_uv_bin(), "--no-progress", "--color=never"
+        self._run(what, *uv, *arguments, cwd=cwd, logins=logins)
 
-    def _run(self, what: str, *command: str | Path, cwd: Path | None = None) -> None:
+    def _run(
+        self,
+        what: str,
+        *command: str | Path,
+        cwd: Path | None = None,
+        logins: Mapping[str, str] | None = None,
+    ) -> None:
         programs.run(
             self.interpreter,
             command,
             what=what,
-            env=self._variables(),
+            env={**self._variables(), **(logins or {})},
             cwd=cwd or self.scratch,
             check=lambda: check_room(self.scratch),
         )

@@ -159,6 +159,21 @@ def test_the_address_of_a_wheel_keeps_its_variable(site):
     assert printed(site.ship(files)) == "1"
 
 
+@pytest.mark.parametrize("kind", ["requirements.txt", "pyproject.toml"])
+def test_a_password_in_the_address_of_a_wheel_stays_out_of_the_lock_and_the_log(site, kind):
+    site.env = {}
+
+    def files(version):
+        line = f"tool @ {site.login_url}/tool/tool-{version}-py3-none-any.whl"
+        return {kind: line if kind == "requirements.txt" else PROJECT.replace("tool<2", line)}
+
+    assert printed(site.ship(files(1))) == "1"
+    with pytest.raises(BuildFailed) as failure:
+        site.ship(files(3))
+    assert "tool-3" in failure.value.log
+    assert PASSWORD not in failure.value.log
+
+
 @pytest.mark.parametrize("kind", ["pyproject.toml", "uv.lock"])
 def test_a_package_comes_from_the_index_that_the_project_names_for_it(site, kind):
     site.env = {"UV_INDEX_OWN_USERNAME": "deploy", "UV_INDEX_OWN_PASSWORD": PASSWORD}

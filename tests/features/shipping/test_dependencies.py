@@ -112,13 +112,12 @@ def test_an_older_lock_of_poetry_gives_what_the_main_group_needs(read):
 
 def test_an_older_lock_of_poetry_passes_its_markers_on(read):
     files = older_poetry(
-        'a = {markers = "m"}\nb = {python = ">=3.9,<3.11", platform = "linux"}\nd = "*"',
+        'a = {markers = "m"}\nb = {python = ">=3.9,<3.11", platform = "p"}\nd = "*"',
         a='c = [{markers = "n"}, {markers = "o"}]\nd = "*"', b="", c="", d="",
     )  # fmt: skip
     assert [each.removesuffix(" --hash=h") for each in read(files).requirements] == [
         "a==1 ; (m)",
-        'b==1 ; (python_version < "3.11") and (python_version >= "3.9")'
-        ' and (sys_platform == "linux")',
+        'b==1 ; (python_version < "3.11") and (python_version >= "3.9") and (sys_platform == "p")',
         "c==1 ; (m) and (n) or (m) and (o)",
         "d==1",
     ]
