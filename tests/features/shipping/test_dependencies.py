@@ -142,7 +142,7 @@ def test_the_lock_of_pipenv_gives_its_default_packages_and_its_index(read):
         ({"poetry.lock": POETRY}, "poetry export"),
         (older_poetry('b = "*"', a=""), "lacks b.*poetry lock"),
         (older_poetry('a = "*"', a="", A=""), "several versions.*poetry export"),
-        (older_poetry('a = {python = "3.8 || 3.9"}', a=""), "poetry export"),
+        (older_poetry('a = {python = "3.8 || 3.9"}', a=""), "several ranges.*poetry export"),
         ({"pyproject.toml": "[tool.poetry]"}, "poetry lock"),
     ],
 )
