@@ -36,6 +36,7 @@ from cyme.api.mutes import MutesResource
 from cyme.api.openapi import DescriptionResource
 from cyme.api.operations import ASYNC_SEGMENT, SLASH_IN_NAME, ApiRequest, Route, routes_of
 from cyme.api.page.files import ROOT, PageResource, is_page, is_visit
+from cyme.api.performance.resource import PerformanceResource
 from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
 from cyme.api.scaling import ScalingResource
@@ -88,6 +89,7 @@ _RESOURCES = (
     SchedulesResource,
     LimitsResource,
     TaskChartsResource,
+    PerformanceResource,
     TaskFailuresResource,
     TasksResource,
     TaskActionsResource,

@@ -153,6 +153,9 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     """
 
     waited_s: float | None
+    cpu_s: float | None
+    peak_bytes: int | None
+    kept_bytes: int | None
     root: str | None
     parent: str | None
     children: Sequence[ChildReply]

@@ -21,6 +21,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "why": Entry("Find out why a queue is stuck, and how to fix it."),
         "stack": Entry("Show where in its code a running task is.", "why"),
         "top": Entry("Watch branches, instances and queues, live."),
+        "rank": Entry("Rank tasks by time, processor time, memory or change."),
         "logs": Entry("Show the logs of workers, from all branches."),
         "events": Entry("Show or follow the events of the cluster."),
         "watch": Entry("Monitor the workers of a broker that Cyme did not start."),

@@ -20,6 +20,7 @@ from cyme.client.instances import Instances
 from cyme.client.limits import Limit
 from cyme.client.messages import Reply, Transport, path_of
 from cyme.client.mutes import Mutes
+from cyme.client.performance import Performance
 from cyme.client.queues import Queue, Queues
 from cyme.client.schedules import Schedule
 from cyme.client.streams import HEARTBEAT_S, RECONNECTS_MAX, EventStream
@@ -172,6 +173,11 @@ class Client(Apps):
     def mutes(self) -> Mutes:
         """The findings and alerts that an operator accepts for a time."""
         return Mutes(self._calls)
+
+    @property
+    def performance(self) -> Performance:
+        """The time and the memory that the tasks of each name take."""
+        return Performance(self._calls)
 
     def rebalance(self, *, dry_run: bool = False) -> list[Move]:
         """Move instances until all branches are about equally full; return the moves."""

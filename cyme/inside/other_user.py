@@ -26,6 +26,7 @@ from cyme.worker_protocol.other_user import FILES_VARIABLE, SHARED_DIR, SHARED_V
 
 _MARKER = "CYME_WORKER"
 _PR_SET_DUMPABLE = 4
+_OWN_FILES = ("worker.pid", "worker.fresh", "worker.kept")
 
 
 def own_file(name: str) -> Path:
@@ -98,7 +99,7 @@ def _prepare(directory: Path, uid: int) -> str:
     own.mkdir(mode=0o700, exist_ok=True)
     for each in (own, directory / "worker.log"):
         os.chown(each, uid, -1)
-    for name in ("worker.pid", "worker.fresh", f"finishing-{os.getpid()}.json"):
+    for name in (*_OWN_FILES, f"finishing-{os.getpid()}.json"):
         (directory / name).unlink(missing_ok=True)
         (directory / name).symlink_to(Path(own.name, name))
     directory.chmod(0o711)  # the directory above keeps all other processes out
@@ -113,5 +114,5 @@ def _remove_unlinked(own: Path) -> None:
     """Remove the files of ended workers, of which the branch has removed only the links."""
     lists = own.glob("finishing-*.json")
     ended = [each for each in lists if not (own.parent / each.name).is_symlink()]
-    for each in (*ended, own / "worker.pid", own / "worker.fresh"):
+    for each in (*ended, *(own / name for name in _OWN_FILES)):
         each.unlink(missing_ok=True)

@@ -98,6 +98,14 @@ class Follower(Struct, frozen=True, gc=False):
     is_callback: bool = False
 
 
+class Usage(Struct, frozen=True, gc=False):
+    """What one run of a task has used. None is a figure that its pool cannot attribute to it."""
+
+    cpu_s: float | None = None
+    peak_bytes: int | None = None  # above the size of its process at its start
+    kept_bytes: int | None = None  # how much larger that process was afterwards; may be negative
+
+
 class TaskEvent(Struct, frozen=True, gc=False):
     """An event of a task.
 
@@ -134,6 +142,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     call: int = 0
     returned: str = ""  # why it has returned from a dead worker, as ``why_returned`` gives it
     deaths: int = 0  # how many workers had died while they ran it, by that return
+    usage: Usage | None = None  # of a run that has ended, if its worker measures it
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,7 @@ from cyme.models.task_events import (
     TaskEvent,
     TaskEventKind,
     Try,
+    Usage,
     location_in,
 )
 from cyme.monitoring.vitals import TaskSighting
@@ -59,7 +60,9 @@ _TEXTS: Final = ("name", "queue", "app", "url", "root", "parent", "group", "args
 #: The fields of a ``TaskSighting`` that describe one try, without a try.
 _NO_TRY: Final[dict[str, Any]] = dict.fromkeys(
     ("received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
-)
+) | dict.fromkeys(Usage.__struct_fields__)
+
+_UNMEASURED: Final = Usage()
 
 #: After these events, a worker has the task.
 _HELD: Final = frozenset({TaskEventKind.RECEIVED, TaskEventKind.STARTED})
@@ -124,6 +127,7 @@ class SeenTask:
     returned: str = ""
     deaths: int = 0
     ignored_start: float | None = None
+    usage: Usage = _UNMEASURED
 
     @property
     def is_ignored(self) -> bool:
@@ -185,6 +189,7 @@ class SeenTask:
             self.kind, self.at, self.worker, self.pid = kind, event.at, event.node, event.pid
             self.exception = event.exception
             self.place = location_in(event.traceback)
+            self.usage = event.usage or _UNMEASURED
             if kind is TaskEventKind.RECEIVED:  # a new attempt, so clear the times of the last one
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
@@ -240,6 +245,9 @@ class SeenTask:
             release=self.release or None,
             place=self.place or None,
             returned=self.returned or None,
+            cpu_s=self.usage.cpu_s,
+            peak_bytes=self.usage.peak_bytes,
+            kept_bytes=self.usage.kept_bytes,
         )
         return (
             replace(sighting, sent_at=self.resent_at, **_NO_TRY) if self.waits_again else sighting

@@ -28,6 +28,7 @@ from cyme.models.task_events import (
 from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.lost_tasks import MARGIN_S
 from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask
 from cyme.monitoring.throughput import TaskSeries
 from cyme.monitoring.vitals import TaskTotals
@@ -191,6 +192,7 @@ class TaskLedger:
         self.outcomes = Outcomes()
         self.runtimes: Durations = {}
         self.waits: Durations = {}
+        self.usage: dict[str, UsageCounters] = {}  # by name
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
         self._series = TaskSeries()
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
@@ -250,11 +252,20 @@ class TaskLedger:
             if key not in self._rows and len(self._rows) >= ROWS_MAX:
                 key = (OTHER, OTHER, OTHER, event.kind, OTHER if exception else "")
             self._rows[key] = self._rows.get(key, 0) + 1
+            if event.usage is not None:
+                self._usage_of(name).add(event.usage)
             if event.kind is TaskEventKind.SUCCEEDED and event.runtime_s is not None:
                 _measure(self.runtimes, (name, queue), event.runtime_s)
             elif event.kind is TaskEventKind.STARTED and task.sent_at is not None:
                 # The clocks of the sender and the worker may differ.
                 _measure(self.waits, (name, queue), max(0.0, event.at - task.sent_at))
+
+    def _usage_of(self, name: str) -> UsageCounters:
+        if name not in self.usage and len(self.usage) >= NAMES_MAX:
+            name = OTHER
+        if name not in self.usage:
+            self.usage[name] = UsageCounters()
+        return self.usage[name]
 
     def _label(self, kind: str, value: str, most: int) -> str:
         known = self._labels.setdefault(kind, {})

@@ -17,19 +17,23 @@ from cyme.errors import CymeError
 from cyme.events.feed import Feed
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.latest import Latest
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId, Broker
-from cyme.models.task_events import SentTask
+from cyme.models.task_events import SentTask, TaskEvent, TaskEventKind
 from cyme.monitoring.collector import Collecting, TaskFollower
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_task_finder import LateTasks, LostTasks
+from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, ended_run
+from cyme.monitoring.performance.worker_releases import release_of
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
+from cyme.monitoring.task_stats import WORKERS_MAX
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
 from cyme.peers.peers import Peers
@@ -120,7 +124,13 @@ class TaskMonitor:
         self._clock = clock
         self.history = TaskHistory(history, clock=clock, sighting=self.sighting, queues=queues)
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
-        self._followers: list[TaskFollower] = [self.task_feed.put, self.history.note]
+        self._followers: list[TaskFollower] = [
+            self.task_feed.put,
+            self.history.note,
+            self._note_run,
+        ]
+        #: The app and the release of each worker, by its node name and its pid.
+        self._worker_releases: Latest[tuple[str, int | None], tuple[str, int]] = Latest(WORKERS_MAX)
         self.collecting = Collecting(
             listener_of=listener_of,
             records=records,
@@ -162,6 +172,23 @@ class TaskMonitor:
     def follow(self, follower: TaskFollower) -> None:
         """Register a callback for every task event that this branch collects."""
         self._followers.append(follower)
+
+    def _note_run(self, task: SeenTask, event: TaskEvent) -> None:
+        if event.kind is TaskEventKind.SENT:
+            return
+        # A worker keeps the release of its first event, while the records go on to the next one.
+        worker = event.node, event.pid
+        if worker not in self._worker_releases:
+            self._worker_releases[worker] = self._present_release(event.node)
+        if event.kind in ENDS and task.name:
+            app, release = self._worker_releases[worker]
+            self.history.note_run(ended_run(task, event, task.app or app, release))
+
+    def _present_release(self, node: str) -> tuple[str, int]:
+        where = self.locate(node)
+        if where.app is None or where.instance is None:
+            return where.app or "", FIRST_CODE
+        return where.app, release_of(where.instance, self._records.releases_of(where.app))
 
     def _shows_arguments(self, node: str) -> bool:
         """Return whether the arguments of a worker's tasks may be shown."""

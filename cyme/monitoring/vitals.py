@@ -39,6 +39,7 @@ class InstanceVitals:
         proportional_bytes: The memory of the present worker with shared pages counted once (PSS).
             None until it was measured.
         by_process: The same for each of its processes, the main one first.
+        keeper: A clause that names the task which keeps most of its memory; empty if none does.
     """
 
     name: str
@@ -51,6 +52,7 @@ class InstanceVitals:
     earlier_workers: int = 0
     proportional_bytes: int | None = None
     by_process: tuple[ProcessMemory, ...] = ()
+    keeper: str = ""
 
 
 def with_earlier_workers(
@@ -177,6 +179,7 @@ class TaskSighting:
             settings allow showing them.
         plan: As in ``TaskEvent``, like ``outer_group``. These and the earlier ``tries`` are set
             only in a lookup by id.
+        cpu_s: As in ``Usage``, like ``peak_bytes`` and ``kept_bytes``, for its last run.
     """
 
     uuid: str
@@ -208,6 +211,9 @@ class TaskSighting:
     outer_group: str | None = None
     tries: tuple[tuple[float, float, float, str], ...] = ()
     returned: str | None = None
+    cpu_s: float | None = None
+    peak_bytes: int | None = None
+    kept_bytes: int | None = None
 
     @property
     def waited_s(self) -> float | None:

@@ -93,6 +93,7 @@ from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
+from cyme.reports.performance import PerformanceReports
 from cyme.reports.running_tasks import RunningTasks
 from cyme.reports.tasks import TaskReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
@@ -198,6 +199,7 @@ class Service:
         self.events = Events(context, self.feed)
         self.logs = Logs(context, parts.log_files)
         self.task_reports = TaskReports(context, self.feed, telemetry)
+        self.performance = PerformanceReports(context, telemetry)
         self.running_tasks = RunningTasks(
             context,
             statuses,

@@ -82,6 +82,9 @@ class Workers(Protocol):
     def fresh_memory(self, process: Process) -> int | None:
         """Return the same for a whole worker just before its first task; None if it had none."""
 
+    def kept_memory(self, process: Process, pids: Sequence[int]) -> Mapping[str, int]:
+        """Return the bytes that the tasks of each name have left in some processes of a worker."""
+
     def signal(self, instance: str, process: Process, signal: str) -> None:
         """Send ``TERM``, ``QUIT`` or ``KILL``; KILL reaches the whole process tree.
 

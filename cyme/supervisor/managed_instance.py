@@ -386,6 +386,7 @@ class ManagedInstance:
             slots=limits[1] if limits is not None else self.slots,
             proportional_bytes=sum(by_pid.values()) or None,
             by_process=tuple(ProcessMemory(*each) for each in listed),
+            keeper=self.memory.use.keeper if self.memory_sample else "",
         )
 
     # --- how often it is polled -----------------------------------------------------------------

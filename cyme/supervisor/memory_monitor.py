@@ -72,7 +72,12 @@ class MemoryMonitor(PeriodicTask):
         managed.last_sample = MemorySample(process, now, by_pid, floors, status.memory_bytes)
         fresh = None if before else self._instances.workers.fresh_memory(process)
         managed.memory = measured(
-            managed.desired, managed.memory, used_bytes=used, age_s=status.age_s, fresh_bytes=fresh
+            managed.desired,
+            managed.memory,
+            used_bytes=used,
+            age_s=status.age_s,
+            fresh_bytes=fresh,
+            kept_bytes=self._instances.workers.kept_memory(process, status.pids),
         )
         if (life_s := managed.memory.use.exceeded_after_s) < inf:
             managed.overflows[process.digest] = life_s, self._instances.clock.wall()

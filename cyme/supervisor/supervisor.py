@@ -421,7 +421,9 @@ class Supervisor:
         """Return how the memory of a worker grows, in words; empty unless it grows steadily."""
         managed = self._managed.get(instance)
         sample = managed.memory_sample if managed else None
-        return steady_growth(sample.floors) if sample else ""
+        if managed is None or sample is None or not (growth := steady_growth(sample.floors)):
+            return ""
+        return "; ".join(filter(None, (growth, managed.memory.use.keeper)))
 
     def vitals(self) -> list[InstanceVitals]:
         return [each.vitals() for each in self._of(ManagedAs.OURS)]

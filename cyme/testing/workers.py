@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
@@ -46,6 +46,7 @@ class FakeWorker:
     resident_bytes: int = MEMORY_BYTES  # of each of its processes, as the next one
     proportional_bytes: int = MEMORY_BYTES // 2
     fresh_bytes: int | None = None  # of all its processes, before its first task
+    kept_bytes: Mapping[str, int] = field(default_factory=dict)  # by the name of the task
     begun: int = 0  # how many tasks it has begun
     held: int = 0  # how many it has received and not ended
     waits_for_events: bool = False
@@ -170,6 +171,10 @@ class FakeWorkers:
     def fresh_memory(self, process: Process) -> int | None:
         worker = self._of(process)
         return worker.fresh_bytes if worker else None
+
+    def kept_memory(self, process: Process, _pids: Sequence[int]) -> Mapping[str, int]:
+        worker = self._of(process)
+        return worker.kept_bytes if worker else {}
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
         worker = self._of(process)

@@ -39,6 +39,7 @@ ADDITIONS = {
     "sqs-visibility": "SQS delivers a long task twice, and a dead worker's tasks late",
     "stacks": "cyme why shows no stack of a task in a greenlet",
     "task-logs": "a task's screen shows only the lines of Celery's task logger",
+    "task-usage": "the processor time and the memory of its tasks are unknown",
 }
 
 

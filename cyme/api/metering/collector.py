@@ -104,6 +104,7 @@ class MetricsCollector:
             _of_limits(self.service),
             _of_schedules(measures),
             _of_tasks(ledgers, listening, self.service.events.now(), self.service),
+            _of_task_usage(ledgers.values()),
         ):
             for family in cooperatively(families, 1):
                 family.samples = _Samples(family.samples)
@@ -282,6 +283,18 @@ def _of_tasks(
         ("cyme_task_event_interruptions_total", "interruptions"),
     ):
         yield _family(metric, [((key,), getattr(each, counted)) for key, each in ledgers.items()])
+
+
+def _of_task_usage(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:
+    rows = [((name,), counters) for each in ledgers for name, counters in each.usage.items()]
+    yield _histogram("cyme_task_cpu_seconds", [(at, each.cpu_s) for at, each in rows])
+    peaks = [(at, each.peak_bytes) for at, each in rows if each.peak_bytes.up_to()[-1]]
+    yield _histogram("cyme_task_peak_memory_bytes", peaks)
+    kept: Counter[tuple[object, ...]] = Counter()
+    for labels, each in rows:
+        if each.kept_bytes is not None:
+            kept[labels] += each.kept_bytes
+    yield _family("cyme_task_kept_memory_bytes", kept.items())
 
 
 # --- families ------------------------------------------------------------------------------------

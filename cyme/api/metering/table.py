@@ -200,6 +200,15 @@ _TASKS: Final = (
         "name",
         "queue_name",
     ),
+    _histogram("cyme_task_cpu_seconds", "The processor time of a task's runs", "name"),
+    _histogram(
+        "cyme_task_peak_memory_bytes", "How far a run raised the memory of its process", "name"
+    ),
+    _gauge(
+        "cyme_task_kept_memory_bytes",
+        "The memory that all runs have left in their processes; it falls if runs free memory",
+        "name",
+    ),
     _gauge("celery_worker_up", "Whether a worker was recently seen alive", "hostname"),
     _gauge("celery_worker_tasks_active", "Tasks that a worker is running", "hostname"),
     _counter("cyme_task_events_total", "Task and worker events received", "broker"),

@@ -31,6 +31,7 @@ from cyme.models.task_events import (
     Follower,
     TaskEvent,
     TaskEventKind,
+    Usage,
     WorkerEvent,
     frames_of,
     moment_of,
@@ -54,6 +55,7 @@ MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
 RETRIES_MAX: Final = 1_000_000
 RELEASE_CHARS_MAX: Final = 200
 FOLLOWERS_MAX: Final = 50
+USAGE_MAX: Final = 2**50
 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
@@ -90,6 +92,7 @@ class RawEvent(msgspec.Struct, gc=False):
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
     cyme_plan: str = ""
     cyme_outer_group: str = ""
+    cyme_usage: tuple[int | None, ...] = ()
     worker: Any = None
     reason: Any = None
     deaths: Any = None
@@ -197,6 +200,7 @@ def _event(
         pid=raw.pid,
         has_eta=bool(raw.eta),
         followers=_followers(raw) if raw.cyme_followers else (),
+        usage=_usage(*raw.cyme_usage) if raw.cyme_usage else None,
     )
     return event if raw.name is None else _named(event, raw, text, shows_arguments)
 
@@ -222,6 +226,17 @@ def _followers(raw: RawEvent) -> tuple[Follower, ...]:
     return tuple(
         Follower(uuid[:UUID_CHARS_MAX], name[:NAME_CHARS_MAX], is_callback)
         for uuid, name, is_callback in raw.cyme_followers[:FOLLOWERS_MAX]
+    )
+
+
+def _usage(
+    cpu_us: int | None, peak_kib: int | None = None, kept_kib: int | None = None, *_later: object
+) -> Usage:
+    """Read the figures of ``cyme.inside.worker.task_usage``. An impossible one is unknown."""
+    return Usage(
+        cpu_us / 1e6 if cpu_us is not None and 0 <= cpu_us < USAGE_MAX else None,
+        peak_kib * 1024 if peak_kib is not None and 0 <= peak_kib < USAGE_MAX else None,
+        kept_kib * 1024 if kept_kib is not None and abs(kept_kib) < USAGE_MAX else None,
     )
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cyme.cli import kinds, releases
+from cyme.cli import kinds, performance, releases
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together, wait_timeout
@@ -169,6 +169,8 @@ def _finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:
     waits = not (dry_run or session.given.nowait or session.given.local)
     if waits:
         release = releases.follow(session, release, session.given.wait_timeout_s)
+        if release["kind"] == "deploy" and release["state"] == "done":
+            performance.warn_of_regressions(session, release)
     elif session.given.local and not dry_run and not release["ended_at"]:
         session.info(
             f"The release continues when the branch runs. 'cyme wait app {release['app']}' waits "

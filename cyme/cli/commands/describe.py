@@ -7,7 +7,15 @@ from contextlib import suppress
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
-from cyme.cli import application, earlier_workers, inheritance, kinds, scaling, workflows
+from cyme.cli import (
+    application,
+    earlier_workers,
+    inheritance,
+    kinds,
+    performance,
+    scaling,
+    workflows,
+)
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
@@ -18,8 +26,9 @@ from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
-from cyme.client.errors import ClientError, Unavailable
+from cyme.client.errors import ClientError, NotFound, Unavailable
 from cyme.client.fleet.notations import NOTATIONS
+from cyme.client.info import plain
 from cyme.errors import InvalidRequest
 
 _EVENTS_MAX = 10
@@ -78,14 +87,23 @@ _RARE = frozenset({"bundle", "disabled_additions", "own_env", "unset_env", "work
 #: Timestamps, which are shown with their age.
 _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
 #: Labels for the members whose names in the API do not explain them.
-_LABELS = {"told": "set explicitly", "own": "set explicitly", "proportional_bytes": "memory (PSS)"}
+_LABELS = {
+    "told": "set explicitly",
+    "own": "set explicitly",
+    "proportional_bytes": "memory (PSS)",
+    "cpu_s": "processor time",
+    "peak_bytes": "peak memory",
+    "kept_bytes": "kept memory",
+}
 #: Formatters for numeric fields.
 _MEASURES: Mapping[str, Callable[[float], str]] = {
     "cpu": lambda cores: f"{cores:.2f} cores",
-    **dict.fromkeys(("memory_bytes", "proportional_bytes"), figures.size),
+    **dict.fromkeys(
+        ("memory_bytes", "proportional_bytes", "peak_bytes", "kept_bytes"), figures.size
+    ),
     **{name: notation.write for name, notation in NOTATIONS.items()},
     **dict.fromkeys(("uptime_s", "oldest_s", "sup_interval"), figures.age),
-    **dict.fromkeys(("heard_s", "hub_lag_s", "runtime_s", "waited_s"), figures.seconds),
+    **dict.fromkeys(("heard_s", "hub_lag_s", "runtime_s", "waited_s", "cpu_s"), figures.seconds),
     **dict.fromkeys(("in_rate", "out_rate"), lambda rate: f"{figures.rate(rate)}/s"),
 }
 
@@ -100,15 +118,39 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
     cyme describe schedule nightly -a shop      its next and its last runs
     cyme describe branch branch1
     cyme describe task UUID                     with its traceback, and its workflow as a tree
+    cyme describe task shop.export --last week  the time and the memory that it takes
     """,
 )
 @typed_words(_DESCRIBED, "TYPE NAME...")
 @OUTPUT
-def describe(session: Session, words: Sequence[str]) -> None:
+@performance.LAST
+def describe(session: Session, words: Sequence[str], span: str) -> None:
     kind, names = kinds.split_types(words, _DESCRIBED)
     if not names:
         raise BadUsage(f"Which {kind.singular}? 'cyme get {kind.plural}' lists them.")
-    print_details(session, kind, names)
+    try:
+        print_details(session, kind, names)
+    except NotFound:
+        if kind is not kinds.TASKS or not _print_task_names(session, names, span):
+            raise
+
+
+def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool:
+    """Print the figures of words that are no ids of tasks; return whether they are names."""
+    figures_of, hours = session.client.performance.task, performance.HOURS[span]
+    try:
+        rows = [plain(figures_of(name, hours=hours, app=session.app)) for name in names]
+    except ClientError:  # no task has that name, or the branch is too old for these figures
+        return False
+    performance.warn_of_missing(session, rows[0])
+    if not form_of(session).is_table:
+        print_rows(session, performance.NAMES, rows, single=len(rows) == 1)
+        return True
+    for index, row in enumerate(rows):
+        if index:
+            session.out("")
+        session.out_lines(performance.lines_of(session, row, span))
+    return True
 
 
 def print_details(session: Session, kind: kinds.ResourceKind, names: Sequence[str]) -> None:

@@ -67,6 +67,8 @@ def clock_time(moment: object, zone: tzinfo | None = None) -> str:
 
 def size(count: float) -> str:
     """Return a number of bytes: ``512B``, ``1.5M``, ``23G``."""
+    if count < 0:
+        return f"-{size(-count)}"
     for unit in ("B", "K", "M", "G", "T"):
         if count < _UNIT or unit == "T":
             break

@@ -39,6 +39,7 @@ from cyme.inside.worker import (
     sqs_visibility,
     stacks,
     task_logs,
+    task_usage,
 )
 from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
@@ -206,6 +207,8 @@ ALL = (
             {_SQS: "_active_queues _get_bulk _new_queue _noack_queues _predefined_queue_clients"},
         ),
     ),
+    # It comes last, so that its part of the pool sees Celery's tracer before a gate wraps that.
+    Addition("task-usage", task_usage.install, (_ON_EVENT,)),
 )
 
 #: Earlier versions of Celery lack these names, and the additions work there without them.

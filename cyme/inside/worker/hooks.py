@@ -111,6 +111,9 @@ class Hooks:
     def extend_consumer(self, mixin: type, **attributes: object) -> None:
         self._changes.append(partial(_extend, self.worker, "consumer_cls", mixin, **attributes))
 
+    def extend_pool(self, mixin: type, **attributes: object) -> None:
+        self._changes.append(partial(self._extend_pool, mixin, **attributes))
+
     def extend_autoscaler(self, mixin: type, **attributes: object) -> None:
         self._changes.append(partial(_extend, self.worker, "autoscaler_cls", mixin, **attributes))
 
@@ -138,9 +141,12 @@ class Hooks:
 
     def _add_gate(self, gate: Gate) -> None:
         if not self.points.gates:
-            self.worker.pool_cls = get_implementation(self.worker.pool_cls)
-            _extend(self.worker, "pool_cls", GatedPool, gates=self.points.gates, worker=self.worker)
+            self._extend_pool(GatedPool, gates=self.points.gates, worker=self.worker)
         self.points.gates.append(gate)
+
+    def _extend_pool(self, mixin: type, /, **attributes: object) -> None:
+        self.worker.pool_cls = get_implementation(self.worker.pool_cls)
+        _extend(self.worker, "pool_cls", mixin, **attributes)
 
     def _subscribe_to_events(self, types: Iterable[str], subscriber: Any) -> None:
         if not self.points.events:

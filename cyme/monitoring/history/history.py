@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import logging
 import sqlite3
+from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
 from typing import Final, TypeVar
@@ -25,8 +26,11 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
 from cyme.models.task_events import TaskEvent
 from cyme.models.tasks import TaskState
-from cyme.monitoring.history import charts, search
+from cyme.monitoring.history import charts, performance, search
 from cyme.monitoring.history.writer import HistoryWriter
+from cyme.monitoring.performance.runs import Run, Series
+from cyme.monitoring.performance.spans import Selection
+from cyme.monitoring.performance.summaries import Summary, Totals
 from cyme.monitoring.periods import Minutes, PeriodFigures
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
@@ -81,6 +85,7 @@ class TaskHistory:
     def __post_init__(self) -> None:
         self._queues_at = float("-inf")
         self._unwritten: dict[str, _Unwritten] = {}
+        self._runs: deque[Run] = deque(maxlen=UNWRITTEN_MAX)
         self._round = 0
         self.is_well = self.writer is not None
         self._thread: ThreadPool | None = None
@@ -133,6 +138,10 @@ class TaskHistory:
         if len(self._unwritten) > UNWRITTEN_MAX:
             del self._unwritten[next(iter(self._unwritten))]
 
+    def note_run(self, run: Run) -> None:
+        if self.writer is not None:
+            self._runs.append(run)
+
     def write(self, *, whole: bool = False) -> None:
         """Write the finished tasks, and the unfinished ones that have waited for a while."""
         self._round += 1
@@ -142,8 +151,10 @@ class TaskHistory:
             if whole or each.task.is_over or self._round - each.round > ROUNDS_OPEN
         ]
         batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
-        if not batches and not 0 <= self.clock.wall() - self._queues_at < QUEUES_S:
-            batches = [[]]  # still write the queues and remove old tasks
+        are_queues_due = not 0 <= self.clock.wall() - self._queues_at < QUEUES_S
+        has_upkeep = are_queues_due or (self.writer is not None and self.writer.is_behind)
+        if not batches and (self._runs or has_upkeep):
+            batches = [[]]
         for batch in batches:
             self.is_well = self._write(batch)
             if not self.is_well:
@@ -161,9 +172,12 @@ class TaskHistory:
         queues = None
         if not 0 <= now - self._queues_at < QUEUES_S:
             self._queues_at, queues = now, self.queues()
+        runs, self._runs = self._runs, deque(maxlen=UNWRITTEN_MAX)
         try:
-            thread.apply(lambda: writer.write([self._row(each) for each in batch], now, queues))
+            thread.apply(lambda: writer.write(list(map(self._row, batch)), now, queues, runs))
         except (sqlite3.Error, OSError) as exc:
+            runs.extend(self._runs)
+            self._runs = runs
             self._log.warn("cannot write the task history", str(exc))
             return False
         return True
@@ -204,12 +218,7 @@ class TaskHistory:
         Raises:
             Unavailable: The file did not answer in time. A workflow must not look whole then.
         """
-        if self.writer is None or not self.writer.path.exists():
-            return []
-        found = self._read(search.tied, ties, cursor, limit, timeout_s=timeout_s, otherwise=None)
-        if found is None and self.is_well:
-            raise Unavailable("The task history did not answer in time. Try again.")
-        return found or []
+        return self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s)
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
         """Count the matching written tasks, except those with the ids in ``left_out``."""
@@ -262,6 +271,29 @@ class TaskHistory:
 
     def period(self, minutes: Minutes, *, timeout_s: float) -> PeriodFigures:
         return self._read(charts.period, minutes, timeout_s=timeout_s, otherwise=PeriodFigures())
+
+    def totals_by_name(
+        self, wanted: Selection, limit: int, *, timeout_s: float
+    ) -> list[tuple[str, str, Totals]]:
+        """Return the totals of each app and name. Raises ``Unavailable`` like ``tied``."""
+        return self._read_whole(performance.totals_by_name, wanted, limit, timeout_s=timeout_s)
+
+    def summaries(
+        self, wanted: Selection, step_s: int, *, timeout_s: float
+    ) -> list[tuple[Series, int, Summary]]:
+        """Return the summary of each series and step. Raises ``Unavailable`` like ``tied``."""
+        return self._read_whole(performance.summaries, wanted, step_s, timeout_s=timeout_s)
+
+    def _read_whole(
+        self, read: Callable[..., list[T]], *arguments: object, timeout_s: float
+    ) -> list[T]:
+        """Read rows whose absence would be misleading, or raise ``Unavailable``."""
+        if self.writer is None or not self.writer.path.exists():
+            return []
+        found = self._read(read, *arguments, timeout_s=timeout_s, otherwise=None)
+        if found is None and self.is_well:
+            raise Unavailable("The task history did not answer in time. Try again.")
+        return found or []
 
     def _read(
         self, read: Callable[..., T], *arguments: object, timeout_s: float, otherwise: T

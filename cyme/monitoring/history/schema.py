@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 #: Identify a history file: "cyme" in ASCII, and the version of the tables.
 APPLICATION_ID: Final = 0x63796D65
-VERSION: Final = 4
+VERSION: Final = 5
 
 #: The page cache of each connection, in KiB.
 CACHE_KIB: Final = 512
@@ -58,6 +58,28 @@ _OUTER_GROUPS: Final = """
 CREATE INDEX tasks_by_outer_group ON tasks (outer_group) WHERE outer_group IS NOT NULL;
 """
 
+#: ``cyme.monitoring.history.performance`` has the meaning of these tables. The tasks before the
+#: position in ``uncounted`` are not in the other two yet.
+_PERFORMANCE: Final = """
+CREATE TABLE totals (
+    name TEXT, app TEXT, "release" INTEGER, at INTEGER,
+    runs INTEGER, failed INTEGER, retried INTEGER,
+    wait_s_samples INTEGER, wait_s_total REAL, wait_s_squares REAL, wait_s_largest REAL,
+    run_s_samples INTEGER, run_s_total REAL, run_s_squares REAL, run_s_largest REAL,
+    cpu_s_samples INTEGER, cpu_s_total REAL, cpu_s_squares REAL, cpu_s_largest REAL,
+    peak_bytes_samples INTEGER, peak_bytes_total REAL, peak_bytes_squares REAL,
+    peak_bytes_largest REAL,
+    kept_bytes_samples INTEGER, kept_bytes_total REAL, kept_bytes_squares REAL,
+    kept_bytes_largest REAL,
+    PRIMARY KEY (name, app, "release", at)
+) WITHOUT ROWID;
+CREATE TABLE details (
+    name TEXT, app TEXT, "release" INTEGER, at INTEGER, details BLOB,
+    PRIMARY KEY (name, app, "release", at)
+) WITHOUT ROWID;
+CREATE TABLE uncounted (position INTEGER);
+"""
+
 #: The migrations, each from one version to the next.
 _STEPS: Final = {
     1: f"""
@@ -75,6 +97,13 @@ ALTER TABLE tasks ADD COLUMN tries TEXT;
 {_OUTER_GROUPS}
 """,
     3: "ALTER TABLE tasks ADD COLUMN returned TEXT;",
+    4: f"""
+ALTER TABLE tasks ADD COLUMN cpu_us INTEGER;
+ALTER TABLE tasks ADD COLUMN peak_kib INTEGER;
+ALTER TABLE tasks ADD COLUMN kept_kib INTEGER;
+{_PERFORMANCE}
+INSERT INTO uncounted SELECT position + 1 FROM tasks ORDER BY position DESC LIMIT 1;
+""",
 }
 
 _TABLES: Final = f"""
@@ -93,8 +122,10 @@ CREATE TABLE tasks (
     args TEXT, kwargs TEXT,
     -- The outer group is null if it is the group itself. The plan and the tries are JSON.
     in_group BLOB, outer_group BLOB, plan TEXT, tries TEXT,
-    returned TEXT
+    returned TEXT,
+    cpu_us INTEGER, peak_kib INTEGER, kept_kib INTEGER
 );
+{_PERFORMANCE}
 {_GROUPS}
 {_OUTER_GROUPS}
 CREATE INDEX tasks_by_labels ON tasks (labels);
@@ -196,7 +227,8 @@ COLUMNS: Final = """
     tasks.position, tasks.uuid, labels.name, labels.queue, labels.worker, labels.instance,
     labels.app, labels.state, labels."release", sent, received, started, run_us, retries,
     (SELECT text FROM texts WHERE id = tasks.exception), (SELECT text FROM texts WHERE id = url),
-    root, parent, in_group, (SELECT text FROM texts WHERE id = traceback), returned
+    root, parent, in_group, (SELECT text FROM texts WHERE id = traceback), returned,
+    cpu_us, peak_kib, kept_kib
 """
 DETAILS: Final = "args, kwargs, plan, outer_group, tries"
 
@@ -249,7 +281,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
     def moment(before_ms: int | None) -> float | None:
         return None if before_ms is None else at - before_ms / 1000
 
-    frames, returned, *arguments = details
+    frames, returned, cpu_us, peak_kib, kept_kib, *arguments = details
     args, kwargs, plan, outer_group, tries = arguments or (None,) * 5
     return TaskSighting(
         uuid=id_text(uuid),
@@ -280,6 +312,9 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         outer_group=None if outer_group is None else id_text(outer_group),
         tries=_tries_in(tries),
         returned=returned,
+        cpu_s=None if cpu_us is None else cpu_us / 1e6,
+        peak_bytes=None if peak_kib is None else peak_kib * 1024,
+        kept_bytes=None if kept_kib is None else kept_kib * 1024,
     )
 
 

@@ -22,7 +22,9 @@ from typing import Final
 from cyme.monitoring import periods
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.charts import MINUTE_S, MINUTES
+from cyme.monitoring.history.performance import PerformanceWriter
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
+from cyme.monitoring.performance.runs import RUN_S_MAX, Run
 from cyme.monitoring.positions import POSITION_MAX, first_position, moment_at, position_of
 from cyme.monitoring.task_lists import completed
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
@@ -51,9 +53,6 @@ FULL_PART: Final = 0.5
 #: Bytes of the disk that the history leaves free.
 DISK_LEFT: Final = 64 * 1024 * 1024
 
-#: Longer run times are capped at this many seconds.
-RUN_S_MAX: Final = 1e9
-
 _INSERT_LABELS: Final = "INSERT OR IGNORE INTO labels VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)"
 
 _LABELS_ID: Final = """
@@ -61,7 +60,7 @@ SELECT id FROM labels
 WHERE (name, queue, worker, instance, app, state, "release") = (?, ?, ?, ?, ?, ?, ?)
 """
 
-_INSERT: Final = f"INSERT OR REPLACE INTO tasks VALUES ({', '.join('?' * 20)})"
+_INSERT: Final = f"INSERT OR REPLACE INTO tasks VALUES ({', '.join('?' * 23)})"
 
 _INSERT_TEXT: Final = """
 INSERT INTO texts VALUES (?, ?, ?)
@@ -104,15 +103,26 @@ class HistoryWriter:
         self._bytes_max = bytes_max
         self._db: sqlite3.Connection | None = None
         self._swept_at = float("-inf")
+        self._performance = PerformanceWriter(bytes_max)
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the next write has upkeep to do, even without a task."""
+        return self._performance.is_behind
 
     def write(
-        self, tasks: Sequence[TaskSighting], now: float, queues: Iterable[QueueVitals] | None = None
+        self,
+        tasks: Sequence[TaskSighting],
+        now: float,
+        queues: Iterable[QueueVitals] | None = None,
+        runs: Iterable[Run] = (),
     ) -> None:
         """Write tasks, and remove expired ones.
 
         Args:
             now: Seconds since 1970, UTC.
             queues: The figures of the queues, passed once a minute.
+            runs: The runs that have ended since the last write.
 
         Raises:
             sqlite3.Error: Nothing was written. A damaged file has been set aside.
@@ -130,6 +140,7 @@ class HistoryWriter:
                 db.execute("BEGIN IMMEDIATE")
                 if is_first:
                     _catch_up(db)
+                self._performance.write(db, runs, now)
                 self._write_tasks(db, tasks)
                 if queues is not None:
                     self._write_depths(db, now, queues)
@@ -268,6 +279,9 @@ def _row(task: TaskSighting, labels: int) -> tuple[object, ...]:
         task.plan,
         json.dumps(task.tries) if task.tries else None,
         task.returned,
+        None if task.cpu_s is None else round(task.cpu_s * 1e6),
+        None if task.peak_bytes is None else task.peak_bytes // 1024,
+        None if task.kept_bytes is None else task.kept_bytes // 1024,
     )
 
 

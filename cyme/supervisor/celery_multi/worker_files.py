@@ -4,7 +4,8 @@
 Cyme gave it (the application chooses any others), and how long its start took. The next start is
 allowed at least that long. ``leaving.json`` names the earlier workers, which finish their tasks.
 Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.inside.worker.finishing``).
-``worker.fresh`` has its memory before the first task (``cyme.inside.worker.fresh_memory``).
+``worker.fresh`` has its memory before the first task (``cyme.inside.worker.fresh_memory``), and
+``worker.kept`` the memory that tasks have left behind (``cyme.inside.worker.kept_memory``).
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
@@ -29,6 +31,7 @@ PID_FILE = "worker.pid"
 _WORKER = "worker.json"
 _LEAVING = "leaving.json"
 _FRESH = "worker.fresh"
+_KEPT = "worker.kept"
 _FILE_BYTES_MAX = 16 * 1024 * 1024
 
 
@@ -85,6 +88,18 @@ def fresh_bytes(directory: Path, pid: int) -> int | None:
     return sum(sizes_of({each: found for each, found in pages.items() if found}).values())
 
 
+def kept_bytes(directory: Path, pids: Collection[int]) -> Mapping[str, int]:
+    """Return the memory that the tasks of each name have left in some processes."""
+    kept: Counter[str] = Counter()
+    try:
+        for pid, names in _read(directory / _KEPT).items():
+            if int(pid) in pids:
+                kept.update({name: 1024 * int(kib) for name, kib in names.items()})
+    except (AttributeError, OverflowError, TypeError, ValueError):
+        return {}
+    return kept
+
+
 def _moment(value: Any) -> float | None:
     return None if value is None else float(value)
 
@@ -100,7 +115,7 @@ def forget_finishing(directory: Path, but: Collection[int]) -> None:
 
 def forget(directory: Path) -> None:
     """Remove the worker's identity files, including any pid file that it left."""
-    for name in (_WORKER, PID_FILE, _FRESH):
+    for name in (_WORKER, PID_FILE, _FRESH, _KEPT):
         (directory / name).unlink(missing_ok=True)
 
 

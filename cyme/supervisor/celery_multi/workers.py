@@ -55,6 +55,7 @@ from cyme.supervisor.celery_multi.worker_files import (
     forget,
     forget_finishing,
     fresh_bytes,
+    kept_bytes,
     recorded,
     remember,
 )
@@ -262,6 +263,10 @@ class CeleryMulti:
     def fresh_memory(self, process: Process) -> int | None:
         worker = self._known.get(process)
         return fresh_bytes(worker.path, worker.known_main(self._processes).pid) if worker else None
+
+    def kept_memory(self, process: Process, pids: Sequence[int]) -> Mapping[str, int]:
+        worker = self._known.get(process)
+        return kept_bytes(worker.path, pids) if worker else {}
 
     # --- end ------------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ Laws:
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -31,6 +32,10 @@ RISE_BYTES_MIN = 32 * 1024**2
 
 #: Growth levels off if the second half of a span adds less than this share of the first half.
 PACE_MIN = 0.8
+
+#: A task is named if it has kept this many bytes, and this share of the worker's growth.
+KEPT_BYTES_MIN = 8 * 1024**2
+KEPT_SHARE_MIN = 1 / 3
 
 
 class Floor(NamedTuple):
@@ -58,6 +63,14 @@ def steady_growth(floors: Floors) -> str:
     """Return how the memory grows, in words; empty if it does not grow steadily."""
     complete = floors[:-1]
     return next(filter(None, (_growth(complete, width) for width in STEP_PERIODS)), "")
+
+
+def keeper_of(kept_bytes: Mapping[str, int], growth_bytes: int) -> str:
+    """Return a clause that names the task behind the growth of a worker; empty if none is."""
+    name = max(kept_bytes, key=kept_bytes.__getitem__, default=None)
+    if name is None or kept_bytes[name] < max(KEPT_BYTES_MIN, KEPT_SHARE_MIN * growth_bytes):
+        return ""
+    return f"the task {name} has kept {rounded_size(kept_bytes[name])}"
 
 
 def _growth(floors: Floors, width: int) -> str:

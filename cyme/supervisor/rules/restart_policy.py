@@ -20,11 +20,13 @@ their start are replaced at most once a minute.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from math import inf
 from zlib import crc32
 
 from cyme.models.status import InstanceState
+from cyme.supervisor.rules.memory_growth import keeper_of
 from cyme.supervisor.rules.state import (
     CLEAN,
     Decision,
@@ -60,10 +62,11 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
         return "a restart was requested"
     if is_too_large(desired, memory):
         use = memory.use
-        return (
+        excess = (
             f"it uses {rounded_size(use.used_bytes)} of memory after {use.ran_s:.0f} s, more than "
-            f"{_limit(use)}; restarting it"
+            f"{_limit(use)}"
         )
+        return "; ".join(filter(None, (excess, use.keeper, "restarting it")))
     if desired.digest and memory.process.digest not in {"", desired.digest}:
         return "its settings changed; restarting it"
     for queue, digest in desired.queues.items():
@@ -95,11 +98,13 @@ def measured(
     used_bytes: int,
     age_s: float,
     fresh_bytes: int | None = None,
+    kept_bytes: Mapping[str, int] | None = None,
 ) -> Memory:
     """Return the supervisor's memory after a measurement of the present worker.
 
     Args:
         fresh_bytes: The size of the worker before its first task, if it has had one.
+        kept_bytes: The memory that the tasks of each name have left in it.
     """
     use, limit = memory.use, desired.max_memory_bytes
     ran_s = max(0.0, age_s - memory.start_took_s)
@@ -121,6 +126,7 @@ def measured(
         least_bytes=min(use.least_bytes, used_bytes),
         ran_s=ran_s,
         exceeded_after_s=min(use.exceeded_after_s, ran_s) if is_over else inf,
+        keeper=keeper_of(kept_bytes or {}, used_bytes - use.least_bytes),
     )
     return replace(memory, use=use)
 

@@ -158,6 +158,7 @@ class MemoryUse:
     ran_s: float = 0.0
     exceeded_after_s: float = inf  # ``ran_s`` when it went over the limit; infinite while under it
     short_lives: int = 0  # workers in a row before this one that went over the limit soon
+    keeper: str = ""  # a clause that names the task which keeps its memory, if one does
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,1 @@
+"""The time and the memory that the tasks of each name take."""

@@ -1,0 +1,229 @@
+"""Stores and reads the summaries of runs (``cyme.monitoring.performance``).
+
+A row has the runs of one series in one step. Its totals are columns, so that SQLite ranks thousands
+of names by itself. Its histograms and extremes are in a second table, which a ranking skips.
+
+Laws:
+
+* A run is in exactly one row. An old row is added to that of a wider step, and then removed.
+* The rows take at most a quarter of the history's size. Beyond that, the oldest go first.
+* A write does a bounded part of the upkeep, so that it delays no task.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from cyme.monitoring.history.schema import COLUMNS, sighting
+from cyme.monitoring.history.search import reading
+from cyme.monitoring.performance import spans
+from cyme.monitoring.performance.runs import Run, Series, earlier_run
+from cyme.monitoring.performance.spans import Selection
+from cyme.monitoring.performance.summaries import (
+    MEASURES,
+    Extreme,
+    Summary,
+    Sums,
+    Totals,
+    added_summaries,
+    summary_of,
+)
+
+#: A generous size of one row in both tables, and the part of the file that all rows may take.
+ROW_BYTES: Final = 1000
+FILE_PART: Final = 0.25
+
+#: One write moves at most this many rows to wider steps, and counts this many earlier tasks.
+MOVED_MAX: Final = 1_000
+EARLIER_MAX: Final = 2_000
+
+_COUNTS: Final = ("runs", "failed", "retried")
+_SUMS: Final = tuple(f"{measure}_{part}" for measure in MEASURES for part in Sums._fields)
+_TOTALS: Final = ", ".join((*_COUNTS, *_SUMS))
+_ADDED_TOTALS: Final = ", ".join(
+    f"{'max' if each.endswith('largest') else 'sum'}({each})" for each in (*_COUNTS, *_SUMS)
+)
+
+_KEY: Final = 'name, app, "release", at'
+_IS_ROW: Final = f"({_KEY}) = (?, ?, ?, ?)"
+_SUMMARIES: Final = f"SELECT {_KEY}, details, {_TOTALS} FROM totals JOIN details USING ({_KEY})"
+_INSERT_TOTALS: Final = (
+    f"INSERT OR REPLACE INTO totals ({_KEY}, {_TOTALS}) "
+    f"VALUES ({', '.join('?' * (4 + len(_COUNTS) + len(_SUMS)))})"
+)
+
+_EARLIER_TASKS: Final = f"""
+SELECT {COLUMNS} FROM tasks CROSS JOIN labels ON labels.id = tasks.labels
+WHERE position < ? ORDER BY position DESC LIMIT {EARLIER_MAX}
+"""
+
+_Details = tuple[dict[str, dict[int, int]], dict[str, list[Extreme]]]
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode: Final = msgspec.msgpack.Decoder(_Details).decode
+
+#: A series, and the beginning of one of its steps.
+Step = tuple[Series, int]
+
+
+class PerformanceWriter:
+    """Adds runs to the summaries, within a transaction of the history's writer.
+
+    Attributes:
+        is_behind: Whether the next write has upkeep to do, even without a run.
+    """
+
+    def __init__(self, bytes_max: int) -> None:
+        self._rows_max = int(FILE_PART * bytes_max / ROW_BYTES)
+        self._tidied_in: int | None = None  # the step in which the last upkeep was completed
+        self.is_behind = False
+
+    def write(self, db: sqlite3.Connection, runs: Iterable[Run], now: float) -> None:
+        has_earlier = _count_earlier(db, now)
+        _add_runs(db, runs, now)
+        present = spans.rounded_down(now, min(spans.STEPS_S.values()))
+        if self._tidied_in != present and _widen_steps(db, now):
+            self._remove_oldest(db, now)
+            self._tidied_in = present
+        self.is_behind = has_earlier or self._tidied_in != present
+
+    def _remove_oldest(self, db: sqlite3.Connection, now: float) -> None:
+        before = spans.kept_since(now)
+        (count,) = db.execute("SELECT count(*) FROM totals").fetchone()
+        if count > self._rows_max:
+            query = "SELECT at FROM totals ORDER BY at DESC LIMIT 1 OFFSET ?"
+            (first_too_many,) = db.execute(query, (self._rows_max,)).fetchone()
+            before = max(before, first_too_many + 1)
+        old = f"SELECT {_KEY} FROM totals WHERE at < ?"
+        db.execute(f"DELETE FROM details WHERE ({_KEY}) IN ({old})", (before,))
+        db.execute("DELETE FROM totals WHERE at < ?", (before,))
+
+
+def _add_runs(db: sqlite3.Connection, runs: Iterable[Run], now: float) -> None:
+    coarser, kept_since = spans.coarser_steps(now), spans.kept_since(now)
+    steps: defaultdict[Step, list[Run]] = defaultdict(list)
+    for run in runs:
+        if run.at >= kept_since:
+            steps[run.series, spans.step_of(run.at, coarser)].append(run)
+    for step, some in steps.items():
+        _add(db, step, [summary_of(some)])
+
+
+def _add(db: sqlite3.Connection, step: Step, parts: Sequence[Summary]) -> None:
+    key = _key(step)
+    stored = [_summary(row) for row in db.execute(f"{_SUMMARIES} WHERE {_IS_ROW}", key)]
+    every = [*stored, *parts]
+    totals, histograms, extremes = every[0] if len(every) == 1 else added_summaries(every)
+    runs, failed, retried, *sums = totals
+    values = (value for each in sums for value in each)
+    db.execute(_INSERT_TOTALS, (*key, runs, failed, retried, *values))
+    details = _encode((histograms, extremes))
+    db.execute("INSERT OR REPLACE INTO details VALUES (?, ?, ?, ?, ?)", (*key, details))
+
+
+def _widen_steps(db: sqlite3.Connection, now: float) -> bool:
+    """Move some old rows into wider steps, and return whether none is left."""
+    coarser = spans.coarser_steps(now)
+    is_too_fine = " OR ".join(f"(at < {before} AND at % {step_s})" for step_s, before in coarser)
+    rows = db.execute(f"{_SUMMARIES} WHERE {is_too_fine} LIMIT {MOVED_MAX}").fetchall()
+    wider: defaultdict[Step, list[Summary]] = defaultdict(list)
+    for row in rows:
+        series, at = _step(row)
+        wider[series, spans.step_of(at, coarser)].append(_summary(row))
+    for table in ("totals", "details"):
+        db.executemany(f"DELETE FROM {table} WHERE {_IS_ROW}", [row[:4] for row in rows])
+    for step, parts in wider.items():
+        _add(db, step, parts)
+    return len(rows) < MOVED_MAX
+
+
+def _count_earlier(db: sqlite3.Connection, now: float) -> bool:
+    """Add some of the tasks that an earlier Cyme has written; return whether more may be left."""
+    row = db.execute("SELECT position FROM uncounted").fetchone()
+    if row is None:
+        return False
+    rows = db.execute(_EARLIER_TASKS, row).fetchall()
+    ended = (each for each in map(sighting, rows) if each.state in {"SUCCESS", "FAILURE"})
+    _add_runs(db, (earlier_run(each) for each in ended if each.name), now)
+    db.execute("DELETE FROM uncounted")
+    if len(rows) == EARLIER_MAX:
+        db.execute("INSERT INTO uncounted VALUES (?)", rows[-1][:1])
+    return len(rows) == EARLIER_MAX
+
+
+# --- reading -------------------------------------------------------------------------------------
+
+
+def totals_by_name(
+    path: Path, wanted: Selection, limit: int, timeout_s: float
+) -> list[tuple[str, str, Totals]]:
+    """Return the app, the name and the totals of the names that have run for the longest.
+
+    Raises:
+        sqlite3.Error: The history cannot be read, or the query timed out.
+    """
+    where, values = _conditions(wanted)
+    query = (
+        f"SELECT app, name, {_ADDED_TOTALS} FROM totals WHERE {where} GROUP BY name, app "
+        f"ORDER BY sum(run_s_total) DESC LIMIT {limit:d}"
+    )
+    with reading(path, timeout_s) as db:
+        return [(app, name, _totals(rest)) for app, name, *rest in db.execute(query, values)]
+
+
+def summaries(
+    path: Path, wanted: Selection, step_s: int, timeout_s: float
+) -> list[tuple[Series, int, Summary]]:
+    """Return the summary of each series in each step. Raises like ``totals_by_name``."""
+    where, values = _conditions(wanted)
+    steps: defaultdict[Step, list[Summary]] = defaultdict(list)
+    with reading(path, timeout_s) as db:
+        for row in db.execute(f"{_SUMMARIES} WHERE {where}", values):
+            series, at = _step(row)
+            steps[series, spans.rounded_down(at, step_s)].append(_summary(row))
+    return [(series, at, added_summaries(parts)) for (series, at), parts in steps.items()]
+
+
+def _conditions(wanted: Selection) -> tuple[str, Mapping[str, object]]:
+    conditions = {
+        "since": "at >= :since",
+        "until": "at < :until",
+        "app": "app = :app",
+        "name": "name = :name",
+        "releases": """(app, "release") IN (
+            SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]')
+            FROM json_each(:releases))""",
+    }
+    values = {name: getattr(wanted, name) for name in conditions}
+    where = " AND ".join(conditions[name] for name in values if values[name] is not None)
+    return where, values | {"releases": json.dumps(wanted.releases)}
+
+
+# --- rows ----------------------------------------------------------------------------------------
+
+
+def _key(step: Step) -> tuple[str, str, int, int]:
+    series, at = step
+    return series.name, series.app, series.release, at
+
+
+def _step(row: Sequence[Any]) -> Step:
+    name, app, release, at = row[:4]
+    return Series(app, name, release), at
+
+
+def _summary(row: Sequence[Any]) -> Summary:
+    """Return the summary in a row of ``_SUMMARIES``."""
+    return Summary(_totals(row[5:]), *_decode(row[4]))
+
+
+def _totals(values: Sequence[Any]) -> Totals:
+    counts, width = len(_COUNTS), len(Sums._fields)
+    sums = (Sums(*values[first : first + width]) for first in range(counts, len(values), width))
+    return Totals(values[0], values[1], values[2], *sums)

@@ -1,0 +1,92 @@
+"""A run: one try of a task that has ended, with everything that was measured of it."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from cyme.models.task_events import TaskEvent, TaskEventKind, Usage
+from cyme.models.tasks import TaskState
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.vitals import TaskSighting
+
+#: The release of the workers that an app had before its first release.
+FIRST_CODE: Final = 0
+#: The release of a run that was recorded before the history had these figures.
+UNKNOWN_RELEASE: Final = -1
+
+#: The events that end a run.
+ENDS: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.RETRIED})
+
+#: Longer run times count as this many seconds, so that their squares stay finite.
+RUN_S_MAX: Final = 1e9
+
+
+class Series(NamedTuple):
+    """The runs of one name under one release of its app."""
+
+    app: str
+    name: str
+    release: int
+
+
+class Run(NamedTuple):
+    """A figure that was not measured is None.
+
+    Attributes:
+        at: When it ended, in seconds since 1970 UTC.
+        wait_s: The time from its sending, or else from its receipt, to its start. A task with a
+            countdown waits on purpose, and has none.
+        peak_bytes: How far the memory of its process rose above the size at its start.
+        kept_bytes: How much larger its process was afterwards; negative if it was smaller.
+    """
+
+    series: Series
+    uuid: str
+    at: float
+    has_failed: bool = False
+    is_retried: bool = False
+    wait_s: float | None = None
+    run_s: float | None = None
+    cpu_s: float | None = None
+    peak_bytes: int | None = None
+    kept_bytes: int | None = None
+
+
+def ended_run(task: SeenTask, event: TaskEvent, app: str, release: int) -> Run:
+    """Return the run that one of the ``ENDS`` reports."""
+    started_at, wait_s = task.started_at, None
+    ready_at = task.received_at if task.sent_at is None or task.retries else task.sent_at
+    if started_at is not None and ready_at is not None and not task.has_eta:
+        wait_s = max(0.0, started_at - ready_at)
+    usage = event.usage or Usage()
+    return Run(
+        Series(app, task.name, release),
+        task.uuid,
+        event.at,
+        event.kind is TaskEventKind.FAILED,
+        event.kind is TaskEventKind.RETRIED,
+        wait_s,
+        _run_s(event.runtime_s, started_at, event.at),
+        usage.cpu_s,
+        usage.peak_bytes,
+        usage.kept_bytes,
+    )
+
+
+def earlier_run(task: TaskSighting) -> Run:
+    """Return the last run of a task that an earlier Cyme has recorded."""
+    return Run(
+        Series(task.app or "", task.name, UNKNOWN_RELEASE),
+        task.uuid,
+        task.at,
+        has_failed=task.state == TaskState.FAILURE,
+        wait_s=task.waited_s,
+        run_s=_run_s(task.runtime_s, task.started_at, task.at),
+    )
+
+
+def _run_s(reported_s: float | None, started_at: float | None, ended_at: float) -> float | None:
+    """Celery reports the run time only of a task that succeeds."""
+    if reported_s is not None:
+        return min(reported_s, RUN_S_MAX)
+    return None if started_at is None or started_at > ended_at else ended_at - started_at

@@ -1,0 +1,210 @@
+"""Use cases that report which tasks are slow or large, and since when.
+
+Any branch may have been the event leader, so all are asked for their summaries. A report names the
+branches whose part is missing, such as those of an earlier version.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from cyme.controller.use_cases import UseCases
+from cyme.errors import NotFound
+from cyme.models.records import BranchId, Release
+from cyme.monitoring.performance import spans
+from cyme.monitoring.performance.ranking import (
+    Criterion,
+    RankedName,
+    Regression,
+    TaskName,
+    TotalsByName,
+    ranked,
+    regressions,
+)
+from cyme.monitoring.performance.runs import Series
+from cyme.monitoring.performance.spans import DAY_S, STEPS_S, Selection
+from cyme.monitoring.performance.summaries import Summary, Totals, added_summaries, added_totals
+from cyme.monitoring.performance.worker_releases import last_two
+from cyme.monitoring.task_lists import BYTES_MAX
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.peers.remote import remote
+
+#: All branches have this many seconds for one selection.
+READ_TIMEOUT_S: Final = 5.0
+
+#: A branch reports the names that have run for the longest, at most this many.
+NAMES_MAX: Final = 2_500
+
+#: Only the last hours of a longer span are compared with the day before them.
+COMPARED_HOURS_MAX: Final = 24
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+_Step = tuple[Series, int, Summary]
+_TOTALS: Final = msgspec.msgpack.Decoder(list[tuple[str, str, Totals]])
+_STEPS: Final = msgspec.msgpack.Decoder(list[_Step])
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ranking:
+    since: int
+    names: Sequence[RankedName]
+    missing: Sequence[BranchId]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamePerformance:
+    """The runs of one name in a span.
+
+    Attributes:
+        steps: The summary of each step that has runs, by its beginning.
+        compared: The summaries of the last two releases that ran the name, the earlier first. They
+            cover the whole week, and are empty unless both releases have runs.
+        releases: The app's releases that began in the span.
+        other_apps: The other apps that have run tasks of this name.
+    """
+
+    since: int
+    row: RankedName
+    summary: Summary
+    steps: Mapping[int, Summary]
+    compared: Mapping[int, Summary]
+    releases: Sequence[Release]
+    other_apps: Sequence[str]
+    missing: Sequence[BranchId]
+
+
+class PerformanceReports(UseCases):
+    _telemetry: TaskMonitor
+
+    def ranking(self, hours: int, by: Criterion, app: str | None = None) -> Ranking:
+        missing: set[BranchId] = set()
+        wanted = Selection(since=spans.start_of(hours, self._clock.wall()), app=app)
+        names = self._ranked(wanted, hours, by, missing)
+        return Ranking(since=wanted.since, names=names, missing=sorted(missing))
+
+    def regressions(self, app: str | None = None) -> tuple[list[Regression], list[BranchId]]:
+        """Return what the present releases have made slower or larger, and the missing branches."""
+        missing: set[BranchId] = set()
+        return self._of_releases(app, None, missing), sorted(missing)
+
+    def of_name(self, name: str, hours: int, app: str | None = None) -> NamePerformance:
+        """Return the figures of a name. Without an app, take the one that ran it for the longest.
+
+        Raises:
+            NotFound: No task of that name has ended within the week.
+        """
+        now, missing = self._clock.wall(), set[BranchId]()
+        week = Selection(since=spans.kept_since(now), name=name)
+        in_week = self._totals(week, missing)
+        apps = [key.app for key in sorted(in_week, key=lambda key: -in_week[key].run_s.total)]
+        if not apps or (app is not None and app not in apps):
+            absent = (
+                f" The branches {', '.join(sorted(missing))} did not answer." if missing else ""
+            )
+            raise NotFound.of("task", name, f"None of that name has ended within a week.{absent}")
+        app = apps[0] if app is None else app
+        span = Selection(since=spans.start_of(hours, now), app=app, name=name)
+        in_span = self._steps(span, STEPS_S[hours], missing)
+        idle = RankedName(app=app, name=name, totals=Totals())
+        return NamePerformance(
+            since=span.since,
+            row=next(iter(self._ranked(span, hours, Criterion.TIME, missing)), idle),
+            summary=added_summaries([summary for _, _, summary in in_span]),
+            steps=_added(((at, summary) for _, at, summary in in_span), added_summaries),
+            compared=self._compared(replace(week, app=app), missing),
+            releases=[
+                each for each in self._records.releases_of(app) if each.created_at >= span.since
+            ],
+            other_apps=[each for each in apps if each != app],
+            missing=sorted(missing),
+        )
+
+    def _ranked(
+        self, wanted: Selection, hours: int, by: Criterion, missing: set[BranchId]
+    ) -> list[RankedName]:
+        span = lately = self._totals(wanted, missing)
+        since = wanted.since
+        if hours > COMPARED_HOURS_MAX:
+            since = spans.start_of(COMPARED_HOURS_MAX, self._clock.wall())
+            lately = self._totals(replace(wanted, since=since), missing)
+        day_before = self._totals(replace(wanted, since=since - DAY_S, until=since), missing)
+        of_releases = self._of_releases(wanted.app, wanted.name, missing)
+        return ranked(span, lately=lately, day_before=day_before, of_releases=of_releases, by=by)
+
+    def _of_releases(
+        self, app: str | None, name: str | None, missing: set[BranchId]
+    ) -> list[Regression]:
+        apps = [each.name for each in self._records.apps()] if app is None else [app]
+        pairs = {each: pair for each in apps if (pair := last_two(self._records.releases_of(each)))}
+        if not pairs:
+            return []
+        earlier = {each: pair[0] for each, pair in pairs.items()}
+        present = {each: pair[1] for each, pair in pairs.items()}
+        week = Selection(since=spans.kept_since(self._clock.wall()), name=name)
+        before = self._totals(replace(week, releases=tuple(earlier.items())), missing)
+        after = self._totals(replace(week, releases=tuple(present.items())), missing)
+        return regressions(before, after, present)
+
+    def _compared(self, week: Selection, missing: set[BranchId]) -> Mapping[int, Summary]:
+        app = week.app or ""
+        pair = last_two(self._records.releases_of(app))
+        if pair is None:
+            return {}
+        both = replace(week, releases=tuple((app, each) for each in pair))
+        steps = self._steps(both, max(STEPS_S.values()), missing)
+        compared = _added(((series.release, each) for series, _, each in steps), added_summaries)
+        return compared if len(compared) == len(pair) else {}
+
+    # --- asking the branches --------------------------------------------------------------------
+
+    def _totals(self, wanted: Selection, missing: set[BranchId]) -> TotalsByName:
+        rows = self._rows(self.name_totals_here, _TOTALS, missing, wanted=wanted)
+        return _added(((TaskName(app, name), totals) for app, name, totals in rows), added_totals)
+
+    def _steps(self, wanted: Selection, step_s: int, missing: set[BranchId]) -> list[_Step]:
+        return list(self._rows(self.name_steps_here, _STEPS, missing, wanted=wanted, step_s=step_s))
+
+    def _rows(
+        self,
+        call: Callable[..., bytes],
+        decoder: msgspec.msgpack.Decoder[list[V]],
+        missing: set[BranchId],
+        **arguments: Any,
+    ) -> Iterator[V]:
+        """Yield the rows of all branches, and add those that give none to ``missing``."""
+        everyone = self._members.ids()
+        parts = self._peers.ask_all(everyone, call, timeout_s=READ_TIMEOUT_S, **arguments)
+        for branch in everyone:
+            try:
+                yield from decoder.decode(parts[branch])
+            except (KeyError, msgspec.DecodeError):
+                missing.add(branch)
+
+    # The rows travel packed, because the codec of calls takes too long for so many numbers.
+
+    @remote(writes=False)
+    def name_totals_here(self, wanted: Selection, *, timeout_s: float) -> bytes:
+        rows = self._telemetry.history.totals_by_name(wanted, NAMES_MAX, timeout_s=timeout_s)
+        while len(packed := msgspec.msgpack.encode(rows)) > BYTES_MAX:
+            rows = rows[: len(rows) * BYTES_MAX // len(packed) - 1]
+        return packed
+
+    @remote(writes=False)
+    def name_steps_here(self, wanted: Selection, step_s: int, *, timeout_s: float) -> bytes:
+        steps = self._telemetry.history.summaries(wanted, max(1, step_s), timeout_s=timeout_s)
+        return msgspec.msgpack.encode(steps)
+
+
+def _added(parts: Iterable[tuple[K, V]], add: Callable[[list[V]], V]) -> dict[K, V]:
+    """Return the sum of the parts of each key, in the order of the keys."""
+    by_key: defaultdict[Any, list[V]] = defaultdict(list)
+    for key, part in parts:
+        by_key[key].append(part)
+    return {key: add(same) if len(same) > 1 else same[0] for key, same in sorted(by_key.items())}
