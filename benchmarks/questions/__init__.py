@@ -9,6 +9,7 @@ from benchmarks.questions import (
     dev,
     limits,
     memory,
+    performance,
     releases,
     scaling,
     task_cost,
@@ -61,6 +62,12 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     },
     task_cost.cost_threads: {},
     task_cost.cost_gevent: {},
+    task_cost.measuring: {"Cyme, us beside Cyme unmeasured, us": "median <= 1.03"},
+    performance.performance: {
+        f"{what} of {span}, ms": "median <= 1000"
+        for what in ("the ranking", "one name")
+        for span in performance.SPANS
+    },
     branch.history: {"a search, ms": "p99 <= 50"},
     cluster.spread: {"until all others show it, ms": "p99 <= 300"},
     cluster.gossip: {

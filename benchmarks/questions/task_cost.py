@@ -28,6 +28,10 @@ CYME: dict[str, dict[str, Any]] = {
     "Cyme with a limit": {},
 }
 LIMITED = "Cyme with a limit"
+MEASURING: dict[str, dict[str, Any]] = {
+    "Cyme": {},
+    "Cyme unmeasured": {"disabled_additions": ["task-usage"]},
+}
 
 RATIOS = (
     *((side, "plain") for side in (*PLAIN, *CYME) if side != "plain"),
@@ -65,11 +69,26 @@ def cost_gevent(run: Run) -> None:
     compare_costs(run, "gevent")
 
 
-def compare_costs(run: Run, pool: str) -> None:
-    rounds, tasks = run.either((4, 1_200), (1, 600))
+def measuring(run: Run) -> None:
+    """What does it add to an empty task that the worker measures its time and its memory?
+
+    The difference is small, so two prefork workers take many short turns.
+    """
     sides = _Sides(run)
-    sides.start(pool)
-    order = [*PLAIN, *CYME]
+    sides.start("prefork", {}, MEASURING)
+    _take_turns(run, sides, [*MEASURING], *run.either((20, 1_000), (6, 600)))
+    run.compare("Cyme, us", "Cyme unmeasured, us")
+
+
+def compare_costs(run: Run, pool: str) -> None:
+    sides = _Sides(run)
+    sides.start(pool, PLAIN, CYME)
+    _take_turns(run, sides, [*PLAIN, *CYME], *run.either((4, 1_200), (1, 600)))
+    for ours, peer in RATIOS:
+        run.compare(f"{ours}, us", f"{peer}, us")
+
+
+def _take_turns(run: Run, sides: _Sides, order: list[str], rounds: int, tasks: int) -> None:
     for side in order:
         sides.drain(side, tasks // 10)  # warms up
     for _ in range(rounds):
@@ -80,8 +99,6 @@ def compare_costs(run: Run, pool: str) -> None:
                 run.add(f"{side}: {part}, us", 1e6 * used_s / tasks)
             run.add(f"{side}, tasks/s", tasks / took_s)
         order.reverse()
-    for ours, peer in RATIOS:
-        run.compare(f"{ours}, us", f"{peer}, us")
 
 
 class _Sides:
@@ -94,14 +111,16 @@ class _Sides:
         self._broker = _process_at(self._sender.connection())
         self._workers: dict[str, psutil.Process] = {}
 
-    def start(self, pool: str) -> None:
+    def start(
+        self, pool: str, plain: dict[str, tuple[str, ...]], cyme: dict[str, dict[str, Any]]
+    ) -> None:
         run = self._run
-        for side, options in PLAIN.items():
+        for side, options in plain.items():
             name = _name_of(side)
             worker = ("-m", "celery", "-A", "benchmarks.empties", "worker", "-n", f"{name}@here")
             own = ("-P", pool, "-c", f"{SLOTS}", "-f", f"{run.directory}/{name}.log", *options)
             self._workers[side] = run.start(*worker, *own, variables={"SIDE": name})
-        for side, parameters in CYME.items():
+        for side, parameters in cyme.items():
             name = _name_of(side)
             code = {"celery_app": "benchmarks.empties", "workdir": str(ROOT), "env": {"SIDE": name}}
             slots = {"pool": pool, "min_concurrency": SLOTS, "max_concurrency": SLOTS}
@@ -127,7 +146,7 @@ class _Sides:
         took_s = run.wait_until(lambda: self._begun(name) >= blocked + tasks, "all run", 0.02)
         time.sleep(0.1)  # the last events are on their way
         after = self._used_s(side)
-        if side in CYME:
+        if side not in PLAIN:
             self._await_history(stored + SLOTS + tasks)
             after["branch"] = self._used_s(side)["branch"]
         return {part: after[part] - before[part] for part in after}, took_s
@@ -155,7 +174,7 @@ class _Sides:
     def _used_s(self, side: str) -> dict[str, float]:
         worker = self._workers[side]
         parts = {"worker": [worker, *worker.children(recursive=True)], "broker": [self._broker]}
-        if side in CYME:
+        if side not in PLAIN:
             parts["branch"] = [self._branch.process]
         return {part: sum(sum(each.cpu_times()[:2]) for each in parts[part]) for part in parts}
 

@@ -26,6 +26,15 @@ def test_a_worker_over_the_limit_finishes_its_tasks_and_is_replaced_once(world, 
     assert any("uses 210M" in each and "max_memory=200M" in each for each in world.events_of("w1"))
 
 
+@pytest.mark.parametrize(("kept", "is_named"), [(170, True), (20, False)])
+def test_a_restart_names_the_task_that_has_kept_much_of_the_memory(world, kept, is_named):
+    running(world, "w1", max_memory=200 * M)
+    grow(world, 210).kept_bytes = {"shop.export": kept * M}
+    world.pass_time(3)
+    (restart,) = [each for each in world.events_of("w1") if "restarting it" in each][:1]
+    assert (f"the task shop.export has kept {kept}M" in restart) is is_named
+
+
 def test_shared_pages_count_once_and_a_new_limit_restarts_nobody(world):
     running(world, "w1")
     worker = grow(world, 100)

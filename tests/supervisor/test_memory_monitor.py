@@ -24,11 +24,14 @@ def test_vitals_list_each_process_of_the_present_worker(world):
 
 def test_growth_is_reported_until_the_worker_is_replaced(world):
     running(world, "w1")
+    world.workers.of("w1").kept_bytes = {"shop.mail": M, "shop.export": 690 * M}
     for _ in range(7):
         world.workers.of("w1").proportional_bytes += 100 * M
         world.clock.advance(300)
         world.pass_time(1)
-    assert "1.18G an hour" in world.supervisor.memory_growth("w1")
+    assert "(1.18G an hour); the task shop.export has kept 690M" in world.supervisor.memory_growth(
+        "w1"
+    )
     world.supervisor.restart("w1")
     world.pass_time(10)
     assert not world.supervisor.memory_growth("w1")

@@ -14,6 +14,7 @@ from cyme.models.task_events import (
     TRACEBACK_CHARS_MAX,
     TaskEvent,
     TaskEventKind,
+    Usage,
     WorkerEvent,
 )
 
@@ -44,6 +45,19 @@ def test_an_event_is_read_without_what_the_task_was_called_with():
         TaskEventKind.RECEIVED, "u1", "w1@b1", NOW - 1, name="proj.add", retries=2, pid=4711
     )
     assert "hush" not in repr(event)
+
+
+@pytest.mark.parametrize(
+    ("sent", "usage"),
+    [
+        ([1500, 2, -3, 99], Usage(0.0015, 2048, -3072)),
+        ([0, None, None], Usage(0.0)),
+        ([-1, 2**63, -(2**62)], Usage()),
+    ],
+)
+def test_the_usage_of_a_run_is_read_as_far_as_it_is_possible(sent, usage):
+    (event,) = events_of({"type": "task-failed", "uuid": "u1", "cyme_usage": sent})
+    assert event.usage == usage
 
 
 def test_a_batch_is_all_its_events_in_order():

@@ -1,5 +1,7 @@
 """Tasks as tests write them into a history."""
 
+import sqlite3
+from contextlib import closing
 from uuid import UUID
 
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
@@ -32,3 +34,14 @@ def task(number, **more):
 def writer(path, **more):
     """Return who writes the history of a test."""
     return HistoryWriter(path / "tasks.sqlite", **{"kept_s": DAY_S, "bytes_max": 1 << 30, **more})
+
+
+def as_version_4(history):
+    """Close a history, and take from its file what version 4 lacked."""
+    history.close()
+    with closing(sqlite3.connect(history.path)) as db:
+        for table in ("totals", "details", "uncounted"):
+            db.execute(f"DROP TABLE {table}")
+        for column in ("cpu_us", "peak_kib", "kept_kib"):
+            db.execute(f"ALTER TABLE tasks DROP COLUMN {column}")
+        db.execute("PRAGMA user_version = 4")

@@ -12,7 +12,7 @@ from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.workflows import Ties, workflow_task
-from tests.monitoring.history.tasks import NOW, task, writer
+from tests.monitoring.history.tasks import NOW, as_version_4, task, writer
 
 #: The tables of version 1.
 TABLES_1 = """
@@ -231,7 +231,7 @@ def test_what_version_1_wrote_is_kept(tmp_path):
 def test_what_version_3_wrote_is_kept_and_a_return_is_stored_beside_it(tmp_path):
     path, history = tmp_path / "tasks.sqlite", writer(tmp_path)
     history.write([task(1)], NOW)
-    history.close()
+    as_version_4(history)
     with sqlite3.connect(path) as db:
         db.execute("ALTER TABLE tasks DROP COLUMN returned")
         db.execute("PRAGMA user_version = 3")
@@ -243,7 +243,7 @@ def test_what_version_3_wrote_is_kept_and_a_return_is_stored_beside_it(tmp_path)
 def test_what_version_2_wrote_is_kept_and_joins_a_workflow(tmp_path):
     path, history = tmp_path / "tasks.sqlite", writer(tmp_path)
     history.write([task(1, group="g")], NOW)
-    history.close()
+    as_version_4(history)
     with sqlite3.connect(path) as db:
         db.execute("DROP INDEX tasks_by_outer_group")
         for column in ("returned", "tries", "plan", "outer_group"):

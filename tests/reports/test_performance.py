@@ -1,0 +1,84 @@
+"""The figures of task names from several branches, apps and releases."""
+
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from cyme.errors import NotFound
+from cyme.models.records import ReleaseState
+from cyme.models.releases import RolloutOptions
+from cyme.models.task_events import Usage
+from cyme.monitoring.performance.ranking import Criterion
+from tests.controller.house import BROKER
+from tests.monitoring.collecting import collector, task_event
+from tests.reports.test_task_search import hand_over, town  # noqa: F401 - a fixture
+
+NUMBERS = count()
+
+
+@pytest.fixture
+def shop(town):  # noqa: F811
+    town["b1"].put("w1")
+    town.gossip()
+    return town
+
+
+def hear(shop, runtime_s, *, node="w1@b1", pid=1, times=6):
+    listening, _ = collector(shop)
+    for uuid in (f"u{next(NUMBERS)}" for _ in range(times)):
+        worker = {"node": node, "pid": pid}
+        listening.listeners.deliver(
+            BROKER,
+            task_event("received", uuid, name="export", queue="q", **worker),
+            task_event("succeeded", uuid, 1, runtime_s=runtime_s, usage=Usage(0.01), **worker),
+        )
+    listening.service.telemetry.history.write()
+
+
+def release(shop, state):
+    begun = shop["b1"].admin.releases.deploy("shop", {}, RolloutOptions())
+    step = replace(begun, state=state, first="w1", stamp=shop["b1"].records.next_stamp())
+    for house in shop:
+        house.records.apply([step])
+
+
+def test_the_parts_of_all_leaders_add_up_and_a_silent_one_is_named(shop):
+    hear(shop, 1.0)
+    first = hand_over(shop)
+    hear(shop, 3.0)
+    asked = next(house for house in shop if house is not first)
+    figures = asked.service.performance.of_name("export", 1)
+    assert (figures.row.totals.runs, figures.row.totals.run_s.mean) == (12, 2.0)
+    assert figures.summary.percentile("run_s", 0.95) == pytest.approx(3.0, rel=0.05)
+    assert not figures.missing
+
+    shop.cut.add(first.records.branch_id)
+    ranking = asked.service.performance.ranking(168, Criterion.TIME)
+    assert (ranking.names[0].totals.runs, ranking.missing) == (6, [first.records.branch_id])
+    with pytest.raises(NotFound, match="did not answer"):
+        asked.service.performance.of_name("exprot", 1)
+
+
+def test_an_earlier_worker_counts_for_the_earlier_release_while_it_finishes(shop):
+    hear(shop, 0.1)
+    release(shop, ReleaseState.FIRST)
+    hear(shop, 0.1)
+    hear(shop, 0.9, pid=2)
+    reports = shop["b2"].service.performance
+    compared = reports.of_name("export", 24).compared
+    assert {number: each.totals.runs for number, each in compared.items()} == {0: 12, 1: 6}
+    (regression,), _ = reports.regressions()
+    assert regression.summary == "Since release 1, export takes 900 ms instead of 100 ms."
+
+
+def test_a_worker_that_somebody_started_by_hand_has_figures_of_its_own(shop):
+    hear(shop, 0.1)
+    hear(shop, 5.0, node="celery@laptop")
+    reports = shop["b3"].service.performance
+    assert [(each.app, each.name) for each in reports.ranking(1, Criterion.TIME).names] == [
+        ("", "export"),
+        ("shop", "export"),
+    ]
+    own = reports.of_name("export", 1, "shop")
+    assert (own.row.totals.run_s.largest, own.other_apps) == (0.1, [""])
