@@ -14,7 +14,6 @@ from cyme.monitoring.performance import runs
 
 NAMES = 1_000
 SPANS = {"an hour": 1, "a day": 24, "a week": 168}
-WRITES = 100
 
 
 def performance(run: Run) -> None:
@@ -27,10 +26,10 @@ def performance(run: Run) -> None:
     path = run.directory / "one" / TASKS_FILE
     path.parent.mkdir(mode=0o700, exist_ok=True)
     writer = HistoryWriter(path, kept_s=7 * DAY_S, bytes_max=1 << 30)
-    now, size = time.time(), count // WRITES
-    for first in range(0, count, size):
-        ages_s = (7 * DAY_S * number / count for number in range(first, first + size))
-        writer.write([], now, runs=[_task_run(now - age_s, now - DAY_S) for age_s in ages_s])
+    now = time.time()
+    for number in range(NAMES):
+        name = f"shop.tasks.task{number}"
+        writer.write([], now, runs=[_task_run(name, now) for _ in range(count // NAMES)])
     writer.close()
     run.add("the stored figures, MB", path.stat().st_size / 1e6)
 
@@ -48,10 +47,11 @@ def performance(run: Run) -> None:
             run.add(f"{what} of {span}, ms", 1e3 * (time.perf_counter() - since))
 
 
-def _task_run(at: float, deployed_at: float) -> runs.Run:
-    run_s = random.lognormvariate(-2, 1)
+def _task_run(name: str, now: float) -> runs.Run:
+    at, run_s = now - 7 * DAY_S * random.random(), random.lognormvariate(-2, 1)
+    release = 1 if at > now - DAY_S else runs.FIRST_CODE
     return runs.Run(
-        runs.Series(APP, f"shop.tasks.task{random.randrange(NAMES)}", int(at > deployed_at)),
+        runs.Series(APP, name, release),
         str(uuid4()),
         at,
         wait_s=random.expovariate(2),
