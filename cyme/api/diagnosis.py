@@ -81,6 +81,7 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     ended within a minute, and have failed within ten minutes without running again. ``plain``
     counts the workers that Cyme did not start, ``died`` the watched ones that have just ended
     without a shutdown, and ``uncounted`` the queues whose messages they could drop unseen.
+    ``postponed`` counts the tasks that wait for an ETA which is unusually late for their names.
     """
 
     queues: int
@@ -91,6 +92,7 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     died: int
     uncounted: int
     plain: int
+    postponed: int
 
 
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):

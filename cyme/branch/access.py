@@ -101,6 +101,9 @@ class AnySurveys:
     def passed(self, broker: Broker, queues: Set[str]) -> Set[str] | None:
         return self.access_to(broker).surveys.passed(broker, queues)
 
+    def deliveries(self, broker: Broker) -> int | None:
+        return self.access_to(broker).surveys.deliveries(broker)
+
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:

@@ -43,6 +43,12 @@ class WorkerSurveys(Protocol):
             also if the broker does not show that.
         """
 
+    def deliveries(self, broker: Broker) -> int | None:
+        """Return how many messages the whole server has delivered and seen acknowledged so far.
+
+        None if the broker does not show that.
+        """
+
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:

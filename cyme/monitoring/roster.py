@@ -28,12 +28,22 @@ _SAME_START_S: Final = 4.0
 #: The most surveys with vanished messages that are remembered for a queue.
 _VANISHED_MAX: Final = 8
 
+#: The most counts of deliveries that are remembered.
+_COUNTS_MAX: Final = 120
+
 
 class Life(NamedTuple):
     """The first and the last sign of one process, in seconds since 1970 UTC."""
 
     began_at: float
     ended_at: float
+
+
+class Deliveries(NamedTuple):
+    """How many more messages a server has delivered until a moment than workers have reported."""
+
+    at: float
+    surplus: int
 
 
 def _precedes(life: Life, later: Life) -> bool:
@@ -54,6 +64,7 @@ class WorkerPast:
         misses: How many surveys in a row found no connection of it, the last at ``missed_at``.
         vanished: By queue, the surveys that found messages vanished since its workers last worked.
         unvisited: The queues of idle workers that no message has reached between the last surveys.
+        deliveries: The counts of its broker at the last surveys, the latest last.
     """
 
     node: str
@@ -66,6 +77,7 @@ class WorkerPast:
     missed_at: float = -inf
     vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
     unvisited: Set[str] = frozenset()
+    deliveries: tuple[Deliveries, ...] = ()
 
     @property
     def seen_at(self) -> float:
@@ -153,6 +165,7 @@ class Roster:
         self._vanished: dict[str, tuple[float, ...]] = {}
         self._followed: Set[str] = frozenset()
         self._unvisited: Set[str] = frozenset()
+        self._deliveries: tuple[Deliveries, ...] = ()
 
     def pasts(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         return [
@@ -161,6 +174,7 @@ class Roster:
                 heard=heard.get(node),
                 vanished=self._vanished,
                 unvisited=self._unvisited,
+                deliveries=self._deliveries,
             )
             for node in sorted(heard.keys() | self._known.keys())
         ]
@@ -229,6 +243,14 @@ class Roster:
         elif queues and queues <= self._vanished.keys():  # otherwise a worker may have taken it
             for queue in queues:
                 self._vanished[queue] = (*self._vanished[queue], now)[-_VANISHED_MAX:]
+
+    def note_deliveries(self, surplus: int, now: float) -> None:
+        counts = [*self._deliveries, Deliveries(now, surplus)]
+        if len(counts) > _COUNTS_MAX:
+            # While the surplus rises, the counts from before its rise are still needed.
+            middle = _COUNTS_MAX // 2
+            del counts[middle if surplus > counts[middle].surplus else 0]
+        self._deliveries = tuple(counts)
 
     def has_news(self, heard: Mapping[str, HeardWorker], now: float) -> bool:
         """Return whether a worker has come or gone since the latest survey, or may have."""

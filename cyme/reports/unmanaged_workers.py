@@ -52,6 +52,9 @@ RUNNING_MAX: Final = 8
 #: Every application has these tasks, or Cyme adds them.
 _BUILT_IN: Final = ("celery.", "cyme.")
 
+#: A worker reports a delivery with one of these. An unknown or expired task has no receipt.
+_FIRST_REPORTS: Final = (TaskEventKind.RECEIVED, TaskEventKind.FAILED, TaskEventKind.REVOKED)
+
 #: All workers that answered a broadcast, and the profiles of the unmanaged ones.
 _Answers = tuple[Set[str], Mapping[str, WorkerProfile]]
 
@@ -233,6 +236,7 @@ class UnmanagedWorkers(UseCases):
                 roster.note_connections(quiet, connected, self._clock.wall())
         if self._is_of_watched(plan):
             self._follow_idle_queues(plan)
+            self._count_deliveries(plan)
 
     def _follow_idle_queues(self, plan: BrokerPlan) -> None:
         """A plain worker drops a message that it cannot read, and sends no event for it."""
@@ -244,6 +248,15 @@ class UnmanagedWorkers(UseCases):
         idle = roster.note_work(self._heard(plan), events)
         with suppress(CymeError):  # the next survey asks again
             roster.note_passed(self._surveys.passed(plan.broker, idle), self._clock.wall())
+
+    def _count_deliveries(self, plan: BrokerPlan) -> None:
+        """The queue of a busy worker changes all the time, so only a count shows its drops."""
+        with suppress(CymeError):  # the next survey asks again
+            if (delivered := self._surveys.deliveries(plan.broker)) is not None:
+                ledger = self._ledger(plan)
+                reported = sum(row.count for row in ledger.counts() if row.kind in _FIRST_REPORTS)
+                reported += sum(ledger.unplaced().values())
+                self._roster(plan).note_deliveries(delivered - reported, self._clock.wall())
 
     def _roster(self, plan: BrokerPlan) -> Roster:
         return self._rosters.setdefault(plan.broker, Roster())

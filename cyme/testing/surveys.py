@@ -26,6 +26,7 @@ class FakeSurveys:
         pings: How often all workers were pinged.
         mailboxes: Where else workers listen.
         passing: The queues that messages keep passing through.
+        delivered: How many messages the server has delivered; None if it does not show that.
     """
 
     def __init__(self) -> None:
@@ -37,6 +38,7 @@ class FakeSurveys:
         self.pings = 0
         self.mailboxes: list[MailboxName] = []
         self.passing: set[str] = set()
+        self.delivered: int | None = None
         self._followed: Set[str] = set()
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -57,6 +59,9 @@ class FakeSurveys:
         if not followed:
             return None
         return followed if self.passing & set(followed) else set()
+
+    def deliveries(self, broker: Broker) -> int | None:
+        return self.delivered
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float

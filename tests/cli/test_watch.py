@@ -148,6 +148,14 @@ def test_messages_that_pass_idle_workers_are_noted(watching):
     assert len(past.vanished["orders"]) == 2
 
 
+def test_deliveries_that_no_worker_reports_are_counted(watching):
+    workers = watching.service.unmanaged_workers
+    for watching.surveys.delivered in (100, 130):
+        workers.list()
+    (past,) = workers.watched_pasts(workers.watched_broker)
+    assert [each.surplus for each in past.deliveries] == [100, 130]
+
+
 def test_a_worker_that_misses_one_answer_keeps_its_queues(watching):
     service = watching.service
     service.telemetry.collecting.judge()

@@ -20,6 +20,19 @@ from cyme.models.records import Broker
 #: Redis has this long to answer, in seconds.
 REDIS_S: Final = 3.0
 
+#: Kombu records a delivery with the first two commands, and its end with the others. A cache on the
+#: same server seldom uses all four.
+_OF_DELIVERY: Final = ("zadd", "hset", "zrem", "hdel")
+
+
+def deliveries(client: Any) -> int | None:
+    """Do as ``WorkerSurveys.deliveries``."""
+    try:
+        counts = client.info("commandstats")
+    except redis.ResponseError:  # this user may not ask
+        return None
+    return min(int(counts.get(f"cmdstat_{each}", {}).get("calls", 0)) for each in _OF_DELIVERY)
+
 
 class Passages:
     """Keeps one connection to a Redis while it follows any queue."""

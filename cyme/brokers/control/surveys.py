@@ -36,7 +36,7 @@ from cyme.brokers.control.mailbox import (
     complete_replies,
     questions,
 )
-from cyme.brokers.control.passages import Passages
+from cyme.brokers.control.passages import Passages, deliveries
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
 from cyme.errors import still_loading
@@ -103,6 +103,12 @@ class CelerySurveys:
             self._passages = None
         self._passages = self._passages or Passages(broker, self._name)
         return self._passages.swap(queues)
+
+    def deliveries(self, broker: Broker) -> int | None:
+        if broker.kind is not REDIS:
+            return None
+        with temporary_connection(broker, self._name) as connection, answering(broker, BROKER_S):
+            return deliveries(connection.default_channel.client)
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import binascii
 import math
+import re
 import time
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
@@ -60,6 +61,11 @@ _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worke
 
 #: The exception that Celery reports for a failure that its main process detects.
 _CARRIER: Final = "ExceptionWithTraceback()"
+
+#: Without the prefork pool, Celery reports a retry's exception inside ``Retry``, before its time.
+_RETRY: Final = re.compile(
+    r"Retry\(Retry\(\.\.\.\), (.*), (?:None|[-\d.]+|datetime\.datetime\(.*)\)"
+)
 
 
 class RawEvent(msgspec.Struct, gc=False):
@@ -232,6 +238,8 @@ def _exception(raw: RawEvent) -> str:
     """
     if raw.expired:
         return EXPIRED
+    if retry := _RETRY.fullmatch((raw.exception or "")[: 2 * EXCEPTION_CHARS_MAX]):
+        return retry[1]
     if raw.exception != _CARRIER or not raw.traceback:
         return raw.exception or ""
     name, _, text = raw.traceback.rstrip().rpartition("\n")[2].partition(": ")

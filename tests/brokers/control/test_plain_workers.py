@@ -90,3 +90,15 @@ def test_a_message_that_has_passed_through_a_queue_is_noticed(redis_url, transpo
         assert surveys.passed(broker, {name}) is None
         queue.get_nowait()
         assert not surveys.passed(broker, set()), "it was seen to wait"
+
+
+@pytest.mark.redis
+def test_a_delivery_is_counted_although_no_worker_reports_it(redis_url):
+    broker, surveys = Broker(redis_url), CelerySurveys("test")
+    before = surveys.deliveries(broker)
+    with kombu.Connection(redis_url) as connection:
+        queue = connection.SimpleQueue(unique("orders"))
+        for _ in range(3):
+            queue.put("dropped")
+            queue.get_nowait().ack()
+    assert surveys.deliveries(broker) >= before + 3

@@ -123,6 +123,14 @@ def test_a_task_whose_process_was_killed_failed_with_that():
         assert event.exception == exception
 
 
+@pytest.mark.parametrize("when", ["10", "0.5", "None", "datetime.datetime(2030, 1, 2, 3, 4)"])
+@pytest.mark.parametrize("exception", ["None", "OSError(5, 'a, b')"])
+def test_a_retry_has_the_same_exception_in_every_pool(exception, when):
+    for sent in (exception, f"Retry(Retry(...), {exception}, {when})"):
+        (event,) = events_of({"type": "task-retried", "uuid": "u1", "exception": sent})
+        assert event.exception == exception
+
+
 def test_what_is_not_known_or_makes_no_sense_is_left_out():
     for odd in ({"type": "task-custom"}, {"type": "proj-thing"}, {"uuid": ""}, {"uuid": "u" * 256}):
         assert events_of({**RECEIVED, **odd}) == []

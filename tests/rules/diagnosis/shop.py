@@ -180,6 +180,7 @@ class Shop:
             piles=dict(piles.of_names(facts, tasks, known_s)),
             ended=accounts.ended_lately(facts, tasks, None),
             failures=accounts.fresh_failures(outcomes, self.now),
+            put_off=accounts.put_off(tasks, self.now),
         )
         return self._open.after(diagnose(facts), facts, None)
 

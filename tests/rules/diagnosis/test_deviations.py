@@ -7,6 +7,7 @@ from math import pi, sin
 
 import pytest
 
+from cyme.features.diagnosis.rules import accounts
 from cyme.features.diagnosis.rules.deviations import fails_now_and_then
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
@@ -300,15 +301,18 @@ def test_a_chain_that_replaces_a_task_is_no_loop():
 
 
 def test_a_pool_that_idles_between_tasks_is_found_before_its_queue_is_overloaded():
-    broker, waiting = Broker().run("." * 50, run_s=0.05), worker("w1", reserved())
-    rates = {"in_rate": 1.0, "out_rate": 0.8, "per_minute": 50.0, "done_lately": 50}
-    known = {"depth": 30, "workers": [waiting], "usual_s": {"mail": 0.05}}
-    [found] = broker.findings(queue=rates | {"oldest_s": 25.0}, **known)
-    assert "because new processes start slowly" in found.reason
-    assert broker.reason(queue=rates | {"oldest_s": 5.0}, **known) == ""
-    assert broker.reason(queue=rates | {"oldest_s": 25.0, "in_rate": 0.1}, **known) == ""
-    broker.run(".", name="report", run_s=40.0)  # it had the slot until now
-    assert broker.reason(queue=rates | {"oldest_s": 25.0}, **known) == ""
+    broker, waiting = Broker().run("." * 50, after_s=1.0), worker("w1", reserved())
+
+    def reason(**figures):
+        queue = {"in_rate": 1.0, "out_rate": 0.8, "per_minute": 50.0, "oldest_s": 25.0} | figures
+        known = replace(facts(waiting, depth=30, queue=queue), now=broker.now)
+        progress = accounts.by_queue(known, broker.ledger.recents, known_s=100.0)
+        return broker.reason(depth=30, workers=[waiting], queue=queue, progress=progress)
+
+    assert "because new processes start slowly" in reason()
+    assert reason(oldest_s=5.0) == reason(in_rate=0.1) == ""
+    broker.add_event("succeeded", broker.add_event("started", queue="other"), after_s=15.0)
+    assert reason() == "", "a task of another queue had the slot"
 
 
 def test_tasks_wait_longer_than_they_used_to():

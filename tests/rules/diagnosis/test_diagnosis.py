@@ -13,6 +13,7 @@ from cyme.features.diagnosis.rules.inputs import (
     Facts,
     QueueFacts,
     QueueProgress,
+    SlotUse,
     TroubledTask,
     UnrunTask,
     WorkerFacts,
@@ -245,6 +246,7 @@ STUCK = {
         facts(
             worker("w1", active(0.01), reserved()), depth=400, usual_s={"mail": 0.02},
             queue={"is_growing": True, "per_minute": 40.0},
+            progress={"orders": QueueProgress(use=SlotUse(within_s=60.0, runs=40, busy_s=0.8))},
         ),
         Cause.SLOTS_UNUSED, "its pool is idle between them", "cyme logs w1",
     ),
@@ -252,6 +254,7 @@ STUCK = {
         facts(
             worker("w1", reserved()), depth=40_000, usual_s={"mail": 0.001},
             queue={"is_growing": True, "per_minute": 9000.0},
+            progress={"orders": QueueProgress(use=SlotUse(within_s=60.0, runs=9000, busy_s=9.0))},
         ),
         Cause.SLOTS_BUSY, "busy with short tasks", "cyme scale shop 4",
     ),

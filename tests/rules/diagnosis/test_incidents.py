@@ -4,12 +4,15 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.features.diagnosis.rules import accounts
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import DueStep
 from cyme.features.diagnosis.rules.limits import with_limits
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
+from tests.rules.diagnosis.shop import Shop
+from tests.rules.diagnosis.test_deviations import Broker
 from tests.rules.diagnosis.test_diagnosis import (
     NOW,
     active,
@@ -93,3 +96,32 @@ def test_a_worker_that_starts_after_failures_is_reported_with_them():
 
 def test_a_usual_time_below_a_second_is_not_shown_as_zero():
     assert "usually 0.2 s" in diagnose(behind(ONE, 700.0)).findings[0].evidence[0].text
+
+
+def test_a_pool_that_pauses_between_tasks_is_found_from_the_time_in_its_slots():
+    shop = Shop().flow("mail", 1, 0.02).flow("order", 2, 0.2).run(60)
+    for _ in range(6):
+        shop.workers[0].takes = True
+        shop.run(1).workers[0].takes = False
+        shop.run(9)
+    assert "its pool is idle between them" in shop.looks[-1].summary
+    assert Cause.SLOTS_UNUSED not in ",".join(Shop().flow("mail", 3, 1).run(120).story())
+
+
+@pytest.mark.parametrize(
+    ("depths", "took_s", "is_found"),
+    [((0, 9, 9, 30), 50.0, True), ((9, 40, 20, 30), 50.0, False), ((0, 9, 9, 30), None, False)],
+)
+def test_a_worker_whose_events_have_stopped_too_is_still_frozen(depths, took_s, is_found):
+    frozen = worker("w1", active(50.0), answers=False, is_heard=False, took_s=took_s, slots=20)
+    known = facts(frozen, depth=30, queue={"depth_before": 30})
+    polled = list(zip((45.0, 30.0, 15.0, 0.0), depths, strict=True))
+    found = diagnose(replace(known, progress=accounts.by_queue(known, (), lambda _: polled)))
+    assert ("w1 does not answer, and takes no tasks" in found.summary) is is_found
+    assert all("running mail for 50 s" in each.evidence[0].text for each in found.findings)
+
+
+def test_the_command_for_rejected_tasks_shows_one_because_no_list_of_failures_has_them():
+    broker = Broker().run("FFF")
+    broker.add_event("rejected", "t2")
+    assert [each.command for each in broker.findings()] == ["cyme describe task t2"]

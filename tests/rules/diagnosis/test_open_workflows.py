@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.inputs import NameFacts
+from cyme.features.diagnosis.rules.inputs import NameFacts, PutOff
 from cyme.features.diagnosis.rules.workflows import due_steps
 from cyme.monitoring.outcomes import NameOutcomes
 from cyme.monitoring.workflows import WorkflowTask
@@ -47,7 +47,8 @@ def test_a_step_that_is_overdue_is_a_finding(tasks, expected):
 
 def test_the_polls_of_a_stuck_chord_are_no_finding_of_their_own():
     names = (NameFacts(name=UNLOCK_TASK, outcomes=NameOutcomes(first_at=NOW - 900)),)
-    polling = facts(worker(), depth=0, names=names, circling={UNLOCK_TASK: tuple("uvwxyz")})
+    put_off = {UNLOCK_TASK: PutOff(circling=tuple("uvwxyz"))}
+    polling = facts(worker(), depth=0, names=names, put_off=put_off)
     assert "keep retrying" in reason(known=polling)
     assert reason(part("a"), part("b"), unlock(1), known=polling) == STUCK
 

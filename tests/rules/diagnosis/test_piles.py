@@ -13,7 +13,7 @@ from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.recent_tasks import ENDED_MAX, SeenTask
 from tests.rules.diagnosis.shop import Shop
 from tests.rules.diagnosis.test_diagnosis import NOW, active, facts, worker
-from tests.rules.diagnosis.test_progress import ordinary
+from tests.rules.diagnosis.test_progress import batch, ordinary
 from tests.rules.diagnosis.test_watched import cannot_tell, is_well
 
 FAULTS = {
@@ -22,6 +22,15 @@ FAULTS = {
     "its runs fill free slots": lambda: Shop(slots=16).run(60).every("sync", 8, 500),
     "it crowds out other tasks": lambda: ordinary(0, slots=3).every("sync", 3, 12),
     "more arrives than ends": lambda: Shop().run(60).flow("report", 1, 3),
+    "tasks that hang have filled all slots": lambda: (
+        Shop(slots=20).flow("mail", 2, 0.1).run(60).flow("mail", 2, 900)
+    ),
+    "the last tasks hang, and none follows": lambda: batch(
+        batch(Shop(slots=8), "mail", 0.1, times=20).run(60), "mail", 900, times=3
+    ),
+    "one task after the other hangs": lambda: batch(
+        Shop(slots=4).every("mail", 5, 0.1).run(60).every("mail", 15, 900), "mail", 900, times=2
+    ),
     "tasks that hang fill free slots": lambda: ordinary(0, slots=400).flow("mail", 1, 900),
 }
 
@@ -84,3 +93,12 @@ def test_the_scaler_and_a_deploy_judge_a_rise_themselves(excuse):
     known = facts(worker("w1", active(1.0)), progress={"orders": rising}, queue={"per_minute": 60})
     assert cannot_tell(diagnose(known))
     assert is_well(diagnose(replace(known, queues=(replace(known.queues[0], **excuse),))))
+
+
+def test_the_finding_of_a_periodic_task_names_its_schedule_and_how_to_keep_its_runs_apart():
+    found = ordinary(0).every("sync", 2, 12).run(120).looks[-1].findings[0]
+    assert "a schedule sends sync, and" in found.evidence[0].text
+    assert "overlap=skip" in found.advice
+    once = facts(worker("w1", active(1.0, "sync")), periodic=frozenset({"sync"}))
+    plain = replace(found, evidence=(), advice="")
+    assert piles.with_schedule(once, plain) == plain

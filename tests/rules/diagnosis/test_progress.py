@@ -327,20 +327,6 @@ def test_tasks_behind_a_limit_count():
     assert not diagnose(behind(hourly, worker())).stuck
 
 
-@pytest.mark.parametrize(("retries", "is_found"), [(6, False), (30, True)])
-def test_tasks_that_poll_far_longer_than_any_that_succeeded_are_a_finding(retries, is_found):
-    broker = Broker()
-    for number in range(12):
-        uuid = broker.add_event("received", retries=2 if number < 6 else retries, queue="orders")
-        if number < 6:
-            broker.add_event("succeeded", uuid)
-    now = broker.now + 90
-    circling = accounts.circling(list(broker.ledger.recents), now)
-    names = (NameFacts(name="mail", outcomes=broker.mail),)
-    known = replace(facts(worker(), depth=0, names=names, circling=circling), now=now)
-    assert ("6 tasks of mail keep retrying" in verdict(known)) is is_found
-
-
 def test_a_task_of_an_unknown_queue_counts_for_the_queues_of_its_worker():
     broker = Broker()
     broker.add_event("succeeded", on="w1", queue="a.routing.key")

@@ -7,11 +7,12 @@ import pytest
 from cyme.features.diagnosis.rules import accounts
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import QueueFacts, QueueProgress
+from cyme.features.diagnosis.rules.inputs import NameFacts, QueueFacts, QueueProgress
 from cyme.features.diagnosis.rules.unreported import messages_vanish
 from cyme.features.diagnosis.rules.watched import watched_workers
 from cyme.models.broker import REDIS
 from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.roster import Roster
 from tests.rules.diagnosis.test_diagnosis import facts
 from tests.rules.diagnosis.test_watched import Watch, cannot_tell, is_well
 
@@ -133,3 +134,49 @@ def test_all_is_well_with_idle_workers_only_while_the_broker_shows_that_nothing_
     assert [is_proved(None), is_proved(set())] == [False, True]
     assert [is_proved({"orders"}), is_proved(set())] == [False, False]
     assert [is_proved(set(), events=1) for _ in range(3)] == [False, False, True]
+
+
+def counting(*periods):
+    """Each period has its seconds, whether mail arrives, and the unreported deliveries a second."""
+    watch, surplus = Watch().start("c@a").wait(30), 0
+    for seconds, arrives, per_s in periods:
+        for _ in range(seconds // 5):
+            for number in range(5 * arrives):
+                uuid, kind = f"{watch.now}-{number}", TaskEventKind.RECEIVED
+                watch.ledger.take(TaskEvent(kind, uuid, "c@a", watch.now, name="mail"), watch.now)
+                watch.ledger.recents.forget(uuid)
+            surplus += 5 * per_s
+            watch.roster.note_deliveries(surplus, watch.now)
+            watch.now += 5
+    mail = NameFacts(name="mail", queue="orders", outcomes=watch.ledger.outcomes.by_name["mail"])
+    return watch.wait(5).why(names=(mail,))
+
+
+@pytest.mark.parametrize("seconds", [30, 10_000])
+def test_unreported_deliveries_in_the_place_of_a_name_are_a_finding_while_they_last(seconds):
+    found = counting((40, True, 0), (seconds, False, 1))
+    assert found.summary == "The workers of orders drop the messages of mail."
+    assert not found.unknown
+    assert is_well(counting((40, True, 0), (seconds, False, 1), (120, False, 0)))
+
+
+@pytest.mark.parametrize(
+    "periods",
+    [
+        pytest.param([(40, True, 0), (60, False, 0)], id="its sender has finished"),
+        pytest.param([(40, True, 1), (60, False, 1)], id="another application was at work"),
+        pytest.param([(40, True, 0), (60, False, 50)], id="one begins with far more"),
+        pytest.param([(40, True, 0), (100, False, 0), (60, False, 2)], id="one begins later"),
+    ],
+)
+def test_a_name_that_has_stopped_is_only_a_question_without_its_deliveries(periods):
+    found = counting(*periods)
+    assert is_well(found)
+    assert "whether mail is still sent" in " ".join(found.unknown)
+
+
+def test_a_broker_that_counts_no_deliveries_leaves_the_question(monkeypatch):
+    monkeypatch.setattr(Roster, "note_deliveries", lambda *_: None)
+    found = counting((40, True, 0), (60, False, 1))
+    assert is_well(found)
+    assert "the log of c@a shows dropped messages" in " ".join(found.unknown)

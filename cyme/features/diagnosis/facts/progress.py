@@ -61,7 +61,7 @@ class ProgressFactFinder(UseCases):
             piles=dict(piles.of_names(facts, tasks, known_s)),
             ended=accounts.ended_lately(facts, tasks, asked.queues),
             failures=accounts.fresh_failures(ledger.outcomes, facts.now),
-            circling=accounts.circling(tasks, facts.now),
+            put_off=accounts.put_off(tasks, facts.now),
             # The next step of a workflow may wait in any queue.
             due_steps=self._due_steps(tasks, facts.now) if asked.is_about_all else (),
         )

@@ -5,18 +5,25 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from typing import Final
 
 from cyme.features.diagnosis.rules import piles
-from cyme.features.diagnosis.rules.case import MINUTE_S, Case
+from cyme.features.diagnosis.rules.case import MINUTE_S, PAUSE_S, Case
 from cyme.features.diagnosis.rules.findings import LATELY_S
-from cyme.features.diagnosis.rules.inputs import Facts, FreshFailures, QueueProgress, TroubledTask
-from cyme.features.diagnosis.rules.seen import in_trouble
+from cyme.features.diagnosis.rules.inputs import (
+    Facts,
+    FreshFailures,
+    PutOff,
+    QueueProgress,
+    SlotUse,
+    TroubledTask,
+)
+from cyme.features.diagnosis.rules.seen import in_trouble, instance_of
 from cyme.models.inspection import Holding
 from cyme.models.task_events import EXPIRED, TaskEventKind
 from cyme.monitoring.baselines import SAMPLES_MIN
-from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.outcomes import RETRIES_MIN, Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 
 _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.REVOKED})
@@ -38,6 +45,7 @@ def by_queue(
         polled: Returns the ages in seconds and the depths of a queue's polls, the oldest first.
         known_s: For how many seconds the tasks are complete.
     """
+    tasks = list(tasks)
     grouped = _grouped(facts, tasks)
     reserved = {
         task.uuid
@@ -51,14 +59,37 @@ def by_queue(
             _progress(facts, grouped[it.name], reserved),
             pile=piles.of_queue(Case.of(facts, it), grouped[it.name], polled(it.name), known_s),
             empty_s=_empty_s(polled(it.name)),
+            unfallen_s=_unfallen_s(polled(it.name)),
             unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
+            use=_slot_use(Case.of(facts, it), tasks, known_s),
         )
         for it in facts.queues
     }
 
 
+def _slot_use(case: Case, tasks: Iterable[SeenTask], known_s: float) -> SlotUse | None:
+    """Measure the runs of a queue's workers, also those of their other queues."""
+    workers, now = case.consuming, case.facts.now
+    waited_s = (case.queue.depth and case.queue.oldest_s) or 0.0
+    within_s = min(MINUTE_S, waited_s, known_s, *(each.state_s for each in workers))
+    if within_s < PAUSE_S or not all(each.is_heard for each in workers):
+        return None
+    own = {each.instance for each in workers}
+    runs: list[tuple[float, float]] = []
+    for task in tasks:
+        if task.worker in own or instance_of(task.worker) in own:
+            runs += ((began, ended) for _, began, ended, _ in task.tries_with_last(now))
+    lately = [ended - max(began, now - within_s) for began, ended in runs if ended > now - within_s]
+    return SlotUse(within_s=within_s, runs=len(lately), busy_s=sum(lately))
+
+
 def _empty_s(polled: Sequence[tuple[float, int]]) -> float:
     return max((age_s for age_s, _ in takewhile(lambda it: not it[1], polled[::-1])), default=0.0)
+
+
+def _unfallen_s(polled: Sequence[tuple[float, int]]) -> float:
+    steps = takewhile(lambda it: 0 < it[1][1] <= it[0][1], pairwise(reversed(polled)))
+    return max((age_s for _, (age_s, _) in steps), default=0.0)
 
 
 def _unreported(facts: Facts, queue: str, tasks: Sequence[SeenTask]) -> Iterator[SeenTask]:
@@ -134,16 +165,29 @@ def fresh_failures(outcomes: Outcomes, now: float) -> Mapping[str, FreshFailures
     return {name: FreshFailures(count, max(0, succeeded[name])) for name, count in failed.items()}
 
 
-def circling(tasks: Sequence[SeenTask], now: float) -> Mapping[str, Sequence[str]]:
-    """Return by name the ids of open tasks with far more retries than any task that succeeded."""
-    needed: defaultdict[str, list[int]] = defaultdict(list)
+def put_off(tasks: Iterable[SeenTask], now: float) -> Mapping[str, PutOff]:
+    """Compare the open tasks of each name with those that have succeeded."""
+    succeeded: defaultdict[str, list[SeenTask]] = defaultdict(list)
+    unfinished: defaultdict[str, list[SeenTask]] = defaultdict(list)
     for task in tasks:
         if task.kind is TaskEventKind.SUCCEEDED:
-            needed[task.name].append(task.retries)
-    most = {name: max(counts) for name, counts in needed.items() if len(counts) >= SAMPLES_MIN}
-    ids: dict[str, list[str]] = {}
-    for task in tasks:
-        is_open = not task.is_over and now - task.heard_at < LATELY_S
-        if is_open and task.name in most and task.retries >= 2 * most[task.name] + SAMPLES_MIN:
-            ids.setdefault(task.name, []).append(task.uuid)
-    return ids
+            succeeded[task.name].append(task)
+        elif not task.is_over and now - task.heard_at < LATELY_S:
+            unfinished[task.name].append(task)
+    return {
+        name: _put_off(own, succeeded[name])
+        for name, own in unfinished.items()
+        if len(succeeded[name]) >= SAMPLES_MIN
+    }
+
+
+def _put_off(tasks: Sequence[SeenTask], succeeded: Sequence[SeenTask]) -> PutOff:
+    most, last = max(each.retries for each in succeeded), max(each.heard for each in succeeded)
+    far_more = 2 * most + SAMPLES_MIN if most else RETRIES_MIN
+    is_usual = any(each.has_eta and not each.retries for each in succeeded)
+    scheduled = (it for it in tasks if it.has_eta and not it.retries and it.heard > last)
+    return PutOff(
+        retrying=tuple(each.uuid for each in tasks if each.retries > most),
+        circling=tuple(each.uuid for each in tasks if each.retries >= far_more),
+        scheduled=() if is_usual else tuple(each.uuid for each in scheduled),
+    )

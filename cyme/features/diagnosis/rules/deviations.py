@@ -19,6 +19,7 @@ from cyme.features.diagnosis.rules.case import BUSY_S, Case
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, RunsOnWorker
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.baselines import DAY_S, FACTOR, SAMPLES_MIN, Baseline, Tally
 from cyme.monitoring.outcomes import FAILED, NameOutcomes
 from cyme.text.words import duration, fine_duration, listed
@@ -103,6 +104,8 @@ def _failing(facts: Facts, name: NameFacts, _case: Case | None) -> Finding | Non
         advice = "Until the cause is corrected, retry_backoff and max_retries limit the load."
     else:
         return None
+    if stats.last.kind is TaskEventKind.REJECTED:  # no list of failed tasks has it
+        remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=stats.last.uuid)
     last = f"the last one, {stats.last.uuid} on {name.failed_on}, raised {name.exception}"
     return _about(
         name,

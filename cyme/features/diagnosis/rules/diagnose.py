@@ -27,23 +27,24 @@ from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.limits import findings_of_limits
 from cyme.features.diagnosis.rules.memory import leaks
 from cyme.features.diagnosis.rules.not_run import not_run, why_not_sent
-from cyme.features.diagnosis.rules.piles import piling_names
+from cyme.features.diagnosis.rules.piles import piling_names, with_schedule
 from cyme.features.diagnosis.rules.progress import (
     Doubt,
-    circling,
     fruitless,
-    pausing_limits,
     progress_of,
     stalled_limits,
 )
+from cyme.features.diagnosis.rules.put_off import circling, postponed, retrying
 from cyme.features.diagnosis.rules.restarts import has_just_died, possible_restarts, restarts
 from cyme.features.diagnosis.rules.silence import silences
 from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
 from cyme.features.diagnosis.rules.unreported import (
+    deliveries_unreported,
     hides_drops,
     messages_vanish,
     outcomes_missing,
     tasks_dropped,
+    unexplained_absences,
     unknown_outcomes,
 )
 from cyme.features.diagnosis.rules.watched_advice import for_watched
@@ -73,7 +74,7 @@ RULES: Final[tuple[Rule, ...]] = (
     losses.other_consumer,
     losses.messages_expire,
     brokers.sent_elsewhere,
-    lambda case: messages_vanish(case) or tasks_dropped(case),
+    lambda case: messages_vanish(case) or tasks_dropped(case) or deliveries_unreported(case),
     outcomes_missing,
 )
 
@@ -104,12 +105,14 @@ def diagnose(facts: Facts) -> Diagnosis:
     doubts = (
         *silences(facts),
         *unknown_outcomes(facts),
-        *pausing_limits(facts),
+        *slots.possible_hangs(facts),
         *pausing_workflows(facts),
         *piling_names(facts),
+        *retrying(facts),
         *possible_restarts(_concerned(facts)),
     )
-    gaps = (*facts.gaps, *doubts, *consuming.unread(facts.queues))
+    questions = (*(text for _, text in postponed(facts)), *unexplained_absences(facts))
+    gaps = (*facts.gaps, *doubts, *questions, *consuming.unread(facts.queues))
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
     states = (f"{each.instance} is {each.state}." for each in idle)
     state = " ".join((*states, *additions_disabled(facts)))
@@ -118,7 +121,8 @@ def diagnose(facts: Facts) -> Diagnosis:
     )
     whole = together([rest, queues])
     whole = _of_task(facts, whole) if facts.task else without_effects(whole)
-    return replace(whole, findings=tuple(for_watched(facts, each) for each in whole.findings))
+    advised = (with_schedule(facts, for_watched(facts, each)) for each in whole.findings)
+    return replace(whole, findings=tuple(advised))
 
 
 def _down(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
@@ -148,6 +152,7 @@ def _basis(facts: Facts) -> Basis:
         died=sum(map(has_just_died, _concerned(facts))),
         uncounted=sum(hides_drops(Case.of(facts, each)) for each in facts.queues),
         plain=len(facts.unmanaged) + sum(each.is_watched for each in facts.workers),
+        postponed=sum(count for count, _ in postponed(facts)),
     )
 
 

@@ -172,6 +172,7 @@ class Basis:
         died: The watched workers that have ended without a shutdown within the last minute.
         uncounted: The queues whose watched workers could drop messages, and leave no sign.
         plain: The workers that Cyme did not start.
+        postponed: The tasks that wait for a late ETA, although those of their names used not to.
     """
 
     queues: int = 0
@@ -182,6 +183,7 @@ class Basis:
     died: int = 0
     uncounted: int = 0
     plain: int = 0
+    postponed: int = 0
 
     def __add__(self, other: Basis) -> Basis:
         return Basis(*map(sum, zip(astuple(self), astuple(other), strict=True)))
@@ -256,6 +258,8 @@ class Diagnosis:
             buts.append(f"{basis.failed} tasks have failed {lately}, as often as usual")
         if basis.died:
             buts.append(f"{counted(basis.died, 'worker')} ended without a shutdown a moment ago")
+        if basis.postponed:
+            buts.append(f"{basis.postponed} tasks wait for an unusually late ETA")
         if basis.uncounted:
             buts.append(
                 "Cyme cannot see whether watched workers drop messages (the senders need "

@@ -5,7 +5,7 @@ An unknown value is None, never 0.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -20,6 +20,7 @@ from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
 from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.outcomes import NameOutcomes
+from cyme.monitoring.roster import Deliveries
 
 #: The name of a task that a worker must be running, although it has not reported one.
 UNREPORTED: Final = "an unreported task"
@@ -87,6 +88,7 @@ class WorkerFacts:
         deaths_s: How long ago it or they ended without a shutdown, in seconds; the latest first.
         vanished: By queue, when messages were found to have left it while no worker took a task.
         unvisited: The queues that no message is known to have reached lately, while it was idle.
+        deliveries: The counts of its broker's server at the last surveys, the latest last.
         is_asked: Whether the diagnosis has asked it for its report.
         queues: The queues that it should consume from, its direct one included.
         state: The state of the instance, as its supervisor reports it.
@@ -140,6 +142,7 @@ class WorkerFacts:
     deaths_s: tuple[float, ...] = ()
     vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
     unvisited: Set[str] = frozenset()
+    deliveries: tuple[Deliveries, ...] = ()
     is_asked: bool = True
 
     @property
@@ -296,6 +299,15 @@ class Pile:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SlotUse:
+    """How many runs some workers had within the last ``within_s``, and their seconds in slots."""
+
+    within_s: float
+    runs: int
+    busy_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class QueueProgress:
     """The past of a queue's work; moments are seconds since 1970 UTC.
 
@@ -307,8 +319,10 @@ class QueueProgress:
         next_names: The names of the first tasks that wait in it; None if they were not read.
         pile: The rise of its waiting tasks; None if they do not rise steadily.
         empty_s: For how many seconds each poll has found the queue itself empty.
+        unfallen_s: For how many seconds each poll has found messages in it, and never fewer.
         is_announced: Whether their senders have reported all tasks that it delivered lately.
         unreported: Its tasks that were sent, and that no worker has reported; the newest first.
+        use: That of its workers while its tasks have waited; None if events do not show it.
     """
 
     backlog: Backlog = field(default_factory=Backlog)
@@ -319,8 +333,10 @@ class QueueProgress:
     next_names: frozenset[str] | None = None
     pile: Pile | None = None
     empty_s: float = 0.0
+    unfallen_s: float = 0.0
     is_announced: bool = False
     unreported: tuple[TroubledTask, ...] = ()
+    use: SlotUse | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -329,6 +345,21 @@ class FreshFailures:
 
     failed: int
     succeeded: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PutOff:
+    """The ids of a name's open tasks that wait in a way in which none that succeeded had to.
+
+    Attributes:
+        retrying: Those with more retries than any that succeeded.
+        circling: Those of them with far more.
+        scheduled: Those that have arrived with an ETA since the last success.
+    """
+
+    retrying: tuple[str, ...] = ()
+    circling: tuple[str, ...] = ()
+    scheduled: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -385,7 +416,7 @@ class Facts:
         progress: By the names of the queues.
         ended: How many tasks of the queues have ended within the last minute.
         failures: By the names of tasks.
-        circling: By name, the ids of the tasks that are retried far more often than usual.
+        put_off: By the names of tasks.
         periodic: The names of the tasks that a schedule or an application's beat sends.
         piles: By name, the rise of runs that should not overlap so often.
     """
@@ -434,7 +465,7 @@ class Facts:
     progress: Mapping[str, QueueProgress] = field(default_factory=dict)
     ended: int = 0
     failures: Mapping[str, FreshFailures] = field(default_factory=dict)
-    circling: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    put_off: Mapping[str, PutOff] = field(default_factory=dict)
     due_steps: tuple[DueStep, ...] = ()
     periodic: frozenset[str] = frozenset()
     piles: Mapping[str, Pile] = field(default_factory=dict)
@@ -446,6 +477,11 @@ class Facts:
     def runs_on(self, instance: str) -> list[tuple[float, ...]]:
         """Return the run times of each name that has ended on an instance lately."""
         return [each.runs_s for name in self.names for each in name.runs if each.worker == instance]
+
+    def idle_s(self, name: str) -> float:
+        """Return the seconds since a task of a name ended, or since events were last missed."""
+        own = (each.outcomes for each in self.names if each.name == name)
+        return self.age(max([self.missed_at, *(max(it.succeeded_at, it.failed_at) for it in own)]))
 
     def age(self, moment: float | None) -> float:
         """Return the seconds since a moment. Never negative, although clocks differ a little."""

@@ -16,11 +16,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import PATIENCE_S, PAUSE_S, Case
-from cyme.features.diagnosis.rules.findings import ASK_AGAIN
+from cyme.features.diagnosis.rules.findings import ASK_AGAIN, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.holding import hangs
 from cyme.features.diagnosis.rules.inputs import Facts, Pile
 from cyme.models.inspection import HeldTask, Holding
@@ -35,6 +36,11 @@ SIMILAR: Final = 4
 
 #: Fewer tasks are no pile.
 TASKS_MIN: Final = 3
+
+#: The causes that name a task which takes the slots.
+_OF_SLOTS: Final = frozenset(
+    {Cause.TASK_HANGS, Cause.TASK_SLOWER, Cause.TASK_FLOODS, Cause.SLOTS_BUSY}
+)
 
 #: When a task was received, and when it no longer counted; None if it still does.
 _Span = tuple[float, float | None]
@@ -131,3 +137,21 @@ def piling_names(facts: Facts) -> Iterator[str]:
 
 def _rise(pile: Pile, what: str) -> str:
     return f"{pile.now} {what}, after {pile.before} about {duration(pile.ago_s)} ago; {ASK_AGAIN}"
+
+
+def with_schedule(facts: Facts, finding: Finding) -> Finding:
+    """Add that a schedule sends the task which fills the slots, and how to keep its runs apart."""
+    held = (task for each in facts.workers if each.runs for task in each.tasks)
+    if finding.cause not in _OF_SLOTS or finding.name not in facts.periodic:
+        return finding
+    count = sum(it.name == finding.name and it.holding is not Holding.SCHEDULED for it in held)
+    if count <= 1:
+        return finding
+    seen = Evidence(f"a schedule sends {finding.name}, and {count} of its runs are unfinished")
+    advice = (
+        "So that runs do not pile up, give the schedule overlap=skip, or an entry of beat the "
+        "option 'expires'."
+    )
+    return replace(
+        finding, evidence=(seen, *finding.evidence), advice=f"{finding.advice} {advice}".strip()
+    )

@@ -32,7 +32,6 @@ from cyme.features.diagnosis.rules.findings import (
     Finding,
 )
 from cyme.features.diagnosis.rules.holding import (
-    blocks_limit,
     hangs,
     interval_s,
     limited,
@@ -295,30 +294,11 @@ def stalled_limits(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each limit behind which tasks wait, while none runs or ends."""
     cases = [Case.of(facts, each) for each in facts.queues]
     for each in facts.limits:
-        stood_s = min(facts.age(each.rise.since), _idle_s(facts, each.limit.task))
+        stood_s = min(facts.age(each.rise.since), facts.idle_s(each.limit.task))
         if each.usage.waiting and stood_s >= STALL_S + _period_s(each):
             own = [case for case in cases if case.queue.name in each.usage.waiting]
             if not any(_serves_limit(case, each.limit.task, stood_s) for case in own):
                 yield _of_limit(each, stood_s)
-
-
-def pausing_limits(facts: Facts) -> Iterator[str]:
-    """Yield a doubt for each task that blocks a limit, and is too young to be a finding."""
-    blocked = {each.limit.task for each in facts.limits if blocks_limit(facts, each.limit.task)}
-    for name in sorted(blocked):
-        running = [(it, task) for it in facts.workers for task in it.active if task.name == name]
-        if not any(hangs(facts, task) for _, task in running):
-            yield f"whether {name} hangs ({runs_text(facts, *running[0])}; {ASK_AGAIN})"
-
-
-def _idle_s(facts: Facts, name: str) -> float:
-    """Return the seconds since a task of a name last ended, or since events were last missed."""
-    ends = [
-        max(each.outcomes.succeeded_at, each.outcomes.failed_at)
-        for each in facts.names
-        if each.name == name
-    ]
-    return facts.age(max([*ends, facts.missed_at, -inf]))
 
 
 def _period_s(limit: LimitFacts) -> float:
@@ -346,22 +326,3 @@ def _of_limit(facts: LimitFacts, stood_s: float) -> Finding:
         remedy=Remedy(RemedyAction.DESCRIBE_APP, app=facts.app),
         advice="No known cause fits. Read the logs of the app's workers.",
     )
-
-
-def circling(facts: Facts) -> Iterator[Finding]:
-    """Yield a finding for each name whose tasks are retried far more often than any that ended."""
-    for name in facts.names:
-        tasks = facts.circling.get(name.name, ())
-        if len(tasks) >= SAMPLES_MIN and (idle_s := _idle_s(facts, name.name)) >= STALL_S:
-            yield Finding(
-                cause=Cause.NO_PROGRESS,
-                app=name.app,
-                queue=name.queue,
-                name=name.name,
-                reason=f"{counted(len(tasks), 'task')} of {name.name} keep retrying, and none has "
-                f"ended for {duration(idle_s)}.",
-                evidence=(Evidence("earlier ones succeeded after less than half as many retries"),),
-                remedy=Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=tasks[0]),
-                advice="Check what these tasks wait for.",
-                tasks=tuple(tasks[:TASKS_MAX]),
-            )

@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from math import ceil, inf
 from shlex import quote
-from statistics import mean, mode
+from statistics import mode
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.case import (
+    BUSY_S,
+    MINUTE_S,
+    PATIENCE_S,
+    PAUSE_S,
+    Case,
+    Verdict,
+    names,
+)
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
-from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import ASK_AGAIN, SHOWN_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.holding import (
     LONG_S,
-    LONGER,
     LONGER_THAN_ALL,
     blocks_limit,
     hangs,
@@ -25,10 +32,13 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
-from cyme.text.words import counted, does, duration, fine_duration, listed
+from cyme.text.words import counted, does, duration, listed
 
 #: A slot counts as idle if it loses this many seconds between two tasks.
 BETWEEN_S: Final = 0.5
+
+#: A pool counts as idle if its tasks take at most this part of its time.
+USED_PART: Final = 1 / 3
 
 #: A batch is a finding after this many seconds if no task of its name has ever ended.
 UNKNOWN_S: Final = 300.0
@@ -74,13 +84,19 @@ def _frozen(case: Case, worker: WorkerFacts) -> Finding | None:
     """Return the finding of a worker that neither answers nor takes tasks."""
     idle_s = worker.state_s if worker.took_s is None else worker.took_s
     is_old = (case.queue.oldest_s or 0.0) >= BUSY_S
-    is_waiting = is_old or (case.queue.depth_before and worker.is_heard)
+    # A frozen worker's events stop too, and the age of the messages is then unknown.
+    is_left = worker.took_s is not None and case.progress.unfallen_s >= PAUSE_S
+    is_waiting = is_old or is_left or (case.queue.depth_before and worker.is_heard)
     if idle_s < BUSY_S or not (is_waiting and worker.is_asked):
         return None
     return Finding(
         cause=Cause.INSTANCE_NOT_RUNNING,
         reason=f"{worker.instance} does not answer, and takes no tasks from {case.queue.name}.",
-        evidence=case.evidence(f"{worker.instance} has taken no task for {duration(idle_s)}"),
+        evidence=_evidence(
+            case,
+            [(worker, task) for task in worker.active],
+            f"{worker.instance} has taken no task for {duration(idle_s)}",
+        ),
         remedy=worker.remedy(RemedyAction.RESTART),
         advice=f"Its process may be stopped or blocked: see 'cyme stack {worker.instance}'.",
         instances=(worker.instance,),
@@ -136,22 +152,20 @@ def _all_busy(case: Case) -> Verdict:
 
 def _idle_between_tasks(case: Case) -> Finding | None:
     """Return the finding that a pool spends most of its time between tasks."""
-    worker, facts, queue = case.consuming[0], case.facts, case.queue
-    # Tasks that have waited for a while show it earlier, unless they are a batch that drains.
+    queue, use = case.queue, case.progress.use
+    # A batch that drains is no fault, however slowly its processes start.
     keeps_coming = 2 * (queue.in_rate or 0.0) > (queue.out_rate or inf)
-    has_backlog = keeps_coming and min(queue.oldest_s or 0.0, worker.state_s) >= SETTLED_S
-    if not (case.is_overloaded or (has_backlog and queue.done_lately)):
+    if use is None or not use.runs or not (case.is_overloaded or keeps_coming):
         return None
-    ended_s = (mean(runs_s) for each in case.consuming for runs_s in facts.runs_on(each.instance))
-    usual_s = max((facts.usual_s.get(task.name, inf) for task in worker.tasks), default=inf)
-    run_s = max([usual_s, *ended_s])
-    of_queue = (each for each in facts.names if each.queue == queue.name)
-    is_slower = any(each.outcomes.run_s.recent.outliers for each in of_queue)
-    if not is_slower and case.per_minute * (LONGER * run_s + BETWEEN_S) < case.slots * MINUTE_S:
-        seen = f"its tasks take {fine_duration(run_s)}, and {queue.done_lately} ended lately"
-        why = "its pool is idle between them, probably because new processes start slowly"
-        return _pool_stalled(case, worker, seen, why, RemedyAction.LOGS)
-    return None
+    slots_s = case.slots * use.within_s
+    if use.busy_s > USED_PART * slots_s or slots_s - use.busy_s < BETWEEN_S * use.runs:
+        return None
+    seen = (
+        f"tasks have waited for {duration(use.within_s)}, and {counted(use.runs, 'run')} took "
+        f"{use.busy_s / slots_s:.0%} of the time of the slots"
+    )
+    why = "its pool is idle between them, probably because new processes start slowly"
+    return _pool_stalled(case, case.consuming[0], seen, why, RemedyAction.LOGS)
 
 
 def _is_held_up(case: Case, running: Sequence[HeldTask], same_s: float) -> bool:
@@ -357,6 +371,21 @@ def tasks_hang(facts: Facts, running: _Running) -> Finding | None:
         instances=instances,
         tasks=uuids,
     )
+
+
+def possible_hangs(facts: Facts) -> Iterator[str]:
+    """Yield a doubt for each name whose tasks seem to hang, and are too young to be a finding."""
+    overdue: dict[str, list[tuple[WorkerFacts, HeldTask]]] = {}
+    for worker in (each for each in facts.workers if each.runs):
+        for task in (each for each in worker.active if hangs(facts, each, least_s=PAUSE_S)):
+            overdue.setdefault(task.name, []).append((worker, task))
+    for name, running in sorted(overdue.items()):
+        is_stopped = len(running) >= HUNG_MIN and facts.idle_s(name) >= PAUSE_S
+        fills = (it for it, _ in running if all(hangs(facts, x, least_s=BUSY_S) for x in it.active))
+        delays = blocks_limit(facts, name) or any(_delays_others(facts, it) for it in fills)
+        old = [each for each in running if hangs(facts, each[1])]
+        if (is_stopped or delays) and not (old and tasks_hang(facts, old)):
+            yield f"whether {name} hangs ({runs_text(facts, *running[0])}; {ASK_AGAIN})"
 
 
 def _delays_others(facts: Facts, worker: WorkerFacts) -> bool:

@@ -9,19 +9,37 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PAUSE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
-from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask
+from cyme.features.diagnosis.rules.findings import (
+    LATELY_S,
+    SHOWN_MAX,
+    TASKS_MAX,
+    Cause,
+    Evidence,
+    Finding,
+)
+from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, TroubledTask
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
-from cyme.text.words import counted, listed
+from cyme.monitoring.baselines import FACTOR
+from cyme.monitoring.roster import Deliveries
+from cyme.text.words import counted, duration, fine_duration, listed
 
 #: So many surveys must find messages vanished. One may fall between a delivery and its event.
 SURVEYS_MIN: Final = 2
 
+#: At most so many of the latest surveys show whether deliveries are still unreported.
+SURVEYS_MAX: Final = 20
+
+#: A name has come steadily after so many tasks.
+STEADY_MIN: Final = 10
+
 #: So many tasks in a row without an outcome are a pattern.
 TASKS_MIN: Final = 5
+
+#: Two rates are alike if one is less than this many times the other.
+ALIKE: Final = 5.0
 
 _ADVICE: Final = (
     "A worker drops a message that it cannot read, and only logs that (ContentDisallowed, "
@@ -90,6 +108,89 @@ def _gone(case: Case) -> list[TroubledTask]:
     within_s = min(case.progress.empty_s, *(each.state_s - SETTLED_S for each in workers))
     tasks = [each for each in case.progress.unreported if each.at_s < within_s]
     return tasks if tasks and tasks[0].at_s < MINUTE_S else []
+
+
+def deliveries_unreported(case: Case) -> Verdict:
+    """A name has stopped arriving, and since then the broker delivers more than workers report."""
+    facts, workers, absent = case.facts, names(case.consuming), _absent(case)
+    for name in absent:
+        if surplus := _surplus_since(case, name, sum(map(_rate, absent))):
+            more = f"{facts.kind.name} has delivered {surplus} messages that no worker has reported"
+            return Finding(
+                cause=Cause.MESSAGE_REFUSED,
+                name=name.name,
+                reason=f"The workers of {case.queue.name} drop the messages of {name.name}.",
+                evidence=(Evidence(_absence(facts, name)), Evidence(f"since then, {more}")),
+                remedy=Remedy(RemedyAction.LOGS, app=case.queue.app, instances=workers),
+                advice=_ADVICE,
+                instances=workers,
+                is_certain=False,
+            )
+    return None
+
+
+def _surplus_since(case: Case, name: NameFacts, absent_rate: float) -> int:
+    """Return how many unreported deliveries have taken the place of a name's tasks; 0 if none.
+
+    The broker counts for its whole server, which other applications may use. So the surplus must
+    begin when the name stops, still grow, and be about as large as the missing tasks.
+    """
+    facts, stopped_at = case.facts, name.outcomes.arrived_at
+    counts = max((each.deliveries for each in case.consuming), key=len)
+    earlier = [each for each in counts if facts.missed_at < each.at <= stopped_at]
+    later = [each for each in counts if each.at > stopped_at]
+    if min(len(earlier), len(later)) < SURVEYS_MIN:
+        return 0
+    middle = later[max((len(later) - 1) // 2, len(later) - SURVEYS_MAX)]
+    least = max(_rate(name) / ALIKE, ALIKE * _surplus_rate(*earlier[-2:]))
+    rates = _surplus_rate(earlier[-1], middle), _surplus_rate(middle, later[-1])
+    # A new worker sends no task events at first.
+    running = (each for each in facts.workers if each.runs)
+    is_heard = all(it.is_heard and it.state_s > facts.age(middle.at) for it in running)
+    surplus = later[-1].surplus - earlier[-1].surplus
+    is_alike = all(least < each < ALIKE * absent_rate for each in rates)
+    return surplus if is_heard and is_alike and surplus >= TASKS_MIN else 0
+
+
+def _surplus_rate(earlier: Deliveries, later: Deliveries) -> float:
+    return (later.surplus - earlier.surplus) / max(1.0, later.at - earlier.at)
+
+
+def _rate(name: NameFacts) -> float:
+    return name.outcomes.arrivals / (name.outcomes.arrived_at - name.outcomes.first_at)
+
+
+def _absent(case: Case) -> list[NameFacts]:
+    """Return the names that came steadily and have stopped, where workers could drop them."""
+    if case.queue.depth != 0 or not hides_drops(case):
+        return []
+    return [
+        each
+        for each in case.facts.names
+        if each.queue == case.queue.name
+        and (stats := each.outcomes).arrivals >= STEADY_MIN
+        and stats.arrived_at - stats.first_at >= BUSY_S
+        and case.facts.age(stats.arrived_at) > max(PAUSE_S, FACTOR * stats.longest_gap_s)
+    ]
+
+
+def _absence(facts: Facts, name: NameFacts) -> str:
+    stats = name.outcomes
+    return (
+        f"no {name.name} has arrived for {duration(facts.age(stats.arrived_at))}, after gaps of at "
+        f"most {fine_duration(stats.longest_gap_s)}"
+    )
+
+
+def unexplained_absences(facts: Facts) -> Iterator[str]:
+    """Yield a question for each name that may be dropped. Its sender may also have finished."""
+    for case in (Case.of(facts, each) for each in facts.queues):
+        lately = [it for it in _absent(case) if facts.age(it.outcomes.arrived_at) < LATELY_S]
+        for name in [] if deliveries_unreported(case) else lately[:SHOWN_MAX]:
+            yield (
+                f"whether {name.name} is still sent ({_absence(facts, name)}; the log of "
+                f"{listed(names(case.consuming))} shows dropped messages)"
+            )
 
 
 def hides_drops(case: Case) -> bool:

@@ -135,6 +135,7 @@ def _facts(
         slots=profile.slots,
         vanished=past.vanished,
         unvisited=past.unvisited,
+        deliveries=past.deliveries,
         can_terminate=profile.pool not in {"thread", "solo"},
     )
     if answer is not None:

@@ -1,0 +1,88 @@
+"""Rules: are the tasks of a name put off, although earlier ones were not?
+
+A task that waits for its retry or its ETA is in no backlog, so its queue looks healthy.
+
+Laws:
+
+* a name is compared with its own tasks that have succeeded, and counts only while none ends;
+* a late ETA may be meant, as for notices that wait until the morning. So it is never a finding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import PAUSE_S
+from cyme.features.diagnosis.rules.findings import (
+    ASK_AGAIN,
+    LATELY_S,
+    TASKS_MAX,
+    Cause,
+    Evidence,
+    Finding,
+)
+from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, PutOff
+from cyme.features.diagnosis.rules.progress import STALL_S
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.monitoring.baselines import SAMPLES_MIN
+from cyme.text.words import counted, duration
+
+#: Fewer tasks are no pattern.
+TASKS_MIN: Final = SAMPLES_MIN
+
+
+def _standing(facts: Facts) -> Iterator[tuple[NameFacts, PutOff, float]]:
+    """Yield the names that have open tasks, with the seconds since one of theirs has ended."""
+    for name in facts.names:
+        if name.name in facts.put_off and (idle_s := facts.idle_s(name.name)) >= PAUSE_S:
+            yield name, facts.put_off[name.name], idle_s
+
+
+def _circles(tasks: PutOff, idle_s: float) -> bool:
+    return len(tasks.circling) >= TASKS_MIN and idle_s >= STALL_S
+
+
+def circling(facts: Facts) -> Iterator[Finding]:
+    """Yield a finding for each name whose tasks are retried far more often than any that ended."""
+    for name, tasks, idle_s in _standing(facts):
+        if _circles(tasks, idle_s):
+            yield Finding(
+                cause=Cause.NO_PROGRESS,
+                app=name.app,
+                queue=name.queue,
+                name=name.name,
+                reason=f"{counted(len(tasks.circling), 'task')} of {name.name} keep retrying, and "
+                f"none has ended for {duration(idle_s)}.",
+                evidence=(Evidence("earlier ones succeeded after less than half as many retries"),),
+                remedy=Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=tasks.circling[0]),
+                advice="Check what these tasks wait for, such as a lock that nobody releases.",
+                tasks=tasks.circling[:TASKS_MAX],
+            )
+
+
+def retrying(facts: Facts) -> Iterator[str]:
+    """Yield a doubt for each name whose tasks have begun to retry more often than usual."""
+    # New code may poll on purpose, and its deploy judges that by itself.
+    deployed = {each.app for each in facts.queues if each.release}
+    for name, tasks, idle_s in _standing(facts):
+        is_early = not (_circles(tasks, idle_s) or name.app in deployed)
+        if len(tasks.retrying) >= TASKS_MIN and is_early:
+            yield (
+                f"whether {name.name} still succeeds ({len(tasks.retrying)} tasks retry more often "
+                f"than earlier ones, and none has ended for {duration(idle_s)}; {ASK_AGAIN})"
+            )
+
+
+def postponed(facts: Facts) -> Iterator[tuple[int, str]]:
+    """Yield for each name how many tasks have an unusual and late ETA, and the question."""
+    etas = {task.uuid: task.eta for each in facts.workers for task in each.tasks if task.eta}
+    for name, tasks, _ in _standing(facts):
+        count = len(tasks.scheduled)
+        left_s = min((etas[it] - facts.now for it in tasks.scheduled if it in etas), default=0.0)
+        if count >= TASKS_MIN and left_s >= LATELY_S:
+            question = (
+                f"whether {count} tasks of {name.name} should wait {duration(left_s)} for their "
+                "ETA (earlier ones ran at once; check the sender's countdown, clock and time zone)"
+            )
+            yield count, question

@@ -1,0 +1,67 @@
+"""Tasks that wait for a retry or an ETA, although earlier ones of their name did not."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.features.diagnosis.rules import accounts
+from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.inputs import NameFacts
+from tests.rules.diagnosis.test_deviations import Broker
+from tests.rules.diagnosis.test_diagnosis import HOUR_S, facts, scheduled, worker
+
+
+def why(earlier, later, after_s, eta_s=10.0, **more):
+    """Six tasks succeed, and six more stay open; ``earlier`` and ``later`` are their receipts."""
+    broker = Broker()
+    for _ in range(6):
+        broker.add_event("succeeded", broker.add_event("received", queue="orders", **earlier))
+    uuids = [broker.add_event("received", queue="orders", **later) for _ in range(6)]
+    now = broker.now + after_s
+    known = facts(
+        worker("w1", *(scheduled(after_s + eta_s, each) for each in uuids)),
+        depth=0,
+        names=(NameFacts(name="mail", app="shop", outcomes=broker.mail),),
+        put_off=accounts.put_off(broker.ledger.recents, now),
+        **more,
+    )
+    return diagnose(replace(known, now=now))
+
+
+def answer(*arguments, **more):
+    return why(*arguments, **more).verdict(has_muted=False)
+
+
+@pytest.mark.parametrize(
+    ("needed", "retries", "after_s", "expected"),
+    [
+        (0, 1, 10, "All is well"),
+        (0, 1, 30, "Cyme cannot tell"),
+        (0, 1, 90, "Cyme cannot tell"),
+        (0, 2, 90, "6 tasks of mail keep retrying"),
+        (2, 2, 90, "All is well"),
+        (2, 6, 90, "Cyme cannot tell"),
+        (2, 30, 90, "6 tasks of mail keep retrying"),
+    ],
+)
+def test_retries_are_compared_with_those_of_the_tasks_that_succeeded(
+    needed, retries, after_s, expected
+):
+    assert answer({"retries": needed}, {"retries": retries}, after_s).startswith(expected)
+
+
+def test_deployed_code_may_begin_to_poll():
+    assert answer({}, {"retries": 1}, 30, queue={"release": 4}).startswith("All is well")
+
+
+def test_tasks_that_now_wait_for_a_late_eta_are_named_and_are_no_finding():
+    found = why({}, {"has_eta": True}, 30, eta_s=8 * HOUR_S)
+    assert (found.stuck, found.is_whole) == (False, True)
+    assert "but 6 tasks wait for an unusually late ETA" in found.verdict(has_muted=False)
+    assert "whether 6 tasks of mail should wait 8 h" in " ".join(found.unknown)
+
+
+def test_a_short_or_usual_countdown_is_well():
+    late = {"has_eta": True}
+    assert answer({}, late, 30, eta_s=120.0).startswith("All is well")
+    assert answer(late, late, 30, eta_s=8 * HOUR_S).startswith("All is well")
