@@ -81,7 +81,8 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     ended within a minute, and have failed within ten minutes without running again. ``plain``
     counts the workers that Cyme did not start, ``died`` the watched ones that have just ended
     without a shutdown, and ``uncounted`` the queues whose messages they could drop unseen.
-    ``postponed`` counts the tasks that wait for an ETA which is unusually late for their names.
+    ``postponed`` counts the tasks that wait for an ETA which is unusually late for their names,
+    and ``overdue`` the names whose tasks came at fixed intervals and have stopped.
     """
 
     queues: int
@@ -93,6 +94,7 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     uncounted: int
     plain: int
     postponed: int
+    overdue: int
 
 
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):

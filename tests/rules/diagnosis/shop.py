@@ -5,7 +5,7 @@ from collections import Counter, deque
 from dataclasses import dataclass, field, replace
 from itertools import count
 
-from cyme.features.diagnosis.rules import accounts, piles, seen
+from cyme.features.diagnosis.rules import accounts, piles, seen, timed
 from cyme.features.diagnosis.rules.backlog import Backlog
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.diagnose import diagnose
@@ -180,6 +180,7 @@ class Shop:
             piles=dict(piles.of_names(facts, tasks, known_s)),
             ended=accounts.ended_lately(facts, tasks, None),
             failures=accounts.fresh_failures(outcomes, self.now),
+            timed=timed.periods_s(tasks),
             put_off=accounts.put_off(tasks, self.now),
         )
         return self._open.after(diagnose(facts), facts, None)

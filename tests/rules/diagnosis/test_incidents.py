@@ -121,6 +121,21 @@ def test_a_worker_whose_events_have_stopped_too_is_still_frozen(depths, took_s, 
     assert all("running mail for 50 s" in each.evidence[0].text for each in found.findings)
 
 
+def test_a_task_that_came_at_fixed_intervals_is_missed_for_a_while():
+    shop = Shop().flow("mail", 1, 0.1).every("sync", 5, 0.2).run(60)
+    shop.schedules.clear()
+    found = shop.run(40).looks[-1]
+    assert found.verdict(has_muted=False).startswith("Nothing is stuck, but 1 periodic task stop")
+    assert "timer of sync has stopped (the task came every 5 s, and last 40 s" in found.unknown[0]
+    assert shop.run(640, 100).looks[-1].verdict(has_muted=False).startswith("All is well.")
+
+
+def test_a_batch_that_has_drained_at_an_even_pace_is_not_missed():
+    shop = Shop(slots=1)
+    shop.send("video", 5, times=12)
+    assert all(it.verdict(has_muted=False).startswith("All is well.") for it in shop.run(120).looks)
+
+
 def test_the_command_for_rejected_tasks_shows_one_because_no_list_of_failures_has_them():
     broker = Broker().run("FFF")
     broker.add_event("rejected", "t2")

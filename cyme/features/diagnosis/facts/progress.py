@@ -10,7 +10,7 @@ from typing import Final
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.diagnosis.facts.question import Asked
-from cyme.features.diagnosis.rules import accounts, piles
+from cyme.features.diagnosis.rules import accounts, piles, timed
 from cyme.features.diagnosis.rules.backlog import Backlog
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.holding import limited
@@ -62,6 +62,7 @@ class ProgressFactFinder(UseCases):
             ended=accounts.ended_lately(facts, tasks, asked.queues),
             failures=accounts.fresh_failures(ledger.outcomes, facts.now),
             put_off=accounts.put_off(tasks, facts.now),
+            timed=timed.periods_s(tasks),
             # The next step of a workflow may wait in any queue.
             due_steps=self._due_steps(tasks, facts.now) if asked.is_about_all else (),
         )

@@ -37,6 +37,7 @@ from cyme.features.diagnosis.rules.progress import (
 from cyme.features.diagnosis.rules.put_off import circling, postponed, retrying
 from cyme.features.diagnosis.rules.restarts import has_just_died, possible_restarts, restarts
 from cyme.features.diagnosis.rules.silence import silences
+from cyme.features.diagnosis.rules.timed import stopped_timers
 from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
 from cyme.features.diagnosis.rules.unreported import (
     deliveries_unreported,
@@ -111,7 +112,11 @@ def diagnose(facts: Facts) -> Diagnosis:
         *retrying(facts),
         *possible_restarts(_concerned(facts)),
     )
-    questions = (*(text for _, text in postponed(facts)), *unexplained_absences(facts))
+    questions = (
+        *(text for _, text in postponed(facts)),
+        *stopped_timers(facts),
+        *unexplained_absences(facts),
+    )
     gaps = (*facts.gaps, *doubts, *questions, *consuming.unread(facts.queues))
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
     states = (f"{each.instance} is {each.state}." for each in idle)
@@ -153,6 +158,7 @@ def _basis(facts: Facts) -> Basis:
         uncounted=sum(hides_drops(Case.of(facts, each)) for each in facts.queues),
         plain=len(facts.unmanaged) + sum(each.is_watched for each in facts.workers),
         postponed=sum(count for count, _ in postponed(facts)),
+        overdue=len(list(stopped_timers(facts))),
     )
 
 

@@ -173,6 +173,7 @@ class Basis:
         uncounted: The queues whose watched workers could drop messages, and leave no sign.
         plain: The workers that Cyme did not start.
         postponed: The tasks that wait for a late ETA, although those of their names used not to.
+        overdue: The names whose tasks came at fixed intervals, and have stopped.
     """
 
     queues: int = 0
@@ -184,6 +185,7 @@ class Basis:
     uncounted: int = 0
     plain: int = 0
     postponed: int = 0
+    overdue: int = 0
 
     def __add__(self, other: Basis) -> Basis:
         return Basis(*map(sum, zip(astuple(self), astuple(other), strict=True)))
@@ -260,6 +262,8 @@ class Diagnosis:
             buts.append(f"{counted(basis.died, 'worker')} ended without a shutdown a moment ago")
         if basis.postponed:
             buts.append(f"{basis.postponed} tasks wait for an unusually late ETA")
+        if basis.overdue:
+            buts.append(f"{counted(basis.overdue, 'periodic task')} stopped arriving")
         if basis.uncounted:
             buts.append(
                 "Cyme cannot see whether watched workers drop messages (the senders need "

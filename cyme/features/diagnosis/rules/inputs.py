@@ -418,6 +418,7 @@ class Facts:
         failures: By the names of tasks.
         put_off: By the names of tasks.
         periodic: The names of the tasks that a schedule or an application's beat sends.
+        timed: By name, the interval in seconds of the tasks that have come as from a timer.
         piles: By name, the rise of runs that should not overlap so often.
     """
 
@@ -468,6 +469,7 @@ class Facts:
     put_off: Mapping[str, PutOff] = field(default_factory=dict)
     due_steps: tuple[DueStep, ...] = ()
     periodic: frozenset[str] = frozenset()
+    timed: Mapping[str, float] = field(default_factory=dict)
     piles: Mapping[str, Pile] = field(default_factory=dict)
 
     def longest(self, name: str) -> float:
