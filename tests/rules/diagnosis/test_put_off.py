@@ -11,10 +11,10 @@ from tests.rules.diagnosis.test_deviations import Broker
 from tests.rules.diagnosis.test_diagnosis import HOUR_S, facts, scheduled, worker
 
 
-def why(earlier, later, after_s, eta_s=10.0, **more):
-    """Six tasks succeed, and six more stay open; ``earlier`` and ``later`` are their receipts."""
+def why(earlier, later, after_s, eta_s=10.0, succeeded=6, **more):
+    """Some tasks succeed, and six more stay open; ``earlier`` and ``later`` are their receipts."""
     broker = Broker()
-    for _ in range(6):
+    for _ in range(succeeded):
         broker.add_event("succeeded", broker.add_event("received", queue="orders", **earlier))
     uuids = [broker.add_event("received", queue="orders", **later) for _ in range(6)]
     now = broker.now + after_s
@@ -48,6 +48,12 @@ def test_retries_are_compared_with_those_of_the_tasks_that_succeeded(
     needed, retries, after_s, expected
 ):
     assert answer({"retries": needed}, {"retries": retries}, after_s).startswith(expected)
+
+
+def test_tasks_that_have_only_ever_retried_prove_no_health():
+    assert answer({}, {"retries": 9}, 30, succeeded=0).startswith("Cyme cannot tell")
+    assert answer({}, {"retries": 3}, 30, succeeded=0).startswith("All is well")
+    assert answer({"retries": 20}, {"retries": 9}, 30, succeeded=1).startswith("All is well")
 
 
 def test_deployed_code_may_begin_to_poll():

@@ -174,14 +174,12 @@ def put_off(tasks: Iterable[SeenTask], now: float) -> Mapping[str, PutOff]:
             succeeded[task.name].append(task)
         elif not task.is_over and now - task.heard_at < LATELY_S:
             unfinished[task.name].append(task)
-    return {
-        name: _put_off(own, succeeded[name])
-        for name, own in unfinished.items()
-        if len(succeeded[name]) >= SAMPLES_MIN
-    }
+    return {name: _put_off(own, succeeded[name]) for name, own in unfinished.items()}
 
 
 def _put_off(tasks: Sequence[SeenTask], succeeded: Sequence[SeenTask]) -> PutOff:
+    if len(succeeded) < SAMPLES_MIN:
+        return PutOff(polling=tuple(each.uuid for each in tasks if each.retries >= SAMPLES_MIN))
     most, last = max(each.retries for each in succeeded), max(each.heard for each in succeeded)
     far_more = 2 * most + SAMPLES_MIN if most else RETRIES_MIN
     is_usual = any(each.has_eta and not each.retries for each in succeeded)

@@ -355,11 +355,13 @@ class PutOff:
         retrying: Those with more retries than any that succeeded.
         circling: Those of them with far more.
         scheduled: Those that have arrived with an ETA since the last success.
+        polling: Those with several retries, if too few have succeeded for a comparison.
     """
 
     retrying: tuple[str, ...] = ()
     circling: tuple[str, ...] = ()
     scheduled: tuple[str, ...] = ()
+    polling: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

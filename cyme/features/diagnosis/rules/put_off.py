@@ -27,6 +27,7 @@ from cyme.features.diagnosis.rules.progress import STALL_S
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.text.words import counted, duration
+from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 #: Fewer tasks are no pattern.
 TASKS_MIN: Final = SAMPLES_MIN
@@ -62,15 +63,22 @@ def circling(facts: Facts) -> Iterator[Finding]:
 
 
 def retrying(facts: Facts) -> Iterator[str]:
-    """Yield a doubt for each name whose tasks have begun to retry more often than usual."""
+    """Yield a doubt for each name whose tasks retry unusually often, or have only ever retried."""
     # New code may poll on purpose, and its deploy judges that by itself.
     deployed = {each.app for each in facts.queues if each.release}
     for name, tasks, idle_s in _standing(facts):
-        is_early = not (_circles(tasks, idle_s) or name.app in deployed)
-        if len(tasks.retrying) >= TASKS_MIN and is_early:
+        # A chord polls for as long as its tasks run, and has rules of its own.
+        if _circles(tasks, idle_s) or name.app in deployed or name.name == UNLOCK_TASK:
+            continue
+        if len(tasks.retrying) >= TASKS_MIN:
             yield (
                 f"whether {name.name} still succeeds ({len(tasks.retrying)} tasks retry more often "
                 f"than earlier ones, and none has ended for {duration(idle_s)}; {ASK_AGAIN})"
+            )
+        elif len(tasks.polling) >= TASKS_MIN and not name.outcomes.succeeded:
+            yield (
+                f"whether {name.name} ever succeeds ({len(tasks.polling)} tasks keep retrying, and "
+                "none is known to have succeeded)"
             )
 
 
