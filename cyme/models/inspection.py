@@ -139,6 +139,7 @@ class RedisInfo:
     policy: str = ""
     used_part: float = 0.0  # of its ``maxmemory``
     empty_start_s: float | None = None  # its uptime, if it started without data
+    flushes: int = 0  # of any of its databases, since its start
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -210,7 +210,7 @@ def _redis_info(connection: Connection) -> RedisInfo:
     if connection.transport.driver_type != "redis":
         return RedisInfo()
     try:
-        info: Any = redis.Redis(connection_pool=connection.default_channel.pool).info()
+        info: Any = redis.Redis(connection_pool=connection.default_channel.pool).info("all")
     except redis.ResponseError:  # this user may not ask
         return RedisInfo()
     # Redis 7 counts the keys that it has loaded. A replica may have got its keys from a primary.
@@ -222,6 +222,9 @@ def _redis_info(connection: Connection) -> RedisInfo:
         policy=info.get("maxmemory_policy", ""),
         used_part=info.get("used_memory", 0) / (info.get("maxmemory") or inf),
         empty_start_s=info.get("uptime_in_seconds") if was_empty and is_first else None,
+        flushes=sum(
+            info.get(f"cmdstat_{it}", {}).get("calls", 0) for it in ("flushdb", "flushall")
+        ),
     )
 
 

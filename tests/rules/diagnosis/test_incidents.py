@@ -9,8 +9,11 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import DueStep
 from cyme.features.diagnosis.rules.limits import with_limits
+from cyme.models.inspection import RedisInfo
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
+from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.recent_tasks import SeenTask
 from tests.rules.diagnosis.shop import Shop
 from tests.rules.diagnosis.test_deviations import Broker
 from tests.rules.diagnosis.test_diagnosis import (
@@ -19,6 +22,7 @@ from tests.rules.diagnosis.test_diagnosis import (
     counted,
     down,
     facts,
+    looks,
     reserved,
     rising,
     worker,
@@ -140,3 +144,18 @@ def test_the_command_for_rejected_tasks_shows_one_because_no_list_of_failures_ha
     broker = Broker().run("FFF")
     broker.add_event("rejected", "t2")
     assert [each.command for each in broker.findings()] == ["cyme describe task t2"]
+
+
+@pytest.mark.parametrize(
+    ("flushes", "received", "is_found"),
+    [((0, 0, 0, 1), 20, True), ((0, 0, 0, 0), 20, False), ((0, 0, 0, 1), 290, False),
+     ((0, 1, 1, 1), 20, False)],
+    ids=["a flush", "a purge", "a flush of another database", "an earlier flush"],
+)  # fmt: skip
+def test_tasks_that_go_with_a_flush_are_lost(flushes, received, is_found):
+    drops = looks(*(RedisInfo(flushes=each) for each in flushes))
+    known = facts(worker(), depth=0, drops=drops)
+    tasks = [SeenTask("t", TaskEventKind.SUCCEEDED, received_at=NOW - 15)] * received
+    polled = [(30.0, 310), (20.0, 300), (10.0, 0)]
+    progress = accounts.by_queue(known, tasks, lambda _: polled, known_s=100.0)
+    assert ("FLUSHDB" in diagnose(replace(known, progress=progress)).summary) is is_found

@@ -9,13 +9,15 @@ from itertools import pairwise, takewhile
 from typing import Final
 
 from cyme.features.diagnosis.rules import piles
-from cyme.features.diagnosis.rules.case import MINUTE_S, PAUSE_S, Case
+from cyme.features.diagnosis.rules.case import MINUTE_S, PATIENCE_S, PAUSE_S, Case
+from cyme.features.diagnosis.rules.drops import LOST_MIN
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import (
     Facts,
     FreshFailures,
     PutOff,
     QueueProgress,
+    Removal,
     SlotUse,
     TroubledTask,
 )
@@ -62,6 +64,7 @@ def by_queue(
             unfallen_s=_unfallen_s(polled(it.name)),
             unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
             use=_slot_use(Case.of(facts, it), tasks, known_s),
+            removals=tuple(_removals(facts, grouped[it.name], polled(it.name), known_s)),
         )
         for it in facts.queues
     }
@@ -81,6 +84,19 @@ def _slot_use(case: Case, tasks: Iterable[SeenTask], known_s: float) -> SlotUse 
             runs += ((began, ended) for _, began, ended, _ in task.tries_with_last(now))
     lately = [ended - max(began, now - within_s) for began, ended in runs if ended > now - within_s]
     return SlotUse(within_s=within_s, runs=len(lately), busy_s=sum(lately))
+
+
+def _removals(
+    facts: Facts, tasks: Sequence[SeenTask], polled: Sequence[tuple[float, int]], known_s: float
+) -> Iterator[Removal]:
+    for (earlier_s, before), (later_s, after) in pairwise(polled):
+        least = max(LOST_MIN, before / 2)
+        if before - after >= least and earlier_s < min(known_s, LATELY_S):
+            # The clocks of workers differ a little.
+            ages = (facts.age(each.received_at) for each in tasks if each.received_at)
+            taken = sum(later_s - PATIENCE_S <= each <= earlier_s + PATIENCE_S for each in ages)
+            if (count := before - after - taken) >= least:
+                yield Removal(count=count, earlier_s=earlier_s, later_s=later_s)
 
 
 def _empty_s(polled: Sequence[tuple[float, int]]) -> float:

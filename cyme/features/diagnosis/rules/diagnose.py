@@ -71,6 +71,7 @@ RULES: Final[tuple[Rule, ...]] = (
     slots.slots_unused,
     holding.tasks_held,
     losses.queue_full,
+    losses.flushed,
     slots.slots_busy,
     losses.other_consumer,
     losses.messages_expire,
@@ -117,7 +118,9 @@ def diagnose(facts: Facts) -> Diagnosis:
         *stopped_timers(facts),
         *unexplained_absences(facts),
     )
-    gaps = (*facts.gaps, *doubts, *questions, *consuming.unread(facts.queues))
+    # A finding usually answers them.
+    asked = () if found or queues.findings else questions
+    gaps = (*facts.gaps, *doubts, *asked, *consuming.unread(facts.queues))
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
     states = (f"{each.instance} is {each.state}." for each in idle)
     state = " ".join((*states, *additions_disabled(facts)))

@@ -16,6 +16,9 @@ FULL_PART: Final = 0.9
 #: Fewer waiting tasks than this were probably done before a restart.
 LOST_MIN: Final = 10
 
+#: The most flushes that are remembered.
+FLUSHES_MAX: Final = 50
+
 #: A look is noted at most this many seconds after Redis has answered.
 _BLUR_S: Final = 4.0
 
@@ -26,6 +29,7 @@ class Drops:
 
     Attributes:
         lost: How many waited at the last look before a restart without data, at ``restarted_at``.
+        flushes: The pairs of looks between which one of its databases was emptied lately.
     """
 
     info: RedisInfo = RedisInfo()
@@ -34,18 +38,27 @@ class Drops:
     evicted_at: float = -inf
     lost: int = 0
     restarted_at: float = -inf
+    flushes: tuple[tuple[float, float], ...] = ()
 
     def after(self, info: RedisInfo, depth: int, now: float) -> Drops:
         drops = replace(self, info=info, at=now, depth=depth)
         is_known = self.at > -inf or info.used_part >= FULL_PART
         if is_known and info.evicted > self.info.evicted:
             drops = replace(drops, evicted_at=now)
+        if self.at > -inf and info.flushes > self.info.flushes:
+            lately = (each for each in self.flushes if now - each[1] < LATELY_S)
+            drops = replace(drops, flushes=(*lately, (self.at, now))[-FLUSHES_MAX:])
         started_at = now - (inf if info.empty_start_s is None else info.empty_start_s)
         # The uptime is in whole seconds, so it misses a restart right after a look.
         is_other = bool(self.info.server) and info.server != self.info.server
         if started_at > (self.at - _BLUR_S if is_other else self.at + 1) and self.depth >= LOST_MIN:
             drops = replace(drops, lost=self.depth, restarted_at=started_at)
         return drops
+
+    def may_have_flushed(self, earlier_s: float, later_s: float) -> bool:
+        """Return whether a database may have been emptied between two ages, in seconds."""
+        began, ended = self.at - earlier_s - _BLUR_S, self.at - later_s + _BLUR_S
+        return any(before <= ended and began <= after for before, after in self.flushes)
 
     def finding(self, broker: str, tool: str) -> Finding | None:
         """Return the finding, if any; ``tool`` is ``redis-cli`` with the broker's address."""

@@ -299,6 +299,15 @@ class Pile:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Removal:
+    """Messages that left a queue between two polls of these ages, and reached no worker."""
+
+    count: int
+    earlier_s: float
+    later_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SlotUse:
     """How many runs some workers had within the last ``within_s``, and their seconds in slots."""
 
@@ -323,6 +332,7 @@ class QueueProgress:
         is_announced: Whether their senders have reported all tasks that it delivered lately.
         unreported: Its tasks that were sent, and that no worker has reported; the newest first.
         use: That of its workers while its tasks have waited; None if events do not show it.
+        removals: The times at which most of its messages were removed lately, the latest last.
     """
 
     backlog: Backlog = field(default_factory=Backlog)
@@ -337,6 +347,7 @@ class QueueProgress:
     is_announced: bool = False
     unreported: tuple[TroubledTask, ...] = ()
     use: SlotUse | None = None
+    removals: tuple[Removal, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

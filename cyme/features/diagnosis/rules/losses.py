@@ -78,6 +78,23 @@ def messages_expire(case: Case) -> Verdict:
     )
 
 
+def flushed(case: Case) -> Verdict:
+    """Waiting tasks have gone when somebody emptied a database. A purge alone is meant."""
+    drops = case.facts.drops
+    lost = [it for it in case.progress.removals if drops.may_have_flushed(it.earlier_s, it.later_s)]
+    if not lost or case.unmanaged or not all(each.is_heard for each in case.running):
+        return None
+    count = sum(each.count for each in lost)
+    return Finding(
+        cause=Cause.BROKER_DROPS,
+        reason=f"Redis was emptied with FLUSHDB or FLUSHALL, so the waiting tasks of "
+        f"{case.queue.name} are lost.",
+        evidence=(Evidence(f"at least {count} left it and reached no worker", lost[-1].later_s),),
+        advice="Send the tasks again. Clearing a cache can do that, as Django's cache.clear() "
+        "does: give the cache a database of its own.",
+    )
+
+
 def lost_with_worker(case: Case) -> Verdict:
     """A worker fails repeatedly while it runs tasks of one name, and those tasks are lost."""
     for worker in case.workers:

@@ -186,7 +186,7 @@ def unexplained_absences(facts: Facts) -> Iterator[str]:
     """Yield a question for each name that may be dropped. Its sender may also have finished."""
     for case in (Case.of(facts, each) for each in facts.queues):
         lately = [it for it in _absent(case) if facts.age(it.outcomes.arrived_at) < LATELY_S]
-        for name in [] if deliveries_unreported(case) else lately[:SHOWN_MAX]:
+        for name in lately[:SHOWN_MAX]:
             yield (
                 f"whether {name.name} is still sent ({_absence(facts, name)}; the log of "
                 f"{listed(names(case.consuming))} shows dropped messages)"
