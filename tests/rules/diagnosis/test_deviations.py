@@ -303,7 +303,7 @@ def test_a_chain_that_replaces_a_task_is_no_loop():
 def test_a_pool_that_idles_between_tasks_is_found_before_its_queue_is_overloaded():
     broker, waiting = Broker().run("." * 50, after_s=1.0), worker("w1", reserved())
 
-    def reason(**figures):
+    def reason(waiting=waiting, **figures):
         queue = {"in_rate": 1.0, "out_rate": 0.8, "per_minute": 50.0, "oldest_s": 25.0} | figures
         known = replace(facts(waiting, depth=30, queue=queue), now=broker.now)
         progress = accounts.by_queue(known, broker.ledger.recents, known_s=100.0)
@@ -311,6 +311,7 @@ def test_a_pool_that_idles_between_tasks_is_found_before_its_queue_is_overloaded
 
     assert "because new processes start slowly" in reason()
     assert reason(oldest_s=5.0) == reason(in_rate=0.1) == ""
+    assert reason(worker("w1", active(500.0, uuid="old"), reserved(), has={"slots": 2})) == ""
     broker.add_event("succeeded", broker.add_event("started", queue="other"), after_s=15.0)
     assert reason() == "", "a task of another queue had the slot"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cache, partial
 from itertools import pairwise, takewhile
 from typing import Final
 
@@ -34,10 +35,13 @@ _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEv
 #: A worker reports a task that it has received within this many seconds.
 REPORT_S: Final = 10.0
 
+#: The id of a task, and when one of its runs began and ended.
+_Run = tuple[str, float, float]
+
 
 def by_queue(
     facts: Facts,
-    tasks: Iterable[SeenTask],
+    tasks: Collection[SeenTask],
     polled: Callable[[str], Sequence[tuple[float, int]]] = lambda _queue: (),
     known_s: float = 0.0,
 ) -> dict[str, QueueProgress]:
@@ -47,8 +51,8 @@ def by_queue(
         polled: Returns the ages in seconds and the depths of a queue's polls, the oldest first.
         known_s: For how many seconds the tasks are complete.
     """
-    tasks = list(tasks)
     grouped = _grouped(facts, tasks)
+    runs = cache(partial(_runs_by_worker, tasks, facts.now))  # only a backlog needs them
     reserved = {
         task.uuid
         for worker in facts.workers
@@ -63,25 +67,37 @@ def by_queue(
             empty_s=_empty_s(polled(it.name)),
             unfallen_s=_unfallen_s(polled(it.name)),
             unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
-            use=_slot_use(Case.of(facts, it), tasks, known_s),
+            use=_slot_use(Case.of(facts, it), runs, known_s),
             removals=tuple(_removals(facts, grouped[it.name], polled(it.name), known_s)),
         )
         for it in facts.queues
     }
 
 
-def _slot_use(case: Case, tasks: Iterable[SeenTask], known_s: float) -> SlotUse | None:
+def _runs_by_worker(tasks: Iterable[SeenTask], now: float) -> Mapping[str, Sequence[_Run]]:
+    """Return the runs of the last minute, under the node's name and that of its instance."""
+    runs: defaultdict[str, list[_Run]] = defaultdict(list)
+    for task in tasks:
+        for _, began, ended, _ in task.tries_with_last(now):
+            for name in {task.worker, instance_of(task.worker)} if now - ended < MINUTE_S else ():
+                runs[name].append((task.uuid, began, ended))
+    return runs
+
+
+def _slot_use(
+    case: Case, by_worker: Callable[[], Mapping[str, Sequence[_Run]]], known_s: float
+) -> SlotUse | None:
     """Measure the runs of a queue's workers, also those of their other queues."""
     workers, now = case.consuming, case.facts.now
     waited_s = (case.queue.depth and case.queue.oldest_s) or 0.0
     within_s = min(MINUTE_S, waited_s, known_s, *(each.state_s for each in workers))
     if within_s < PAUSE_S or not all(each.is_heard for each in workers):
         return None
-    own = {each.instance for each in workers}
-    runs: list[tuple[float, float]] = []
-    for task in tasks:
-        if task.worker in own or instance_of(task.worker) in own:
-            runs += ((began, ended) for _, began, ended, _ in task.tries_with_last(now))
+    # A long task may have begun before the events did.
+    running = {task.uuid: task.began_at or 0.0 for each in workers for task in each.active}
+    reported = (run for each in workers for run in by_worker().get(each.instance, ()))
+    runs = [(began, now) for began in running.values()]
+    runs += ((began, ended) for uuid, began, ended in reported if uuid not in running)
     lately = [ended - max(began, now - within_s) for began, ended in runs if ended > now - within_s]
     return SlotUse(within_s=within_s, runs=len(lately), busy_s=sum(lately))
 

@@ -155,7 +155,7 @@ def _idle_between_tasks(case: Case) -> Finding | None:
     queue, use = case.queue, case.progress.use
     # A batch that drains is no fault, however slowly its processes start.
     keeps_coming = 2 * (queue.in_rate or 0.0) > (queue.out_rate or inf)
-    if use is None or not use.runs or not (case.is_overloaded or keeps_coming):
+    if use is None or not (case.is_overloaded or keeps_coming):
         return None
     slots_s = case.slots * use.within_s
     if use.busy_s > USED_PART * slots_s or slots_s - use.busy_s < BETWEEN_S * use.runs:

@@ -29,9 +29,8 @@ JITTER_PART: Final = 0.15
 def periods_s(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
     """Return the interval of each name whose latest tasks came as from a timer."""
     by_name: defaultdict[str, list[SeenTask]] = defaultdict(list)
-    for task in tasks:
-        if task.received_at is not None:
-            by_name[task.name].append(task)
+    for task in (each for each in tasks if each.received_at is not None):
+        by_name[task.name].append(task)
     latest = (nlargest(TASKS_MIN, own, lambda it: it.received_at or 0) for own in by_name.values())
     return {own[0].name: period_s for own in latest if (period_s := _period_s(own))}
 
