@@ -159,3 +159,9 @@ def test_tasks_that_go_with_a_flush_are_lost(flushes, received, is_found):
     polled = [(30.0, 310), (20.0, 300), (10.0, 0)]
     progress = accounts.by_queue(known, tasks, lambda _: polled, known_s=100.0)
     assert ("FLUSHDB" in diagnose(replace(known, progress=progress)).summary) is is_found
+
+
+def test_slots_that_a_worker_leaves_unused_are_not_called_busy():
+    half = worker("w1", active(50.0), reserved(), has={"slots": 2}, took_s=50.0)
+    known = facts(half, depth=200, usual_s=USUAL, queue={"is_growing": True})
+    assert [each.cause for each in diagnose(known).findings] == [Cause.SLOTS_UNUSED]

@@ -64,6 +64,8 @@ def slots_busy(case: Case) -> Verdict:
         return f"{does(names(free), 'have')} a free slot"
     if not case.consuming or not case.waiting or (pool_stalled(case) and _is_idle(case)):
         return None
+    if slots_unused(case) and not any(each.is_busy for each in case.consuming):
+        return None
     silent = next((each for each in case.consuming if not (each.answer or each.is_busy)), None)
     return _all_busy(case) if silent is None else _without_answer(case, silent)
 
