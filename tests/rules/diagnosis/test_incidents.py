@@ -4,18 +4,25 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.features.diagnosis.rules import accounts
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import DueStep
 from cyme.features.diagnosis.rules.limits import with_limits
+from cyme.models.inspection import RedisInfo
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
+from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.recent_tasks import SeenTask
+from tests.rules.diagnosis.shop import Shop
+from tests.rules.diagnosis.test_deviations import Broker
 from tests.rules.diagnosis.test_diagnosis import (
     NOW,
     active,
     counted,
     down,
     facts,
+    looks,
     reserved,
     rising,
     worker,
@@ -93,3 +100,68 @@ def test_a_worker_that_starts_after_failures_is_reported_with_them():
 
 def test_a_usual_time_below_a_second_is_not_shown_as_zero():
     assert "usually 0.2 s" in diagnose(behind(ONE, 700.0)).findings[0].evidence[0].text
+
+
+def test_a_pool_that_pauses_between_tasks_is_found_from_the_time_in_its_slots():
+    shop = Shop().flow("mail", 1, 0.02).flow("order", 2, 0.2).run(60)
+    for _ in range(6):
+        shop.workers[0].takes = True
+        shop.run(1).workers[0].takes = False
+        shop.run(9)
+    assert "its pool is idle between them" in shop.looks[-1].summary
+    assert Cause.SLOTS_UNUSED not in ",".join(Shop().flow("mail", 3, 1).run(120).story())
+
+
+@pytest.mark.parametrize(
+    ("depths", "took_s", "is_found"),
+    [((0, 9, 9, 30), 50.0, True), ((9, 40, 20, 30), 50.0, False), ((0, 9, 9, 30), None, False)],
+)
+def test_a_worker_whose_events_have_stopped_too_is_still_frozen(depths, took_s, is_found):
+    frozen = worker("w1", active(50.0), answers=False, is_heard=False, took_s=took_s, slots=20)
+    known = facts(frozen, depth=30, queue={"depth_before": 30})
+    polled = list(zip((45.0, 30.0, 15.0, 0.0), depths, strict=True))
+    found = diagnose(replace(known, progress=accounts.by_queue(known, (), lambda _: polled)))
+    assert ("w1 does not answer, and takes no tasks" in found.summary) is is_found
+    assert all("running mail for 50 s" in each.evidence[0].text for each in found.findings)
+
+
+def test_a_task_that_came_at_fixed_intervals_is_missed_for_a_while():
+    shop = Shop().flow("mail", 1, 0.1).every("sync", 5, 0.2).run(60)
+    shop.schedules.clear()
+    found = shop.run(40).looks[-1]
+    assert found.verdict(has_muted=False).startswith("Nothing is stuck, but 1 periodic task stop")
+    assert "timer of sync has stopped (the task came every 5 s, and last 40 s" in found.unknown[0]
+    assert shop.run(640, 100).looks[-1].verdict(has_muted=False).startswith("All is well.")
+
+
+def test_a_batch_that_has_drained_at_an_even_pace_is_not_missed():
+    shop = Shop(slots=1)
+    shop.send("video", 5, times=12)
+    assert all(it.verdict(has_muted=False).startswith("All is well.") for it in shop.run(120).looks)
+
+
+def test_the_command_for_rejected_tasks_shows_one_because_no_list_of_failures_has_them():
+    broker = Broker().run("FFF")
+    broker.add_event("rejected", "t2")
+    assert [each.command for each in broker.findings()] == ["cyme describe task t2"]
+
+
+@pytest.mark.parametrize(
+    ("flushes", "received", "is_found"),
+    [((0, 0, 0, 1), 20, True), ((0, 0, 0, 0), 20, False), ((0, 0, 0, 1), 290, False),
+     ((0, 1, 1, 1), 20, False)],
+    ids=["a flush", "a purge", "a flush of another database", "an earlier flush"],
+)  # fmt: skip
+def test_tasks_that_go_with_a_flush_are_lost(flushes, received, is_found):
+    drops = looks(*(RedisInfo(flushes=each) for each in flushes))
+    known = facts(worker(), depth=0, drops=drops)
+    tasks = [SeenTask("t", TaskEventKind.SUCCEEDED, received_at=NOW - 15)] * received
+    polled = [(30.0, 310), (20.0, 300), (10.0, 0)]
+    progress = accounts.by_queue(known, tasks, lambda _: polled, known_s=100.0)
+    assert ("FLUSHDB" in diagnose(replace(known, progress=progress)).summary) is is_found
+
+
+def test_slots_that_a_worker_leaves_unused_are_not_called_busy():
+    half = worker("w1", active(50.0), reserved(), has={"slots": 2}, took_s=50.0)
+    known = facts(half, depth=200, usual_s=USUAL, queue={"is_growing": True})
+    assert [each.cause for each in diagnose(known).findings] == [Cause.SLOTS_UNUSED]

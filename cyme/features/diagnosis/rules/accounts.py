@@ -5,18 +5,28 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import takewhile
+from functools import cache, partial
+from itertools import pairwise, takewhile
 from typing import Final
 
 from cyme.features.diagnosis.rules import piles
-from cyme.features.diagnosis.rules.case import MINUTE_S, Case
+from cyme.features.diagnosis.rules.case import MINUTE_S, PATIENCE_S, PAUSE_S, Case
+from cyme.features.diagnosis.rules.drops import LOST_MIN
 from cyme.features.diagnosis.rules.findings import LATELY_S
-from cyme.features.diagnosis.rules.inputs import Facts, FreshFailures, QueueProgress, TroubledTask
-from cyme.features.diagnosis.rules.seen import in_trouble
+from cyme.features.diagnosis.rules.inputs import (
+    Facts,
+    FreshFailures,
+    PutOff,
+    QueueProgress,
+    Removal,
+    SlotUse,
+    TroubledTask,
+)
+from cyme.features.diagnosis.rules.seen import in_trouble, instance_of
 from cyme.models.inspection import Holding
 from cyme.models.task_events import EXPIRED, TaskEventKind
 from cyme.monitoring.baselines import SAMPLES_MIN
-from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.outcomes import RETRIES_MIN, Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 
 _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.REVOKED})
@@ -25,10 +35,13 @@ _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEv
 #: A worker reports a task that it has received within this many seconds.
 REPORT_S: Final = 10.0
 
+#: The id of a task, and when one of its runs began and ended.
+_Run = tuple[str, float, float]
+
 
 def by_queue(
     facts: Facts,
-    tasks: Iterable[SeenTask],
+    tasks: Collection[SeenTask],
     polled: Callable[[str], Sequence[tuple[float, int]]] = lambda _queue: (),
     known_s: float = 0.0,
 ) -> dict[str, QueueProgress]:
@@ -39,6 +52,7 @@ def by_queue(
         known_s: For how many seconds the tasks are complete.
     """
     grouped = _grouped(facts, tasks)
+    runs = cache(partial(_runs_by_worker, tasks, facts.now))  # only a backlog needs them
     reserved = {
         task.uuid
         for worker in facts.workers
@@ -51,14 +65,63 @@ def by_queue(
             _progress(facts, grouped[it.name], reserved),
             pile=piles.of_queue(Case.of(facts, it), grouped[it.name], polled(it.name), known_s),
             empty_s=_empty_s(polled(it.name)),
+            unfallen_s=_unfallen_s(polled(it.name)),
             unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
+            use=_slot_use(Case.of(facts, it), runs, known_s),
+            removals=tuple(_removals(facts, grouped[it.name], polled(it.name), known_s)),
         )
         for it in facts.queues
     }
 
 
+def _runs_by_worker(tasks: Iterable[SeenTask], now: float) -> Mapping[str, Sequence[_Run]]:
+    """Return the runs of the last minute, under the node's name and that of its instance."""
+    runs: defaultdict[str, list[_Run]] = defaultdict(list)
+    for task in tasks:
+        for _, began, ended, _ in task.tries_with_last(now):
+            for name in {task.worker, instance_of(task.worker)} if now - ended < MINUTE_S else ():
+                runs[name].append((task.uuid, began, ended))
+    return runs
+
+
+def _slot_use(
+    case: Case, by_worker: Callable[[], Mapping[str, Sequence[_Run]]], known_s: float
+) -> SlotUse | None:
+    """Measure the runs of a queue's workers, also those of their other queues."""
+    workers, now = case.consuming, case.facts.now
+    waited_s = (case.queue.depth and case.queue.oldest_s) or 0.0
+    within_s = min(MINUTE_S, waited_s, known_s, *(each.state_s for each in workers))
+    if within_s < PAUSE_S or not all(each.is_heard for each in workers):
+        return None
+    # A long task may have begun before the events did.
+    running = {task.uuid: task.began_at or 0.0 for each in workers for task in each.active}
+    reported = (run for each in workers for run in by_worker().get(each.instance, ()))
+    runs = [(began, now) for began in running.values()]
+    runs += ((began, ended) for uuid, began, ended in reported if uuid not in running)
+    lately = [ended - max(began, now - within_s) for began, ended in runs if ended > now - within_s]
+    return SlotUse(within_s=within_s, runs=len(lately), busy_s=sum(lately))
+
+
+def _removals(
+    facts: Facts, tasks: Sequence[SeenTask], polled: Sequence[tuple[float, int]], known_s: float
+) -> Iterator[Removal]:
+    for (earlier_s, before), (later_s, after) in pairwise(polled):
+        least = max(LOST_MIN, before / 2)
+        if before - after >= least and earlier_s < min(known_s, LATELY_S):
+            # The clocks of workers differ a little.
+            ages = (facts.age(each.received_at) for each in tasks if each.received_at)
+            taken = sum(later_s - PATIENCE_S <= each <= earlier_s + PATIENCE_S for each in ages)
+            if (count := before - after - taken) >= least:
+                yield Removal(count=count, earlier_s=earlier_s, later_s=later_s)
+
+
 def _empty_s(polled: Sequence[tuple[float, int]]) -> float:
     return max((age_s for age_s, _ in takewhile(lambda it: not it[1], polled[::-1])), default=0.0)
+
+
+def _unfallen_s(polled: Sequence[tuple[float, int]]) -> float:
+    steps = takewhile(lambda it: 0 < it[1][1] <= it[0][1], pairwise(reversed(polled)))
+    return max((age_s for _, (age_s, _) in steps), default=0.0)
 
 
 def _unreported(facts: Facts, queue: str, tasks: Sequence[SeenTask]) -> Iterator[SeenTask]:
@@ -134,16 +197,27 @@ def fresh_failures(outcomes: Outcomes, now: float) -> Mapping[str, FreshFailures
     return {name: FreshFailures(count, max(0, succeeded[name])) for name, count in failed.items()}
 
 
-def circling(tasks: Sequence[SeenTask], now: float) -> Mapping[str, Sequence[str]]:
-    """Return by name the ids of open tasks with far more retries than any task that succeeded."""
-    needed: defaultdict[str, list[int]] = defaultdict(list)
+def put_off(tasks: Iterable[SeenTask], now: float) -> Mapping[str, PutOff]:
+    """Compare the open tasks of each name with those that have succeeded."""
+    succeeded: defaultdict[str, list[SeenTask]] = defaultdict(list)
+    unfinished: defaultdict[str, list[SeenTask]] = defaultdict(list)
     for task in tasks:
         if task.kind is TaskEventKind.SUCCEEDED:
-            needed[task.name].append(task.retries)
-    most = {name: max(counts) for name, counts in needed.items() if len(counts) >= SAMPLES_MIN}
-    ids: dict[str, list[str]] = {}
-    for task in tasks:
-        is_open = not task.is_over and now - task.heard_at < LATELY_S
-        if is_open and task.name in most and task.retries >= 2 * most[task.name] + SAMPLES_MIN:
-            ids.setdefault(task.name, []).append(task.uuid)
-    return ids
+            succeeded[task.name].append(task)
+        elif not task.is_over and now - task.heard_at < LATELY_S:
+            unfinished[task.name].append(task)
+    return {name: _put_off(own, succeeded[name]) for name, own in unfinished.items()}
+
+
+def _put_off(tasks: Sequence[SeenTask], succeeded: Sequence[SeenTask]) -> PutOff:
+    if len(succeeded) < SAMPLES_MIN:
+        return PutOff(polling=tuple(each.uuid for each in tasks if each.retries >= SAMPLES_MIN))
+    most, last = max(each.retries for each in succeeded), max(each.heard for each in succeeded)
+    far_more = 2 * most + SAMPLES_MIN if most else RETRIES_MIN
+    is_usual = any(each.has_eta and not each.retries for each in succeeded)
+    scheduled = (it for it in tasks if it.has_eta and not it.retries and it.heard > last)
+    return PutOff(
+        retrying=tuple(each.uuid for each in tasks if each.retries > most),
+        circling=tuple(each.uuid for each in tasks if each.retries >= far_more),
+        scheduled=() if is_usual else tuple(each.uuid for each in scheduled),
+    )
