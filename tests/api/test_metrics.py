@@ -17,7 +17,7 @@ from cyme.brokers.measures import BrokerMeasures
 from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.models.task_events import TaskEvent, TaskEventKind, Usage, WorkerEvent
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures, ScheduleMeasures
 from cyme.monitoring.task_stats import WAIT_S, TaskLedger
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
@@ -79,7 +79,7 @@ def filled(branch, ledger, monkeypatch):
     now = branch.clock.wall()
     for number, kind in enumerate(TaskEventKind):
         more = {"exception": "ValueError('x')"} if kind == "failed" else {}
-        more |= {"runtime_s": 0.3} if kind == "succeeded" else {}
+        more |= {"runtime_s": 0.3, "usage": Usage(0.25, 4096, -1024)} if kind == "succeeded" else {}
         ledger.take(event(kind, f"u{number}", **more), now - WAIT_S)
     ledger.take(event(TaskEventKind.SENT, "waited", "shop@b1"), now - WAIT_S)
     ledger.take(event(TaskEventKind.STARTED, "waited", at=3.0), now - WAIT_S)
@@ -144,6 +144,8 @@ def test_reports_what_it_is_given(filled):
         ("cyme_queue_waiting", {"queue_name": "mails", "broker": KEY}, 3),
         ("cyme_queue_oldest_seconds", {"queue_name": "mails", "broker": KEY}, 9),
         ("celery_task_succeeded_total", TASK, 1),
+        ("cyme_task_cpu_seconds_sum", {"name": "shop.add"}, 0.25),
+        ("cyme_task_kept_memory_bytes", {"name": "shop.add"}, -1024),
         ("celery_task_failed_total", TASK | {"exception": "ValueError"}, 1),
         ("celery_task_runtime_bucket", runtime | {"le": "0.25"}, 0),
         ("celery_task_runtime_bucket", runtime | {"le": "0.5"}, 1),

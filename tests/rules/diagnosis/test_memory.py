@@ -5,7 +5,7 @@ import pytest
 from cyme.features.diagnosis.rules.alerting import conditions_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import NameFacts, RunsOnWorker
+from cyme.features.diagnosis.rules.inputs import NameFacts, RecentMemory, RunsOnWorker
 from cyme.models.alerts import AlertKey, AlertKind
 from cyme.monitoring.outcomes import NameOutcomes
 from tests.rules.diagnosis.test_diagnosis import active, facts, worker
@@ -14,10 +14,15 @@ from tests.rules.diagnosis.test_verdict import alert, causes, verdict
 LEAK = (100, 250, 400, 550, 700)
 
 
-def findings(megabytes, *tasks, done_lately=60, **more):
-    floors = {"w1": tuple(each * 1024**2 for each in megabytes)}
+def findings(megabytes, *tasks, done_lately=60, keeper="", **more):
+    memory = {"w1": RecentMemory(tuple(each * 1024**2 for each in megabytes), keeper)}
     busy = worker("w1", *tasks, done_lately=done_lately)
-    return diagnose(facts(busy, depth=0, memory_floors=floors, **more)).findings
+    return diagnose(facts(busy, depth=0, memory=memory, **more)).findings
+
+
+def test_a_leak_names_the_task_that_keeps_the_memory():
+    [found] = findings(LEAK, active(1.0), keeper="the task export has kept 590M")
+    assert found.reason.endswith("an hour; the task export has kept 590M.")
 
 
 def test_a_fast_leak_is_one_finding_with_its_alert():

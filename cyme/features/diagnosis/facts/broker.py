@@ -122,7 +122,7 @@ class BrokerFactFinder(UseCases):
         inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX], watched)
         searching = helpers.spawn(self._queue_facts.strays, asked, ledger)
         checking = helpers.spawn(self._backend_facts.faults, running)
-        measuring = helpers.spawn(self._cluster_facts.memory_floors, running)
+        measuring = helpers.spawn(self._cluster_facts.recent_memory, running)
         helpers.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
         limiting = helpers.spawn(
             self._limit_facts.with_trends, asked.apps, ledger.recents, deadline - began
@@ -158,7 +158,7 @@ class BrokerFactFinder(UseCases):
             server=inspection.server,
             servers=locating.value or {},
             backends=checking.value or (),
-            memory_floors=measuring.value or {},
+            memory=measuring.value or {},
             awaiting=frozenset(uuid for uuid in stacks if seen.awaits_result(stacks[uuid])),
             receiving=frozenset(uuid for uuid in stacks if seen.awaits_network(stacks[uuid])),
             names=tuple(

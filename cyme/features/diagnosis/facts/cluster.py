@@ -15,7 +15,7 @@ from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts
-from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.inputs import RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.memory import MINUTES
 from cyme.latest import Latest
 from cyme.models.alerts import Alert, AlertKind
@@ -53,7 +53,7 @@ class ClusterFactFinder(UseCases):
         super().__post_init__()
         self._floors: Latest[tuple[str, int, int], int] = Latest(FLOORS_MAX)
 
-    def memory_floors(self, instances: Collection[Instance]) -> dict[str, tuple[int, ...]]:
+    def recent_memory(self, instances: Collection[Instance]) -> dict[str, RecentMemory]:
         """Note the memory of some workers, and return the least of each of their last minutes."""
         minute, floors, found = int(self._clock.monotonic() // MINUTE_S), self._floors, {}
         with suppress(CymeError):
@@ -63,7 +63,8 @@ class ClusterFactFinder(UseCases):
                 # A pool that gains processes does not leak, so it begins another series.
                 keys = [(name, processes, minute - back) for back in reversed(range(MINUTES))]
                 floors[keys[-1]] = min(used, floors.get(keys[-1], used))
-                found[name] = tuple(floors[key] for key in keys if key in floors)
+                lately = tuple(floors[key] for key in keys if key in floors)
+                found[name] = RecentMemory(lately, vitals[name].keeper)
         return found
 
     def gather(self) -> ClusterFacts:

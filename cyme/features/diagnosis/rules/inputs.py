@@ -298,6 +298,14 @@ class Pile:
     now: int
 
 
+@dataclass(frozen=True, slots=True)
+class RecentMemory:
+    """The least bytes of a worker in each of the last minutes, and the clause of its ``keeper``."""
+
+    floors: tuple[int, ...] = ()
+    keeper: str = ""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Removal:
     """Messages that left a queue between two polls of these ages, and reached no worker."""
@@ -414,7 +422,7 @@ class Facts:
         sizes: How many instances apps have.
         usual_s: How long tasks usually run, in seconds, by name.
         longest_s: How long the longest of them ran lately, in seconds, by name.
-        memory_floors: The least memory of each instance in each of the last minutes, in bytes.
+        memory: The memory of each instance in the last minutes.
         parents: The ids of tasks that have sent a task which has not begun.
         awaiting: The ids of running tasks whose stacks show that they wait for a result.
         receiving: The same for those that wait for the network.
@@ -458,7 +466,7 @@ class Facts:
     sizes: Mapping[str, int] = field(default_factory=dict)
     usual_s: Mapping[str, float] = field(default_factory=dict)
     longest_s: Mapping[str, float] = field(default_factory=dict)
-    memory_floors: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
+    memory: Mapping[str, RecentMemory] = field(default_factory=dict)
     parents: frozenset[str] = frozenset()
     awaiting: frozenset[str] = frozenset()
     receiving: frozenset[str] = frozenset()

@@ -11,7 +11,7 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
+from cyme.features.diagnosis.rules.inputs import Facts, RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import RemedyAction
 from cyme.text.sizes import rounded_size
 
@@ -27,7 +27,8 @@ LEAK_ADVICE: Final = (
 
 
 def leaks(facts: Facts, worker: WorkerFacts) -> Finding | None:
-    floors = facts.memory_floors.get(worker.instance, ())
+    memory = facts.memory.get(worker.instance, RecentMemory())
+    floors = memory.floors
     if len(floors) < MINUTES or floors[-1] - floors[0] < RISE_BYTES_MIN:
         return None
     is_steady = all(later - earlier >= STEP_BYTES_MIN for earlier, later in pairwise(floors))
@@ -37,10 +38,11 @@ def leaks(facts: Facts, worker: WorkerFacts) -> Finding | None:
     if not is_steady or longest_s > MINUTE_S or not worker.done_lately:
         return None
     hourly = (floors[-1] - floors[0]) * 60 / (MINUTES - 1)
+    signs = "; ".join(filter(None, (f"it grows by {rounded_size(hourly)} an hour", memory.keeper)))
     return Finding(
         cause=Cause.MEMORY_GROWING,
         app=worker.app,
-        reason=f"{worker.instance} may leak memory: it grows by {rounded_size(hourly)} an hour.",
+        reason=f"{worker.instance} may leak memory: {signs}.",
         evidence=(Evidence(f"minute by minute: {', '.join(map(rounded_size, floors))}"),),
         remedy=worker.remedy(RemedyAction.RESTART),
         advice=LEAK_ADVICE,
