@@ -177,6 +177,20 @@ def revision_for(release: Release, instance: str) -> Revision:
     return release.after if is_admitted(release, instance) else release.before
 
 
+def why_changed(release: Release | None, instance: str) -> str:
+    """Return why the worker of an instance differs from the one that is wanted now."""
+    if release is None or release.state not in OPEN:
+        return "its settings changed"
+    if not is_admitted(release, instance):
+        is_back = release.state is ReleaseState.REVERTING
+        return f"release {release.number} is taken back" if is_back else "its settings changed"
+    return {
+        ReleaseKind.DEPLOY: f"release {release.number} is deployed",
+        ReleaseKind.CHANGE: f"its settings changed in release {release.number}",
+        ReleaseKind.ROLLBACK: f"release {release.number} undoes release {release.undoes}",
+    }[release.kind]
+
+
 def common_revision(release: Release) -> Revision:
     """Return the revision of the app as a whole: the last one that all workers ran with."""
     return release.after if _is_everywhere(release) else release.before

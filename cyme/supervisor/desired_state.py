@@ -23,6 +23,7 @@ from cyme.application.settings import soft_shutdown_s
 from cyme.errors import InvalidRequest
 from cyme.models.policies import value_of
 from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, WorkerSpec
+from cyme.models.releases import why_changed
 from cyme.models.restart_order import RestartOrder, restart_strategy
 from cyme.models.scaling import MARK, Mark
 from cyme.models.workers import Launch
@@ -91,6 +92,7 @@ def follow_record(
         is_enabled=spec.is_enabled is not False,
         why_not=why_not,
         digest=launch.digest if launch is not None else "",
+        why_changed=why_changed(records.release(record.app), record.name),
         source=source if launch is None or fallback is not None else None,
         queues=declared,
         order=tuple(ranked) if broker.ranks_queues else (),

@@ -65,7 +65,7 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
             f"{_limit(use)}; restarting it"
         )
     if desired.digest and memory.process.digest not in {"", desired.digest}:
-        return "its settings changed; restarting it"
+        return f"{desired.why_changed}; restarting it"
     for queue, digest in desired.queues.items():
         # A worker ignores a second declaration of a queue that it knows, and replies ok.
         if (memory.declared.get(queue) or digest) != digest:  # it is empty while it is not known

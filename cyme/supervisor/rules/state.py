@@ -69,6 +69,7 @@ class DesiredState:
     #: As ``Launch.digest``: a worker started with another one must be restarted. Empty while the
     #: application's settings are unknown.
     digest: str = ""
+    why_changed: str = "its settings changed"  # why a worker has another digest, in words
     source: object = None  # the source of that application, until it has loaded
     #: Its queues, each with a digest of its declaration. The digest distinguishes a corrected
     #: declaration from a quarantined one.

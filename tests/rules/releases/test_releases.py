@@ -289,3 +289,19 @@ def test_a_failed_release_needs_attention_for_a_while_or_until_its_workers_are_b
     assert releases.needs_attention(deploy(state=REVERTED), late - 1)
     assert not releases.needs_attention(deploy(state=REVERTED), late)
     assert releases.needs_attention(deploy(state=REVERTING), late)
+
+
+@pytest.mark.parametrize(
+    ("fields", "why"),
+    [
+        ({}, "release 43 is deployed"),
+        ({"kind": ReleaseKind.CHANGE}, "its settings changed in release 43"),
+        ({"kind": ReleaseKind.ROLLBACK, "undoes": 42}, "release 43 undoes release 42"),
+        ({"state": REVERTING, "first": ""}, "release 43 is taken back"),
+        ({"first": "w2"}, "its settings changed"),
+        ({"state": DONE}, "its settings changed"),
+    ],
+)
+def test_a_restart_names_the_release_that_causes_it(fields, why):
+    release = replace(deploy(state=FIRST, first="w1"), **fields)
+    assert releases.why_changed(release, "w1") == why
