@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Annotated
 
@@ -58,6 +58,15 @@ class ChunkReply(msgspec.Struct, frozen=True):
     has_more: bool
 
 
+class TaskLogReply(msgspec.Struct, frozen=True):
+    """The last 256 KiB that a task has logged or printed. A record may have several lines.
+
+    Single lines in Celery's default format are left out: they name the task in the log itself.
+    """
+
+    records: Sequence[str]
+
+
 class LogsResource(Resource):
     @operation(
         "Read or follow the log of a worker",
@@ -101,6 +110,11 @@ class LogsResource(Resource):
         )
         text = self._shown(req, name)(chunk.text).decode()
         return ChunkReply(text, _text_of(chunk.cursor), chunk.has_more)
+
+    @operation("Read what a task wrote to a log", "GET /instances/{name}/log/tasks/{task}")
+    def read_of_task(self, req: ApiRequest, name: str, task: str) -> TaskLogReply:
+        records, shown = self._service.logs.of_task(name, task), self._shown(req, name)
+        return TaskLogReply([shown(each.encode()).decode() for each in records])
 
     def _shown(self, req: ApiRequest, name: str) -> Callable[[bytes], bytes]:
         return bytes if req.caller.clearance is Clearance.ALL else self._masking(name)

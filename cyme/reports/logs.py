@@ -9,14 +9,22 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
 import gevent
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CymeError, DeadlineExceeded, NotFound, NotOwner, Overloaded, Unavailable
+from cyme.errors import (
+    CymeError,
+    DeadlineExceeded,
+    NotFound,
+    NotOwner,
+    NotSupported,
+    Overloaded,
+    Unavailable,
+)
 from cyme.models.records import BranchId
 from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
 from cyme.peers.remote import remote
@@ -148,6 +156,19 @@ class Logs(UseCases):
         self._find.instance(name)
         reading = LogReading(self._context, self, name, lines=lines, since=since, follow=True)
         return reading.chunk(cursor)
+
+    def of_task(self, name: str, uuid: str) -> Sequence[str]:
+        """Return the records that an instance's worker has noted for a task, the oldest first."""
+        owner, call = self._find.instance(name).owner, self.task_log_here
+        try:
+            return self._peers.ask(owner, call, name=name, uuid=uuid, timeout_s=PIECE_TIMEOUT_S)
+        except NotSupported:  # the workers of an earlier Cyme note nothing
+            return ()
+
+    @remote(writes=False)
+    def task_log_here(self, name: str, uuid: str) -> tuple[str, ...]:
+        self._find.instance(name)
+        return tuple(self._log_files.of_task(name, uuid))
 
     def leave(self) -> None:
         self._followers -= 1

@@ -130,6 +130,9 @@ class WorkerLogs(Protocol):
     def read(self, instance: str, position: LogPosition, *, whole: bool) -> LogPiece:
         """Return the piece that begins at a position; arguments as for ``begin``."""
 
+    def of_task(self, instance: str, uuid: str) -> Sequence[str]:
+        """Return the last records that the worker has noted for a task, the oldest first."""
+
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         """Return whether there is more to read after a position; cheap, and may be wrong."""
 

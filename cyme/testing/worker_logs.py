@@ -46,6 +46,9 @@ class FakeWorkerLogs:
             left_bytes=len(text) - len(piece),
         )
 
+    def of_task(self, instance: str, uuid: str) -> list[str]:
+        return [each for each in self.texts.get(instance, b"").decode().split("\n") if uuid in each]
+
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         offset = position.offset if position is not None else -1
         return len(self.texts.get(instance, b"")) > offset and instance in self.texts

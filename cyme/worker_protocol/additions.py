@@ -38,7 +38,7 @@ ADDITIONS = {
     "slots": "the pool may stay below max_concurrency",
     "sqs-visibility": "SQS delivers a long task twice, and a dead worker's tasks late",
     "stacks": "cyme why shows no stack of a task in a greenlet",
-    "task-logs": "a task's screen shows only the lines of Celery's task logger",
+    "task-logs": "a task's screen shows only the lines that name the task",
 }
 
 

@@ -308,3 +308,21 @@ def test_whoever_logs_out_is_in_no_trouble(page):
     kinds = ["session.ended", "instance.killed", "worker.ended", "instance.failed", "session.began"]
     tones = ask(page, "widgets/event-row", "given.map((kind) => m.toneOfKind(kind))", kinds)
     assert tones == ["info", "warn", "warn", "bad", "info"]
+
+
+def test_a_task_gets_its_own_lines_of_a_log_and_no_others(page):
+    def own(lines, records=()):
+        read = """((own) => (given[0].forEach((line) => own.take(line)), own.with(given[1])))(
+            new m.TaskLines("id1"))"""
+        return ask(page, "logs/task-lines", read, [lines, records])
+
+    mine, other = '{"event": "a", "task_id": "id1"}', '{"task_id": "id2", "parent_task_id": "id1"}'
+    assert own([mine, other, '{"event": "b"}']) == [mine]
+    failure = ["[t: ERROR/P] Task a[id1] raised", "Traceback (most recent", "  File", "KeyError"]
+    others = ["[t: INFO/P] b[id2]: sent a[id1]", "Task b[id2] succeeded in 1s: {'task_id': 'id1'}"]
+    assert own([*failure, "printed by another", *others]) == failure
+    began, ended = "Task a[id1] received", "Task a[id1] succeeded in 1s"
+    for records in ([["own", "more"]], [["own", "more"], [ended]]):
+        assert own([began, "sent id1", "own", ended], records) == [began, "own", "more", ended]
+    levels = ['{"level": "error"}', "ts=1 level=warn", "  level=error"]
+    assert ask(page, "logs/log-lines", "given.map(m.levelOf)", levels) == ["error", "warning", ""]

@@ -10,6 +10,9 @@ Laws:
 from __future__ import annotations
 
 import contextlib
+import json
+import os
+from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
@@ -32,6 +35,7 @@ from cyme.supervisor.celery_multi.log_since import (
     noted_sizes,
     start_since,
 )
+from cyme.worker_protocol import task_logs
 
 #: At most this many files of a log are read, including the current one.
 FILES_MAX = 101
@@ -40,6 +44,10 @@ _BLOCK_BYTES = 64 * 1024
 
 #: At most this much of a file is searched for the last lines.
 _LINES_BYTES_MAX = 64 * 1024 * 1024
+
+#: The records of one task have at most this many bytes, from at most this many pieces.
+_TASK_BYTES_MAX = 256 * 1024
+_TASK_PIECES_MAX = 5_000
 
 #: The number of attempts to open the files, which may be rotated meanwhile.
 _TRIES = 5
@@ -71,6 +79,10 @@ class WorkerLogFiles:
         directory = self._directory_of(instance)
         return in_thread(lambda: _read_on(directory, position, whole))
 
+    def of_task(self, instance: str, uuid: str) -> Sequence[str]:
+        directory = self._directory_of(instance)
+        return in_thread(lambda: _records_of(directory, uuid))
+
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         try:
             status = (self._directory_of(instance) / LOG_FILE).stat()
@@ -82,6 +94,47 @@ class WorkerLogFiles:
 
     def _directory_of(self, instance: str) -> Path:
         return self._directory / check_name("instance", instance)
+
+
+def _records_of(directory: Path, uuid: str) -> list[str]:
+    """Return the last records of a task. ``print`` writes one record in several pieces."""
+    records = [""]
+    for piece in _pieces_of(directory, uuid):
+        if records[-1].endswith("\n"):
+            records.append("")
+        records[-1] += piece
+    kept: list[str] = []
+    left = _TASK_BYTES_MAX
+    for record in filter(None, reversed(records)):
+        lines = record[: 2 * task_logs.PIECE_CHARS_MAX].removesuffix("\n").split("\n")
+        text = "\n".join(line.removesuffix("\r").translate(_ESCAPES) for line in lines)
+        data = text.encode(errors="replace")[: _TASK_BYTES_MAX - 1]
+        if (left := left - len(data) - 1) < 0:
+            break
+        kept.append(data.decode(errors="ignore"))
+    return kept[::-1]
+
+
+def _pieces_of(directory: Path, uuid: str) -> Sequence[str]:
+    mark = f"{json.dumps(uuid)} ".encode()
+    lines: deque[bytes] = deque(maxlen=_TASK_PIECES_MAX)
+    for name in (task_logs.OLDER_FILE, task_logs.FILE):
+        # The worker may run as another user, who must not lead the branch to other files.
+        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+        with (
+            contextlib.suppress(OSError),
+            os.fdopen(os.open(directory / name, flags), "rb") as file,
+        ):
+            rest = b""
+            for _ in range(2 * task_logs.FILE_BYTES_MAX // _TASK_BYTES_MAX):
+                whole, _, rest = (rest + (file.read(_TASK_BYTES_MAX) or b"")).rpartition(b"\n")
+                if mark in whole:
+                    lines.extend(each for each in whole.split(b"\n") if each.startswith(mark))
+    pieces = []
+    for line in lines:
+        with contextlib.suppress(ValueError):  # a full disk has cut it
+            pieces.append(str(json.loads(line[len(mark) :])))
+    return pieces
 
 
 def _begin(directory: Path, lines: int | None, since: float | None, whole: bool) -> LogPiece:

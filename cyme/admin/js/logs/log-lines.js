@@ -10,6 +10,8 @@ const LEVELS = {
   INFO: "info",
   DEBUG: "debug",
 };
+/** The level in a line of JSON or logfmt. */
+const LEVEL_FIELD = /\b(?:level(?:name)?|severity)(?:": ?"|="?)(\w+)/;
 const BEGINNING = /^\[?\d{4}-\d{2}-\d{2}[T ]/;
 const LEVEL_CHARS = 64;
 const LINE_CHARS_MAX = 10_000;
@@ -19,7 +21,8 @@ const COLOURS = /\\x1b\[[\d;:]*m/g;
 /** The level of a line, or '' if it has none, as in a traceback. */
 export function levelOf(line) {
   const found = LEVEL.exec(line.slice(0, LEVEL_CHARS));
-  return found && (BEGINNING.test(line) || found.index < 2) ? LEVELS[found[1]] : "";
+  if (found && (BEGINNING.test(line) || found.index < 2)) return LEVELS[found[1]];
+  return /^\s/.test(line) ? "" : (LEVELS[LEVEL_FIELD.exec(line)?.[1].toUpperCase()] ?? "");
 }
 
 /** Splits chunks into lines, and keeps an unfinished line for the next chunk. */
@@ -48,11 +51,13 @@ export class LineCutter {
 }
 
 /** Truncates a line and removes its terminal colours. */
-function cleaned(line) {
+export function cleaned(line) {
   return line.slice(0, LINE_CHARS_MAX).replace(/\r$/, "").replace(COLOURS, "");
 }
 
-const MOMENT = /^\[?(\d{4}-\d{2}-\d{2}[T ]\d{2}:\d{2}:\d{2}(?:[.,]\d+)?)/;
+/** The time at the beginning of a line, or in a field of JSON or logfmt. */
+const MOMENT =
+  /(?:^\[?|\b(?:timestamp|asctime|time|ts)(?:": ?"|="?))(\d{4}-\d{2}-\d{2}[T ]\d{2}:\d{2}:\d{2}(?:[.,]\d+)?)/;
 
 /**
  * Merges the lines of several logs in chronological order.

@@ -4,8 +4,9 @@
 
 import { fill, h } from "../../dom.js";
 import { millis } from "../../format.js";
-import { levelOf } from "../../logs/log-lines.js";
+import { cleaned } from "../../logs/log-lines.js";
 import { readChunk } from "../../logs/log-stream.js";
+import { TaskLines } from "../../logs/task-lines.js";
 import { code, link, panel } from "../../parts.js";
 
 /** At most this many chunks of 256 KiB are searched in one update. */
@@ -27,16 +28,17 @@ export function taskLog({ api, href, live, signal }) {
     if (reading?.instance !== task.instance) {
       const began = millis(task.received_at ?? task.started_at ?? task.at);
       const query = { since: new Date(began - MARGIN_MS).toISOString() };
-      reading = { instance: task.instance, query, lines: [], isInside: false, hasMore: true };
+      reading = { instance: task.instance, query, lines: new TaskLines(task.uuid), hasMore: true };
     }
     for (let chunks = 0; chunks < CHUNKS_MAX; chunks += 1) {
       const chunk = await readChunk(api, task.instance, reading.query, signal);
       Object.assign(reading, { query: { cursor: chunk.cursor }, hasMore: chunk.hasMore });
-      for (const line of chunk.lines) take(reading, line, task.uuid);
+      for (const line of chunk.lines) reading.lines.take(line);
       if (!chunk.hasMore) break;
     }
-    reading.lines = reading.lines.slice(-LINES_MAX);
-    const text = reading.lines.join("\n");
+    const { records } = await api.get(api.path("instances", task.instance, "log", "tasks", task.uuid), { signal });
+    const lines = reading.lines.with(records.map((record) => record.split("\n").map(cleaned)));
+    const text = lines.slice(-LINES_MAX).join("\n");
     if (text && container.querySelector("code")?.textContent === text) return;
     fill(container, text ? code(text, { copy: true }) : h("p", { class: "quiet-note" }, nothing(task, reading)));
   };
@@ -57,13 +59,7 @@ export function taskLog({ api, href, live, signal }) {
   return { node, update };
 }
 
-/** A line without a level, such as one of a traceback, belongs to the line before it. */
-function take(reading, line, uuid) {
-  if (levelOf(line) || line.includes(uuid)) reading.isInside = line.includes(uuid);
-  if (reading.isInside) reading.lines.push(line);
-}
-
 function nothing({ instance }, { hasMore }) {
   if (hasMore) return `The first 2 MiB that ${instance} logged after it received the task do not name its id.`;
-  return `No line in the log of ${instance} names this task. A log format of the application's own needs the id in it.`;
+  return `The log of ${instance} has no line of this task.`;
 }
