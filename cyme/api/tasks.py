@@ -20,11 +20,17 @@ from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter, state_of
 from cyme.service.service import Service
 from cyme.text.masking import masked_text, masked_value
+from cyme.text.words import listed
 
 WAIT_S_MAX = 600.0
 
 #: The fields of a task that viewers cannot see.
 _FOR_OPERATORS = ("traceback", "args", "kwargs")
+
+#: The header of a search that has not covered all arguments. It has the reason, as a sentence.
+ARGUMENTS_HEADER = "Cyme-Arguments-Note"
+
+Cursor = Annotated[int, msgspec.Meta(ge=0, description="the cursor from the link to the next page")]
 
 
 class WaitParameters(msgspec.Struct, kw_only=True):
@@ -58,10 +64,7 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
     until: Since | None = None
     q: Text | None = None
     arguments: Flag | None = None
-    cursor: (
-        Annotated[int, msgspec.Meta(ge=0, description="the cursor from the link to the next page")]
-        | None
-    ) = None
+    cursor: Cursor | None = None
     limit: Annotated[int, whole(1, LIMIT_MAX)] = 50
 
 
@@ -69,6 +72,23 @@ class SeenTaskParameters(TaskFilterParameters, kw_only=True):
     """Filters for tasks, including a ``failure`` from ``GET /cluster/failures/``."""
 
     failure: Text | None = None
+
+
+class ArgumentSearchParameters(msgspec.Struct, kw_only=True):
+    """The apps to report on; by default, all."""
+
+    app: Texts | None = None
+
+
+class ArgumentSearchReply(msgspec.Struct, frozen=True, kw_only=True):
+    """What the caller's search for an argument cannot find. ``note`` explains it, or is null.
+
+    ``unrecorded_apps`` have tasks whose arguments are not stored, for lack of ``show_arguments``.
+    """
+
+    may_search: bool
+    unrecorded_apps: Sequence[str]
+    note: str | None
 
 
 class TaskCountReply(msgspec.Struct, frozen=True):
@@ -227,6 +247,14 @@ class TasksResource(Resource):
             TaskCountReply, self._service.task_reports.count(wanted_tasks(req, self._service))
         )
 
+    @operation(
+        "Show which arguments a search covers",
+        "GET /cluster/tasks/arguments",
+        takes=ArgumentSearchParameters,
+    )
+    def show_argument_search(self, req: ApiRequest) -> ArgumentSearchReply:
+        return _argument_search(req, self._service)
+
     @operation("Show a recent task", "GET /cluster/tasks/{task}")
     def show_seen(self, req: ApiRequest, task: str) -> TaskDetailsReply:
         seen = self._service.task_reports.find(task)
@@ -252,9 +280,28 @@ def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
     is_asked = req.given.get("arguments")
     if is_asked is None:
         is_asked = req.method in {"GET", "HEAD"}
-    if wanted.text and is_asked and req.caller.role >= Role.OPERATOR:
-        return replace(wanted, in_arguments=service.task_reports.keeps_arguments())
-    return wanted
+    if not (wanted.text and is_asked):
+        return wanted
+    search = _argument_search(req, service)
+    if search.note is not None:
+        req.resp.set_header(ARGUMENTS_HEADER, search.note)
+    is_useful = search.may_search and service.task_reports.keeps_arguments()
+    return replace(wanted, in_arguments=is_useful)
+
+
+def _argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:
+    may_search, wanted = req.caller.role >= Role.OPERATOR, req.given.get("app")
+    unrecorded = service.task_reports.apps_without_arguments(service.watching.app)
+    apps = [each for each in unrecorded if wanted is None or each in wanted]
+    note = None
+    if not may_search:
+        note = "Viewers cannot search the arguments of tasks. Use an operator's token."
+    elif apps:
+        note = (
+            f"The task arguments of {listed(apps)} are not stored, so the search cannot find "
+            f"them. 'cyme set app {apps[0]} show_arguments=true' stores those of new tasks."
+        )
+    return ArgumentSearchReply(may_search=may_search, unrecorded_apps=apps, note=note)
 
 
 def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:

@@ -39,6 +39,7 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
     workers have taken but not started. ``age_s`` is the age of these figures. If the broker
     ``is_relayed``, the figures are those of one app, and ``consumers`` counts only its instances.
     On SQS, ``hidden`` counts the messages that are taken or delayed, and not yet deleted.
+    ``rates_max`` has upper bounds of both rates, if the events do not name the queues of tasks.
     """
 
     app: str
@@ -55,6 +56,7 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
     error: str
     is_relayed: bool
     hidden: int | None
+    rates_max: tuple[float, float] | None
 
 
 class TaskTotalsReply(Figures, frozen=True, kw_only=True):

@@ -8,13 +8,33 @@ from typing import Annotated
 
 from msgspec import Struct
 
-from cyme.api.inputs import Flag, whole
+from cyme.api.inputs import Flag, Since, Text, Texts, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.task_actions import Rate, TaskRetryReply
-from cyme.api.tasks import WorkflowProgressReply
+from cyme.api.tasks import Cursor, WorkflowProgressReply, task_filter
 from cyme.features.retrying.use_cases import RATE_DEFAULT
+from cyme.features.workflows.listing import LIMIT_DEFAULT, LIMIT_MAX
 from cyme.features.workflows.rules.drawing import MEMBERS_DEFAULT, MEMBERS_MAX
+from cyme.features.workflows.rules.listing import state_named
+
+
+class WorkflowListParameters(Struct, kw_only=True):
+    """Filters for workflows. ``state`` is ``running``, ``failed`` or ``done``.
+
+    One task of the workflow must match all other filters; in a failed workflow, a failed task.
+    ``q`` does not search arguments.
+    """
+
+    state: Text | None = None
+    app: Texts | None = None
+    queue: Texts | None = None
+    name: Texts | None = None
+    since: Since | None = None
+    until: Since | None = None
+    q: Text | None = None
+    cursor: Cursor | None = None
+    limit: Annotated[int, whole(1, LIMIT_MAX)] = LIMIT_DEFAULT
 
 
 class WorkflowParameters(Struct, kw_only=True):
@@ -72,6 +92,37 @@ class WorkflowReply(Struct, frozen=True, kw_only=True):
     rows: Sequence[WorkflowRowReply]
 
 
+class ListedWorkflowReply(Struct, frozen=True, kw_only=True):
+    """A workflow in a list. ``uuid`` is the id of its first task or group.
+
+    ``names`` are the first five of its tasks. ``progress`` is not exact if it has over 200 tasks,
+    or if a branch did not answer.
+    """
+
+    uuid: str
+    names: Sequence[str]
+    app: str | None
+    state: str
+    began_at: datetime
+    ended_at: datetime | None
+    progress: WorkflowProgressReply
+    exception: str | None
+    is_exact: bool
+
+
+class WorkflowListReply(Struct, frozen=True, kw_only=True):
+    """A page of workflows, back to ``searched_to``; ``cursor`` leads to the next, or is null.
+
+    A page may be short or empty although older workflows match. A workflow whose tasks span several
+    pages is on each of them.
+    """
+
+    workflows: Sequence[ListedWorkflowReply]
+    cursor: str | None
+    searched_to: datetime | None
+    missing_branches: Sequence[str]
+
+
 class ContinuedReply(Struct, frozen=True, kw_only=True):
     """A continue, or with ``dry_run`` its forecast.
 
@@ -87,6 +138,16 @@ class ContinuedReply(Struct, frozen=True, kw_only=True):
 
 
 class WorkflowsResource(Resource):
+    @operation("List workflows", "GET /cluster/workflows", takes=WorkflowListParameters)
+    def list_workflows(self, req: ApiRequest) -> WorkflowListReply:
+        """List the chains, groups and chords, by their latest matching task, the newest first."""
+        word = req.given.get("state")
+        wanted = task_filter({**req.given, "state": None}, self._service.events.now())
+        page = self._service.workflow_lists.page(wanted, state_named(word) if word else None)
+        # JavaScript would round a number of this size.
+        cursor = None if page.cursor is None else str(page.cursor)
+        return reply(WorkflowListReply, page, cursor=cursor)
+
     @operation("Show a workflow", "GET /cluster/workflows/{task}", takes=WorkflowParameters)
     def show(self, req: ApiRequest, task: str) -> WorkflowReply:
         """Show the workflow of a task or a group, as rows for a tree or a time axis."""

@@ -26,6 +26,8 @@ def watched_parameters(settings: Settings) -> dict[str, object]:
         python = settings.watch_python and str(settings.watch_python.absolute())
         found |= {"celery_app": settings.watch_app, "worker_command": settings.watch_command}
         found |= {"workdir": str(Path.cwd()), "python": python}
+    if settings.watch_show_arguments:
+        found["show_arguments"] = True
     prefix = settings.watch_key_prefix
     given = {
         "broker_transport_options": prefix and json.dumps({"global_keyprefix": prefix}),

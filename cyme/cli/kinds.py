@@ -101,12 +101,40 @@ def state() -> Column:
     return column("state", paint=state_paint)
 
 
+def queue_rate(index: int, name: str, title: str, **options: Any) -> Column:
+    """Return a column for a rate of a queue, or else for its bound at an index of ``rates_max``."""
+
+    def value(row: Row) -> str:
+        if row.get(name) is not None:
+            return figures.rate(row[name])
+        return f"<={figures.rate(row['rates_max'][index])}" if row.get("rates_max") else ""
+
+    return Column(title, value, right=True, **options)
+
+
 def concurrency(row: Row) -> str:
     """Return the limits of a worker's concurrency: ``4``, or ``1-10``."""
     least, most = row.get("min_concurrency"), row.get("max_concurrency")
     if most is None or least is None or least == most:
         return text_of(most if most is not None else least)
     return f"{least}-{most}"
+
+
+def progress_text(progress: Mapping[str, int]) -> str:
+    parts = [f"{progress['succeeded']} of {progress['total']} done"]
+    others = (("failed", "failed"), ("not_sent", "not sent"))
+    return ", ".join(
+        parts + [f"{progress[name]} {word}" for name, word in others if progress[name]]
+    )
+
+
+def _progress(row: Row) -> str:
+    return f"{'' if row['is_exact'] else 'about '}{progress_text(row['progress'])}"
+
+
+def _took(row: Row) -> str:
+    began, ended = figures.parsed(row["began_at"]), figures.parsed(row["ended_at"])
+    return figures.seconds((ended - began).total_seconds()) if began and ended else ""
 
 
 def _expiry(row: Row) -> str:
@@ -238,8 +266,8 @@ QUEUES = ResourceKind("queues", "queue", ("q",), "name", (
     number("limited"),
     number("hidden", wide=True),
     number("age_s", "READ", figures.age, wide=True),
-    number("in_rate", "IN/S", figures.rate, wide=True),
-    number("out_rate", "OUT/S", figures.rate, wide=True),
+    queue_rate(0, "in_rate", "IN/S", wide=True),
+    queue_rate(1, "out_rate", "OUT/S", wide=True),
     column("exchange", flexible=True, wide=True),
     column("exchange_type", "TYPE", wide=True),
     column("routing_key", flexible=True, wide=True),
@@ -363,6 +391,16 @@ FAILURES = ResourceKind("failures", "failure", ("f",), "id", (
     column("example", wide=True),
     column("message", flexible=True),
 ))  # fmt: skip
+WORKFLOWS = ResourceKind("workflows", "workflow", ("wf",), "uuid", (
+    column("uuid"),
+    column("names", "TASKS", flexible=True),
+    state(),
+    Column("PROGRESS", _progress),
+    age("began_at"),
+    Column("TOOK", _took, right=True),
+    column("app", wide=True, flexible=True),
+    column("exception", flexible=True),
+))  # fmt: skip
 RELEASES = ResourceKind("releases", "release", ("rel", "r"), "number", (
     column("app", flexible=True),
     number("number"),
@@ -450,6 +488,7 @@ KINDS = (
     RELEASES,
     UNMANAGED_WORKERS,
     ADOPTIONS,
+    WORKFLOWS,
 )
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}
 #: The types that may prefix a queue's name. ``a/b`` is a queue's name, not the app ``b``.

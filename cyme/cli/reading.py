@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -17,6 +18,7 @@ from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
 from cyme.client.calls import value_of
 from cyme.client.errors import ClientError, InvalidRequest, NotFound, NotSupported
+from cyme.client.info import plain
 from cyme.client.messages import path_of
 
 if TYPE_CHECKING:
@@ -40,6 +42,8 @@ _EVERYWHERE = {
 }
 #: A branch returns at most this many tasks, with a link to the next page.
 _TASKS_MAX = 500
+#: The workflows of a list and of one page, and the seconds that the search for a page may take.
+_WORKFLOWS, _WORKFLOWS_MAX, _WORKFLOWS_S = 25, 200, 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,6 +267,51 @@ def _failures(session: Session, wanted: Wanted) -> list[Row]:
     return _named(found["groups"], "id", wanted.names, "No failed task belongs to")
 
 
+def note_unsearched_arguments(session: Session) -> None:
+    """Warn if a search for tasks cannot find some arguments."""
+    with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
+        if note := session.client.argument_search(app=session.app)["note"]:
+            session.warn(note)
+
+
+def _workflows(session: Session, wanted: Wanted) -> list[Row]:
+    if wanted.names:
+        return [_workflow(session, name) for name in wanted.names]
+    limit, rows, cursor = wanted.limit or _WORKFLOWS, dict[str, Row](), None
+    deadline = time.monotonic() + _WORKFLOWS_S * max(1, limit / _WORKFLOWS_MAX)
+    while True:
+        page = session.client.workflows(
+            state=wanted.state, app=session.app, queue=wanted.queue, name=wanted.name,
+            q=wanted.text, since=wanted.since, until=wanted.until, cursor=cursor,
+            limit=min(limit, _WORKFLOWS_MAX),
+        )  # fmt: skip
+        for row in plain(page)["workflows"]:
+            rows.setdefault(row["uuid"], row)
+        if (cursor := page["cursor"]) is None or len(rows) >= limit:
+            break
+        if time.monotonic() > deadline:
+            reached = page["searched_to"]
+            session.warn(f"The search went back to {reached}; --until {reached} continues it.")
+            break
+    if missing := page["missing_branches"]:
+        session.warn(f"Workflows may be missing, because {', '.join(missing)} did not answer.")
+    return list(rows.values())[:limit]
+
+
+def _workflow(session: Session, uuid: str) -> Row:
+    """Return the workflow of any of its tasks or groups, with the fields of a list."""
+    found = plain(session.client.workflow(uuid))
+    steps = found["rows"]
+    return {
+        **found,
+        "names": list(dict.fromkeys(each["name"] for each in steps if each["name"])),
+        "app": next((each["app"] for each in steps if each["app"]), None),
+        "ended_at": None if found["state"] == "STARTED" else found["ended_at"],
+        "exception": next((each["exception"] for each in steps if each["exception"]), None),
+        "is_exact": found["is_whole"],
+    }
+
+
 def _releases(session: Session, wanted: Wanted) -> list[Row]:
     """Return releases by their numbers; any other name is that of an app."""
     rows: list[Row] = []
@@ -439,6 +488,7 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.BRANCHES: _branches,
     kinds.TASKS: _tasks,
     kinds.FAILURES: _failures,
+    kinds.WORKFLOWS: _workflows,
     kinds.EVENTS: _events,
     kinds.TOKENS: _tokens,
     kinds.ALERTS: _alerts,

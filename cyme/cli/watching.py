@@ -41,7 +41,7 @@ _ROOM_OF_EVENTS = {"KIND": len("instance.disabled"), "SUBJECT": 16}
 #: Fields that change at every poll, and so do not count as a change.
 _RESTLESS = frozenset(
     {"as_of", "heard_s", "load", "hub_lag_s", "memory_bytes", "oldest_s", "in_rate", "out_rate"}
-    | {"age_s", "seen_at", "uptime_s"}
+    | {"age_s", "seen_at", "uptime_s", "rates_max"}
     | {"since"}  # it is computed from an age, so its last digits vary
 )
 
@@ -136,7 +136,7 @@ def differences(kind: ResourceKind, seen: _Rows, now: _Rows) -> Iterator[Row]:
         known = seen.get(name)
         if row is not known and _what_matters(row) != _what_matters(known):
             yield row
-    if kind is not kinds.TASKS:  # old tasks only drop off the list
+    if kind not in {kinds.TASKS, kinds.WORKFLOWS}:  # old ones only drop off the list
         yield from ({**row, "state": "gone"} for name, row in seen.items() if name not in now)
 
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from cyme.cli import kinds
+from cyme.cli.kinds import progress_text
 from cyme.cli.printing import table
 from cyme.cli.session import Session
 from cyme.cli.text import figures
@@ -22,14 +23,6 @@ _COLUMNS = (
     kinds.column("uuid"),
     kinds.column("note", flexible=True),
 )
-
-
-def progress_text(progress: Mapping[str, int]) -> str:
-    parts = [f"{progress['succeeded']} of {progress['total']} done"]
-    others = (("failed", "failed"), ("not_sent", "not sent"))
-    return ", ".join(
-        parts + [f"{progress[name]} {word}" for name, word in others if progress[name]]
-    )
 
 
 def lines_of(session: Session, uuid: str) -> Iterator[str]:

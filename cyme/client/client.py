@@ -210,6 +210,10 @@ class Client(Apps):
         filters = {each: value for each, value in locals().items() if each != "self"}
         return self._calls.infos("GET", "/cluster/tasks/", query=filters)
 
+    def argument_search(self, *, app: str | None = None) -> Info:
+        """Return the ``unrecorded_apps``, whose tasks ``q`` cannot find by an argument."""
+        return self._calls.info("GET", "/cluster/tasks/arguments/", query={"app": app})
+
     def task(self, uuid: str) -> Info:
         """Return the details of a task, as recorded from its events."""
         return self._calls.info("GET", path_of("cluster", "tasks", uuid))
@@ -241,6 +245,27 @@ class Client(Apps):
         """
         query = {"rate": rate, "dry_run": dry_run, **filters}
         return self._calls.infos("POST", "/cluster/tasks/retry/", query=query, is_idempotent=False)
+
+    def workflows(
+        self,
+        *,
+        state: str | None = None,
+        app: str | None = None,
+        queue: str | None = None,
+        name: str | None = None,
+        q: str | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+    ) -> Info:
+        """Return a page of ``workflows``, newest first, and the ``cursor`` of the next page.
+
+        ``state`` is ``running``, ``failed`` or ``done``. The other filters are those of ``tasks``,
+        and one task must match them. A page may be short, and may repeat a long workflow.
+        """
+        filters = {each: value for each, value in locals().items() if each != "self"}
+        return self._calls.info("GET", "/cluster/workflows/", query=filters)
 
     def workflow(self, uuid: str, *, members: int | None = None) -> Info:
         """Return the workflow of a task or a group, with at most ``members`` of each group."""

@@ -50,6 +50,10 @@ class Consumption:
         is_comparable = (self.nodes, self.unassigned) == (before.nodes, before.unassigned)
         return self.taken - before.taken if is_comparable else None
 
+    def at_most(self) -> Consumption:
+        """Return this as if all tasks whose queue is not known had come from this queue."""
+        return Consumption(self.nodes, None if self.taken is None else self.taken + self.unassigned)
+
 
 def queues_by_broker(
     apps: Iterable[App],

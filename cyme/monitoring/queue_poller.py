@@ -55,6 +55,7 @@ class _Watched:
     at: float = 0.0
     consumption: Consumption = _NOBODY
     history: QueueHistory = field(default_factory=QueueHistory)
+    at_most: QueueHistory = field(default_factory=QueueHistory)  # as ``Consumption.at_most``
 
 
 @dataclass(eq=False, repr=False)
@@ -222,9 +223,14 @@ class BrokerQueuePoller(PeriodicTask):
                 # The broker's count differs, as with unmanaged consumers, so ``taken`` is unknown.
                 ours = replace(ours, taken=None)
             taken = 0 if counted == 0 else ours.taken_since(known.consumption)
+            if ours.unassigned:
+                most = ours.at_most().taken_since(known.consumption.at_most())
+                known.at_most.note(now, observed.depth, most)
             known.consumption = ours
             known.history.note(now, observed.depth, taken)
             in_rate, out_rate = known.history.rates()
+            in_max, out_max = known.at_most.rates() if ours.unassigned else (None, None)
+            is_bounded = out_rate is None and out_max is not None
             sent_at = observed.oldest_at
             known.row = replace(
                 row,
@@ -236,5 +242,6 @@ class BrokerQueuePoller(PeriodicTask):
                 oldest_s=known.history.age_s(now) if sent_at is None else max(0.0, wall - sent_at),
                 in_rate=in_rate,
                 out_rate=out_rate,
+                rates_max=(in_max or 0.0, out_max or 0.0) if is_bounded else None,
                 error="",
             )

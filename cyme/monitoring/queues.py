@@ -51,8 +51,8 @@ BROKERS_MAX: Final = 64
 #: together with the vitals of a thousand instances.
 BYTES_MAX: Final = 250_000
 
-#: Bytes of a row without its texts.
-_ROW_BYTES: Final = 218
+#: Bytes of a row without its texts. It has either rates or their bounds.
+_ROW_BYTES: Final = 231
 
 STOP_S: Final = 2.0
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
@@ -31,7 +31,7 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
-from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
+from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, key_of, workflow_task
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
@@ -228,6 +228,29 @@ class TaskMonitor:
         written = self.history.tied(ties, cursor, limit, timeout_s=timeout_s)
         page = sorted([*written, *known], key=itemgetter(0))[:limit]
         return [task for _, task in page], page[-1][0] if len(page) == limit else None
+
+    def leads(self, wanted: TaskFilter, *, only_open: bool, timeout_s: float) -> Leads:
+        """Return the newest matching task of each key of a workflow, up to the filter's limit."""
+        known = self._newer_than_written().values()
+        roots = {task.root for task in known}
+        written = self.history.leads(wanted, only_open=only_open, timeout_s=timeout_s)
+        newest = {each.key: each.position for each in written.leads}
+        for task in filter(matcher(wanted, self.locate), known):
+            if key := key_of(task) or (task.uuid if task.uuid in roots else None):
+                newest[key] = max(_position(task), newest.get(key, 0))
+        leads = nlargest(wanted.limit, (Lead(position, key) for key, position in newest.items()))
+        cut = leads[-1].position if len(leads) < len(newest) else 0
+        return Leads(leads=tuple(leads), cursor=max(cut, written.cursor or 0) or None)
+
+    def tally(self, ties: Ties, *, timeout_s: float) -> list[Tally]:
+        """Count the tasks of some ties by their states. A state may come twice."""
+        known = sorted(filter(ties.matcher(), self._newer_than_written().values()), key=_position)
+        counts = Counter(task.state for task in known)
+        latest = {task.state: task for task in known}
+        return [
+            *(Tally(state, counts[state], it.at, it.exception) for state, it in latest.items()),
+            *self.history.tally(ties, [task.uuid for task in known], timeout_s=timeout_s),
+        ]
 
     def _in_workflow(self, task: SeenTask) -> WorkflowTask:
         where = self.locate(task.worker)

@@ -83,6 +83,8 @@ class QueueVitals:
         is_growing: Whether the depth has risen for a while; a single burst does not count.
         oldest_s: The age of the oldest message, in seconds.
         in_rate: Recent incoming messages per second; ``out_rate`` has the outgoing ones.
+        rates_max: Upper bounds of these two, if they are unknown because a consumer of several
+            queues does not report which one a task came from.
         error: Why the figures are not known; empty if they are.
         is_missing: Whether the reason is that the broker does not have the queue yet.
         is_relayed: Whether its broker is relayed. The figures are then those of its app alone, and
@@ -105,6 +107,7 @@ class QueueVitals:
     hidden: int | None = None
     is_missing: bool = False
     error_kind: FailureKind = FailureKind.UNKNOWN
+    rates_max: tuple[float, float] | None = None
 
     def place(self, broker: str) -> str:
         """Return a name of its broker. If that is relayed, each app has its own queues and name."""

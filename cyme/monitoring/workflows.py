@@ -71,6 +71,37 @@ class Ties:
         )
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class Lead:
+    """A task that belongs to a workflow: its position, and an id that leads to the workflow."""
+
+    position: int
+    key: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Leads:
+    """The leads of one branch. It has not looked below ``cursor``, unless that is None."""
+
+    leads: tuple[Lead, ...] = ()
+    cursor: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Tally:
+    """How many tasks are in a state, and the time and the exception of the latest."""
+
+    state: str
+    count: int
+    at: float
+    exception: str = ""
+
+
+def key_of(task: SeenTask | TaskSighting) -> str | None:
+    """Return the id that most tasks of a task's workflow share; None if the task names none."""
+    return task.outer_group or task.group or task.root or (task.uuid if task.plan else None)
+
+
 def workflow_task(
     task: SeenTask | TaskSighting, app: str | None, instance: str | None
 ) -> WorkflowTask:

@@ -137,6 +137,24 @@ class TaskReports(UseCases):
         records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
         return any(each.spec.show_arguments for each in records)
 
+    def apps_without_arguments(self, watched_app: str | None) -> list[str]:
+        """Return the apps that have tasks whose arguments are not recorded.
+
+        An app without an application runs only queued URLs, which a search finds by their URL.
+        """
+        apps = {app.name: app.spec for app in self._records.apps()}
+        found = {
+            name
+            for name, spec in apps.items()
+            if (spec.application_name or name == watched_app) and not spec.show_arguments
+        }
+        for instance in self._records.instances():
+            own, of_app = instance.spec, apps.get(instance.app, instance.spec)
+            is_shown = of_app.show_arguments if own.show_arguments is None else own.show_arguments
+            if (own.application_name or of_app.application_name) and not is_shown:
+                found.add(instance.app)
+        return sorted(found)
+
     def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
         """Yield the matching tasks, the newest first, up to the filter's limit."""
         if wanted.failure is not None:

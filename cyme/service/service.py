@@ -82,6 +82,7 @@ from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workflows.facts import WorkflowFacts
+from cyme.features.workflows.listing import WorkflowLists
 from cyme.features.workflows.use_cases import Workflows
 from cyme.greenlets.background_pool import BackgroundPool
 from cyme.greenlets.deadlines import Deadlines
@@ -248,6 +249,7 @@ class Service:
             context, reports, telemetry, gateway, cancelled, parts.watched_app
         )
         facts = WorkflowFacts(context, reports, telemetry)
+        self.workflow_lists = WorkflowLists(context, facts, reports, telemetry)
         self.workflows = Workflows(
             context, facts, self.task_retries, applications, gateway, cancelled
         )

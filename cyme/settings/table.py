@@ -158,6 +158,11 @@ class Settings:
     watch_python: Path | None = setting(
         kinds.path, "The interpreter of the watched application.", default_text="that of Cyme"
     )
+    watch_show_arguments: bool = setting(
+        kinds.switch,
+        "Store the arguments of the watched tasks, so that operators can read and search them.",
+        default=False,
+    )
     watch_key_prefix: str | None = setting(
         kinds.words, "The global_keyprefix of the watched workers on Redis, without --watch-app."
     )

@@ -209,3 +209,27 @@ def test_a_task_shows_all_that_its_events_report(branch, seen):
     unseen = branch.client.get("/cluster/tasks/what/")
     assert unseen.status_code == 404
     assert "/<app>/query/<uuid>/result/" in unseen.json["detail"]
+
+
+def test_workflows_are_listed(branch, seen):
+    branch.send_task_events(
+        "foo",
+        TaskEvent(TaskEventKind.RECEIVED, "c", "w1@branch1", WALL_S, "add", root="u0", parent="u0"),
+    )
+    page = branch.client.get("/cluster/workflows/?state=running").json
+    assert ([each["uuid"] for each in page["workflows"]], page["cursor"]) == (["u0"], None)
+    assert branch.client.get("/cluster/workflows/?state=failed").json["workflows"] == []
+    assert branch.client.get("/cluster/workflows/?state=odd").status_code == 400
+
+
+def test_a_search_says_which_arguments_it_cannot_find(branch):
+    def note(path, headers=OPERATOR):
+        return branch.closed.get(path, headers=headers).headers.get("cyme-arguments-note", "")
+
+    assert note("/cluster/tasks/?q=4711") == "", "queued URLs have no arguments"
+    branch.service.watching.app = "foo"
+    for path in ("tasks", "tasks/count", "failures"):
+        assert "cyme set app foo show_arguments=true" in note(f"/cluster/{path}/?q=4711")
+    assert note("/cluster/tasks/") == note("/cluster/tasks/?q=4711&app=other") == ""
+    assert note("/cluster/tasks/?q=4711", VIEWER).startswith("Viewers cannot")
+    assert branch.client.get("/cluster/tasks/arguments/").json["unrecorded_apps"] == ["foo"]

@@ -21,6 +21,7 @@ SCREENS = {
     "instances": "Instances",
     "queues": "Queues",
     "tasks": "Tasks",
+    "workflows": "Workflows",
     "schedules": "Schedules",
     f"schedules/{APP}/nightly": "nightly",
     "logs": "Logs",

@@ -35,7 +35,16 @@ def test_a_chord_is_drawn_and_continued(start_branch, room, redis_url, open_page
     expect(ran).to_have_attribute("data-tone", "bad", timeout=WORKER_MS)
     expect(page.get_by_role("region", name="Log lines")).to_contain_text("checking <b>parcel</b>")
 
-    page.get_by_role("link", name="Workflow").click()
+    page.get_by_role("link", name="Workflow", exact=True).click()
+    expect(page.locator("h1")).to_have_text("Workflow")
+    page.get_by_role("link", name="Workflows").click()
+    page.get_by_label("State").select_option("failed")
+    listed = page.get_by_role("table", name="Workflows")
+    expect(listed).to_contain_text("30 of 32 done, 1 failed, 1 not sent")
+    assert violations(page, axe) == []
+    listed.get_by_role("link").click()
+    expect(page.locator("li.flow-row")).to_have_count(13)
+    page.goto("/admin/tasks/post/checked/workflow")
     rows = page.locator("li.flow-row")
     expect(page.locator(".screen-head")).to_contain_text("30 of 32 done, 1 failed, 1 not sent")
     expect(rows).to_have_count(13)

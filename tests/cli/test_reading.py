@@ -132,6 +132,11 @@ def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(b
         ["add", "*", "RECEIVED"],
         ["|", "add", "RECEIVED"],
     ]
+    for words in ("--state running", "u2"):
+        assert "add STARTED 0 of 2 done" in " ".join(cli(f"get workflows {words}").lines[1].split())
+    assert cli("get workflows --state failed -o name").lines == []
+    branch.service.watching.app = "shop"
+    assert "cyme set app shop show_arguments=true" in cli("get tasks -q 4711").err
 
 
 def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):

@@ -5,12 +5,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.errors import Conflict, NotFound, NotSupported
-from cyme.features.workflows import facts, use_cases
+from cyme.errors import Conflict, NotFound, NotSupported, Unavailable
+from cyme.features.workflows import facts, listing, use_cases
 from cyme.models.application import Application
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import ChordRefusal, KeptChord, KeptDetails
 from cyme.monitoring.history import history as keeping
+from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
@@ -18,7 +19,7 @@ from tests.controller.house import BROKER, OPERATOR
 from tests.controller.town import running_application
 from tests.monitoring.collecting import collector
 from tests.monitoring.history.tasks import writer
-from tests.rules.workflows.tasks import IN_CHORD
+from tests.rules.workflows.tasks import IN_CHORD, plan
 
 
 @pytest.fixture
@@ -86,6 +87,58 @@ def test_a_branch_of_an_earlier_release_adds_the_tasks_that_it_can_list(town):
     other.members.answer = as_earlier
     progress = other.service.workflows.show("m1", members=3).progress
     assert (progress.succeeded, progress.failed) == (2, 1)
+
+
+def listed(house, state=None, **wanted):
+    """Return the workflows of all pages by their ids, the newest first."""
+    found, cursor = {}, None
+    for _ in range(100):
+        page = house.service.workflow_lists.page(TaskFilter(cursor=cursor, **wanted), state)
+        found |= {each.uuid: (each.state, each.progress.total) for each in page.workflows}
+        if (cursor := page.cursor) is None:
+            return found
+    raise AssertionError("the pages do not end")
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+def test_workflows_are_listed_by_state_page_by_page(town, monkeypatch, is_written):
+    monkeypatch.setattr(keeping.workflows, "WINDOW_ROWS", 3)
+    monkeypatch.setattr(keeping.workflows, "SCAN_S", 0.0)
+    monkeypatch.setattr(listing, "ARRANGED_MAX", 5)
+    leader, other = collector(town)
+    chord(leader, 3)
+    run(leader, "alone", at=WALL_S + 10)
+    run(leader, "waits", at=WALL_S + 20, plan=plan(("next", ".")))
+    run(leader, "child", at=WALL_S + 30, root="parent", parent="parent")
+    run(leader, "parent", "failed", WALL_S + 31)
+    for number in range(20):
+        run(leader, f"h{number}", at=WALL_S + 40 + number, group="H")
+    if is_written:
+        leader.service.telemetry.history.write()
+    failed = {"parent": ("FAILURE", 2), "G": ("FAILURE", 4)}
+    done, running = {"H": ("SUCCESS", 20)}, {"waits": ("STARTED", 2)}
+    assert listed(other, limit=1) == done | failed | running
+    assert list(listed(other)) == ["H", "parent", "waits", "G"]
+    for state, expected in (("FAILURE", failed), ("SUCCESS", done), ("STARTED", running)):
+        assert listed(other, state) == expected
+    assert listed(other, names=("other",)) == {}
+    assert list(listed(other, text="child")) == ["parent"]
+
+
+def test_a_branch_of_an_earlier_release_adds_its_workflows_and_a_silent_one_is_named(town):
+    leader, other = collector(town)
+    chord(leader, 3)
+    answer, refusal = other.members.answer, [NotSupported("unknown call")]
+
+    def as_earlier(branch, method, *arguments):
+        if method == "workflow_leads_here":
+            raise refusal[0]
+        return answer(branch, method, *arguments)
+
+    other.members.answer = as_earlier
+    assert listed(other) == {"G": ("FAILURE", 4)}
+    refusal[0] = Unavailable("it is busy")
+    assert other.service.workflow_lists.page(TaskFilter(), None).missing_branches
 
 
 def test_tasks_are_sent_only_after_their_chord_was_reopened(town):

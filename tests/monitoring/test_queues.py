@@ -282,6 +282,20 @@ def test_rates_follow_from_what_workers_take(house):
     assert (house.row("mails").in_rate, house.row("mails").out_rate) == (3.0, 2.0)
 
 
+def test_rates_have_bounds_where_a_worker_of_several_queues_names_none(house):
+    house.declare("mails")
+    house.declare("orders")
+    house.put("w1", queues=["mails", "orders"])
+    for start, depth in ((0, 100), (100, 110)):
+        take(house, 20, start)
+        house.clock.advance(10.0)
+        take(house, 0, 0)  # any later event ends the wait for the senders' reports
+        house.has_queue("mails", depth)
+        house.poll()
+
+    assert (house.row("mails").out_rate, house.row("mails").rates_max) == (None, (3.0, 2.0))
+
+
 def test_rates_and_ages_are_not_known_where_workers_do_not_report_tasks(house):
     house.declare("mails")
     house.put("w1", queues=["mails"])

@@ -64,6 +64,12 @@ export function rate(value) {
   return missing(value) ? NOTHING : `${figure(value)}/s`;
 }
 
+/** A queue's "in" or "out" rate, or else its upper bound. */
+export function queueRate(usage, way) {
+  const most = usage?.rates_max?.[Number(way === "out")];
+  return missing(most) ? rate(usage?.[`${way}_rate`]) : `≤ ${rate(most)}`;
+}
+
 export function percent(value) {
   return missing(value) ? NOTHING : `${figure(value * 100)} %`;
 }

@@ -156,12 +156,18 @@ function tasksWith(text) {
 
 async function tasksFound(text, signal) {
   // The list of tasks reports a failure, if the user goes on to it.
-  const tasks = await api.get("/cluster/tasks/", { query: { q: text, limit: TASKS_MAX }, signal }).catch(() => []);
-  return tasks.map((task) => ({
+  const query = { q: text, limit: TASKS_MAX };
+  const reply = await api.request("GET", "/cluster/tasks/", { query, signal }).catch(() => null);
+  if (!reply) return [];
+  if (!reply.data.length && reply.headers.has("Cyme-Arguments-Note")) {
+    const title = "Some task arguments cannot be searched";
+    return [{ title, group: "Tasks", icon: "about", hint: "see why", href: href("tasks", { q: text }) }];
+  }
+  return reply.data.map((task) => ({
     title: task.url || task.name || task.uuid,
     group: "Tasks",
     icon: "tasks",
-    hint: `${task.state.toLowerCase()} · ${shortly(task.at)}`,
+    hint: `${task.uuid.slice(0, 8)} · ${task.state.toLowerCase()} · ${shortly(task.at)}`,
     href: href("tasks", task.app || "-", task.uuid),
   }));
 }

@@ -31,6 +31,7 @@ export const SCREENS = [
   things("instances", "Instances", "i", 1),
   things("queues", "Queues", "q", 2),
   things("tasks", "Tasks", "t", 2),
+  screen("workflows", "Workflows", "w", "Work"),
   things("schedules", "Schedules", "s", 2),
   screen("logs", "Logs", "l", "Watch"),
   screen("events", "Events", "e", "Watch"),

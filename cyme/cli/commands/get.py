@@ -13,7 +13,7 @@ from cyme.cli.exits import BadUsage, did_you_mean
 from cyme.cli.moments import since, until
 from cyme.cli.options import LISTED, QUEUE, command, on_branch, option, selector
 from cyme.cli.printing import print_rows
-from cyme.cli.reading import Wanted, rows_of
+from cyme.cli.reading import Wanted, note_unsearched_arguments, rows_of
 from cyme.cli.session import Session
 
 if TYPE_CHECKING:
@@ -32,22 +32,32 @@ _ABOUT_NAMES = frozenset(
     {kinds.CONSUMERS, kinds.EVENTS, kinds.ALERTS, kinds.EARLIER_WORKERS, kinds.RELEASES}
 )
 
+#: Kinds that come from the history of tasks.
+_OF_TASKS = (kinds.TASKS, kinds.FAILURES, kinds.WORKFLOWS)
+
 #: For each filter: its option, and the kinds that support it.
 _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
     "labels": ("--selector", (kinds.APPS, kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES)),
     "state": (
         "--state",
-        (kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES, kinds.TASKS, kinds.RELEASES),
+        (
+            kinds.INSTANCES,
+            kinds.CONSUMERS,
+            kinds.BRANCHES,
+            kinds.TASKS,
+            kinds.RELEASES,
+            kinds.WORKFLOWS,
+        ),
     ),
     "branch": ("--branch", (kinds.INSTANCES, kinds.CONSUMERS, kinds.EVENTS, kinds.TOKENS)),
-    "queue": ("--queue", (kinds.INSTANCES, kinds.CONSUMERS, kinds.TASKS, kinds.FAILURES)),
+    "queue": ("--queue", (kinds.INSTANCES, kinds.CONSUMERS, *_OF_TASKS)),
     "failure": ("--failure", (kinds.TASKS,)),
-    "text": ("--search", (kinds.TASKS, kinds.FAILURES)),
-    "name": ("--name", (kinds.TASKS, kinds.FAILURES)),
+    "text": ("--search", _OF_TASKS),
+    "name": ("--name", _OF_TASKS),
     "release": ("--release", (kinds.TASKS, kinds.FAILURES)),
-    "since": ("--since", (kinds.TASKS, kinds.FAILURES)),
-    "until": ("--until", (kinds.TASKS, kinds.FAILURES)),
-    "limit": ("--limit", (kinds.TASKS, kinds.EVENTS, kinds.RELEASES)),
+    "since": ("--since", _OF_TASKS),
+    "until": ("--until", _OF_TASKS),
+    "limit": ("--limit", (kinds.TASKS, kinds.EVENTS, kinds.RELEASES, kinds.WORKFLOWS)),
 }
 
 
@@ -58,8 +68,9 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @command(
     "get",
     "List the objects of a type: apps, instances, queues, schedules, limits, consumers, branches, "
-    "tasks, failures, events, alerts, mutes, tokens, earlier-workers or unmanaged-workers. Give "
-    "the type as its singular, plural or short name (a, i, q, s, c, b, t, e).",
+    "tasks, failures, workflows, events, alerts, mutes, tokens, earlier-workers or "
+    "unmanaged-workers. Give the type as its singular, plural or short name "
+    "(a, i, q, s, c, b, t, e).",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
@@ -72,6 +83,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get failures --since 1d                failed tasks by exception and location
+    cyme get workflows --state failed           chains, groups and chords; or running, or done
     cyme get workers                            instances, and workers that Cyme did not start
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
@@ -92,7 +104,9 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @since("tasks")
 @until("tasks")
 @option(
-    "--limit N", "Show at most this many tasks, events or releases.", type=click.IntRange(1, 10000)
+    "--limit N",
+    "Show only this many tasks, workflows, events or releases.",
+    type=click.IntRange(1, 10000),
 )
 @option("--sort MEMBER", "Sort by this field; -FIELD reverses the order.")
 def get(
@@ -105,6 +119,8 @@ def get(
     given = {name for name, value in filters.items() if value not in (None, {})}
     _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
     wanted = Wanted(names=names, with_vitals=session.given.output != "name", **filters)
+    if wanted.text and kind is not kinds.WORKFLOWS:
+        note_unsearched_arguments(session)
     if watch:
         if sort:
             raise BadUsage(

@@ -51,6 +51,7 @@ _FILE = click.Path(exists=True, dir_okay=False)
 @option("-A, --celery-app NAME", "The workers' application, as for Celery.")
 @option("--worker-command COMMAND", "Or the application's own command that starts a worker.")
 @option("--python FILE", "Its interpreter.  [default: the active environment, or .venv]")
+@option("--show-arguments", "Store the arguments of tasks, to show and search them.")
 @option("--key-prefix TEXT", "The workers' global_keyprefix on Redis.")
 @option("--control-exchange NAME", "Their control_exchange.  [default: celery]")
 @option("--event-exchange NAME", "Their event_exchange.  [default: celeryev]")
@@ -64,6 +65,7 @@ def watch(
     celery_app: str | None,
     python: str | None,
     worker_command: str | None = None,
+    show_arguments: bool = False,
     **options: str | None,
 ) -> None:
     given = [word for word in words[:1] if not word.startswith("-")]
@@ -91,6 +93,8 @@ def watch(
     state = variables.get("CYME_STATE_DIR") or usual_state_dir(variables)
     if state is not None:
         variables.setdefault("CYME_INSTANCE_DIR", str(Path(state) / "watch" / name))
+    if show_arguments:
+        variables["CYME_WATCH_SHOW_ARGUMENTS"] = "1"
     if port is not None:
         variables["CYME_ADDRESS"] = f":{port}"
     # The new program replaces this one, so a password leaves the process list. -P keeps a module in

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from cyme.cli.kinds import column, number, sorted_by, state
+from cyme.cli.kinds import column, number, queue_rate, sorted_by, state
 from cyme.cli.reading import limited, limits_at_hand, queues_in
 from cyme.cli.text import figures
 from cyme.cli.text.clean import cut, one_line
@@ -136,8 +136,8 @@ _QUEUES = (
     number("limited"),
     number("consumers", "CONS"),
     number("oldest_s", "OLDEST", figures.age),
-    number("in_rate", "IN/S", figures.rate),
-    number("out_rate", "OUT/S", figures.rate),
+    queue_rate(0, "in_rate", "IN/S"),
+    queue_rate(1, "out_rate", "OUT/S"),
     column("trouble", flexible=True),
 )
 

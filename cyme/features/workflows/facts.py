@@ -82,9 +82,16 @@ class WorkflowFacts(UseCases):
     _task_reports: TaskReports
     _telemetry: TaskMonitor
 
-    def gather(self, uuid: str, *, limit: int, timeout_s: float) -> Gathered:
-        """Return the tasks that are tied to a task or a group; none if it is unknown."""
-        deadline, branches = self._deadlines.after(timeout_s), set(self._members.ids())
+    def gather(
+        self, uuid: str, *, limit: int, timeout_s: float, among: Iterable[BranchId] | None = None
+    ) -> Gathered:
+        """Return the tasks that are tied to a task or a group; none if it is unknown.
+
+        Args:
+            among: The branches to ask; None for all.
+        """
+        deadline = self._deadlines.after(timeout_s)
+        branches = set(self._members.ids() if among is None else among)
         found: dict[str, WorkflowTask] = {}
         leads, read, is_whole = _Leads(uuid), cache(plan_in), True
         for ties in leads:

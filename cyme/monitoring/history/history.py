@@ -25,14 +25,14 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
 from cyme.models.task_events import TaskEvent
 from cyme.models.tasks import TaskState
-from cyme.monitoring.history import charts, search
+from cyme.monitoring.history import charts, search, workflows
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.periods import Minutes, PeriodFigures
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
-from cyme.monitoring.workflows import Ties, WorkflowTask
+from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
 
 logger = logging.getLogger(__name__)
 
@@ -210,6 +210,19 @@ class TaskHistory:
         if found is None and self.is_well:
             raise Unavailable("The task history did not answer in time. Try again.")
         return found or []
+
+    def leads(self, wanted: TaskFilter, *, only_open: bool, timeout_s: float) -> Leads:
+        """Return the written tasks that lead to workflows. Raises like ``tied``."""
+        if self.writer is None or not self.writer.path.exists():
+            return Leads()
+        found = self._read(workflows.leads, wanted, only_open, timeout_s=timeout_s, otherwise=None)
+        if found is None and self.is_well:
+            raise Unavailable("The task history did not answer in time. Try again.")
+        return found or Leads()
+
+    def tally(self, ties: Ties, left_out: Sequence[str], *, timeout_s: float) -> list[Tally]:
+        """Count the written tasks of some ties, except those with the ids in ``left_out``."""
+        return self._read(workflows.tally, ties, left_out, timeout_s=timeout_s, otherwise=[])
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
         """Count the matching written tasks, except those with the ids in ``left_out``."""

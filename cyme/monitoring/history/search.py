@@ -127,6 +127,11 @@ def count(path: Path, wanted: TaskFilter, left_out: Sequence[str], timeout_s: fl
         return _Search(db, wanted, COUNTED_MAX).count(left_out)
 
 
+def conditions_of(db: sqlite3.Connection, wanted: TaskFilter) -> tuple[str, dict[str, object]]:
+    """Return the SQL condition of a filter and its values, without the time and the arguments."""
+    return _Search(db, wanted, wanted.limit).conditions()
+
+
 def _limit_time(db: sqlite3.Connection, deadline: float) -> None:
     db.set_progress_handler(lambda: time.monotonic() > deadline, _STEPS)
 
@@ -166,8 +171,11 @@ class _Search:
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
 
+    def conditions(self) -> tuple[str, dict[str, object]]:
+        return f"{self._chosen} AND {_FITS if self._wanted.text else 'true'}", self._values
+
     def positions(self) -> list[int]:
-        fits = f"{self._chosen} AND {_FITS if self._wanted.text else 'true'}"
+        fits, _ = self.conditions()
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
         row = self._db.execute(

@@ -132,6 +132,7 @@ def test_of_a_worker_of_several_queues_only_what_events_show_is_known():
     used = consumption_of(["a", "b"], both, counts, {}, HEARD)
     assert (used["a"].taken, used["a"].unassigned) == (5, 1)
     assert (used["b"].taken, used["b"].unassigned) == (0, 1)
+    assert [each.at_most().taken for each in (used["a"], Consumption())] == [6, None]
 
 
 def test_what_a_worker_took_of_its_only_queue_is_known_before_its_sender_reports():

@@ -39,11 +39,11 @@ class AlertsScreen {
     const history = link("Earlier alerts", href("events", { kind: "alert.*" }), { class: "button small" });
     root.append(
       screenHead({ title: "Alerts", lead: "The alerts of the cluster, and where they are sent.", actions: [add] }),
-      panel({ title: "Targets", note: "All branches use the same targets." }, this.#targets, this.#answers),
       panel(
         { title: "Firing", actions: [link("Causes and remedies", href(), { class: "button small" }), history] },
         this.#firing,
       ),
+      panel({ title: "Targets", note: "All branches use the same targets." }, this.#targets, this.#answers),
       panel({ title: "Mutes", note: "What they cover is not sent." }, this.#mutes),
     );
     this.update();

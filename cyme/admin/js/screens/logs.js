@@ -48,10 +48,16 @@ export async function mount(root, context) {
   return () => screen.close();
 }
 
-/** The instances that the address names, directly or by their app. */
+/** The instances that the address names, directly or by their app; otherwise the first, with those in trouble. */
 function wanted({ query, live }) {
   const named = (query.get("instance") ?? "").split(",").filter(Boolean);
-  return [...new Set([...named, ...live.instances.ofApp(query.get("app")).map((row) => row.name)])];
+  const chosen = [...new Set([...named, ...live.instances.ofApp(query.get("app")).map((row) => row.name)])];
+  if (chosen.length) return chosen;
+  const rank = (row) => ["running", "stopped"].indexOf(row.state);
+  const all = live.instances
+    .all()
+    .toSorted((one, other) => rank(one) - rank(other) || (one.name < other.name ? -1 : 1));
+  return all.slice(0, FOLLOWED_MAX).map((row) => row.name);
 }
 
 class Logs {
@@ -118,9 +124,13 @@ class Logs {
       this.names.length > 3
         ? `${this.names.slice(0, 3).join(", ")} and ${this.names.length - 3} more`
         : this.names.join(", ");
+    const { size } = this.context.live.instances;
+    const others = this.names.length < FOLLOWED_MAX ? 0 : size - this.names.length;
     return screenHead({
       title: "Logs",
-      lead: this.names.length ? many : "The logs of the workers, live.",
+      lead: this.names.length
+        ? `${many}${others > 0 ? `, of ${plural(size, "instance")}` : ""}`
+        : "The logs of the workers, live.",
       actions: [
         button("Choose instances", {
           icon: "instances",
@@ -175,38 +185,20 @@ class Logs {
   }
 
   #nothing() {
-    const { live } = this.context;
-    if (live.instances.size === 0) {
+    const { live, session } = this.context;
+    if (session.watches) {
       return empty({
         icon: "logs",
-        title: "There are no instances yet",
-        body: "Create an instance, and its worker's log appears here.",
-        command: `cyme create instance w1 -a ${anApp(live)}`,
-        actions: [button("Create an instance", { kind: "primary", run: () => this.context.go("instances?create=1") })],
+        title: "Cyme cannot read the logs of watched workers",
+        body: "They stay where the workers write them. A failed task's screen shows its traceback.",
       });
     }
-    const rows = live.instances.all().slice(0, 12);
     return empty({
       icon: "logs",
-      title: "Choose a log",
-      body: [
-        h("p", {}, "Choose one or more instances. In a terminal, use this command:"),
-        code(`cyme logs -f ${rows[0].name}`, { copy: true }),
-        h(
-          "ul",
-          { class: "log-choices" },
-          rows.map((row) =>
-            h(
-              "li",
-              {},
-              h("a", { href: this.context.href("logs", { instance: row.name }) }, row.name),
-              " ",
-              stateBadge(row.state, row.reason),
-            ),
-          ),
-        ),
-      ],
-      actions: [button("Choose instances", { kind: "primary", run: () => this.#choose() })],
+      title: "There are no instances yet",
+      body: "Create an instance, and its worker's log appears here.",
+      command: `cyme create instance w1 -a ${anApp(live)}`,
+      actions: [button("Create an instance", { kind: "primary", run: () => this.context.go("instances?create=1") })],
     });
   }
 

@@ -3,7 +3,18 @@
 import { seriesChart, shareBar } from "../widgets/chart.js";
 import { fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../widgets/event-row.js";
-import { allWaiting, bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
+import {
+  allWaiting,
+  bytes,
+  count,
+  figure,
+  millis,
+  oldestWait,
+  percent,
+  plural,
+  queueRate,
+  waitingText,
+} from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
 import { failed, link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
@@ -325,8 +336,14 @@ function queues({ live, href, go }, limited) {
         render: (row) => meterOf(row, deepest),
       },
       figureColumn("oldest", "Oldest", (row) => row, oldestWait, { hide: "medium" }),
-      figureColumn("in", "In", (row) => row.in_rate, rate),
-      figureColumn("out", "Out", (row) => row.out_rate, rate),
+      figureColumn("in", "In", (row) => row, (row) => queueRate(row, "in"), { value: (row) => row.in_rate }),
+      figureColumn(
+        "out",
+        "Out",
+        (row) => row,
+        (row) => queueRate(row, "out"),
+        { value: (row) => row.out_rate },
+      ),
       {
         id: "consumers",
         label: "Consumers",

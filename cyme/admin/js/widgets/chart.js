@@ -19,8 +19,8 @@ import { clock, count, figure, shortly } from "../format.js";
 const WIDTH = 720;
 const BOTTOM = 22;
 const TOP = 8;
-/** The label of an annotation needs this part of the width. */
-const LABEL_PART = 0.12;
+/** A letter of an annotation's label is at most this wide. */
+const LETTER_PX = 7;
 /** A shorter drag is a click. */
 const DRAG_PX = 6;
 
@@ -72,10 +72,12 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
   const momentsAt = (index) => visible().filter((each) => Math.round(partOf(each) * (points.length - 1)) === index);
   const annotate = (fresh) => {
     moments = fresh;
-    let labelledAt = Infinity;
+    const width = flags.clientWidth || plot.clientWidth;
+    let freeUntil = Infinity;
     const flagOf = (each) => {
-      const hasRoom = labelledAt - partOf(each) > LABEL_PART;
-      if (hasRoom) labelledAt = partOf(each);
+      const x = partOf(each) * width;
+      const hasRoom = x <= freeUntil;
+      if (hasRoom) freeUntil = x - (each.label.length + 1) * LETTER_PX;
       const props = { class: "chart-flag", dataset: { tone: each.tone }, style: { "--at": String(partOf(each)) } };
       return h("span", props, hasRoom && h("span", {}, each.label));
     };
@@ -86,6 +88,8 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
         .map(flagOf),
     );
   };
+
+  new ResizeObserver(() => annotate(moments)).observe(plot);
 
   const showTip = (index, aloud) => {
     at = index;

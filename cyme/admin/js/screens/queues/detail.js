@@ -1,8 +1,9 @@
 /* One queue: its figures, charts, consumers and declaration. */
 
+import { boundsNotice } from "./rate-bounds.js";
 import { diagnosisView } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
-import { count, noConsumer, oldestWait, plural, rate, waitingText } from "../../format.js";
+import { count, noConsumer, oldestWait, plural, queueRate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
 import {
@@ -48,8 +49,8 @@ const FIGURES = [
   ["Waiting", waitingText],
   ["Reserved", (usage) => count(usage.reserved)],
   ["Oldest message", oldestWait],
-  ["In", (usage) => rate(usage.in_rate)],
-  ["Out", (usage) => rate(usage.out_rate)],
+  ["In", (usage) => queueRate(usage, "in")],
+  ["Out", (usage) => queueRate(usage, "out")],
   ["Consumers", (usage) => count(usage.consumers)],
 ];
 
@@ -256,8 +257,9 @@ class QueueScreen {
     void this.#findOthers();
     for (const { words, node } of this.figures) write(node, words(this.limited.added(usage)));
     const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;
-    refill(this.panels.trouble, [usage.error, isStuck], () => {
+    refill(this.panels.trouble, [usage.error, isStuck, Boolean(usage.rates_max)], () => {
       if (usage.error) return notice({ kind: "warn", title: "The queue cannot be inspected", body: usage.error });
+      if (usage.rates_max && !isStuck) return boundsNotice();
       return (
         isStuck &&
         notice({

@@ -4,7 +4,7 @@ import { anApp } from "../../apps/app-names.js";
 import { openDiagnosis } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
 import { appOptions, wordTest } from "../../widgets/filters.js";
-import { allWaiting, count, noConsumer, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
+import { allWaiting, count, noConsumer, NOTHING, oldestWait, queueRate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
 import { badge, button, empty, failed, screenHead, searchBox, select } from "../../parts.js";
@@ -13,6 +13,7 @@ import { workerStepper } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
 import { actionsColumn, appColumn, figureColumn, nameColumn } from "../../table/columns.js";
+import { boundsNotice } from "./rate-bounds.js";
 
 /** A queue is highlighted if a message has waited longer than this many seconds. */
 const LONG_S = 300;
@@ -32,7 +33,13 @@ class QueueList {
       app: context.query.get("app") ?? "",
       waiting: context.query.get("waiting") === "1",
     };
-    const redraw = () => (this.table.redraw(), this.#filter());
+    this.bounds = h("div", { class: "trouble" });
+    const redraw = () => {
+      const hasBounds = context.live.queues.all().some((row) => this.#usage(row)?.rates_max);
+      refill(this.bounds, hasBounds, () => [hasBounds && boundsNotice()]);
+      this.table.redraw();
+      this.#filter();
+    };
     this.limited = limitedTasks(context, redraw);
     this.table = this.#table();
     this.tally = tally("queue");
@@ -85,6 +92,7 @@ class QueueList {
         this.tally.node,
       ),
       this.trouble,
+      this.bounds,
       this.table.node,
     );
     this.#apps();
@@ -107,8 +115,8 @@ class QueueList {
         appColumn(href),
         figureColumn("depth", "Waiting", usage, waitingText, { value: (row) => allWaiting(usage(row)) }),
         figureColumn("oldest", "Oldest", usage, oldestWait, { value: of("oldest_s") }),
-        figureColumn("in", "In", of("in_rate"), rate, { hide: "narrow" }),
-        figureColumn("out", "Out", of("out_rate"), rate, { hide: "narrow" }),
+        figureColumn("in", "In", usage, (it) => queueRate(it, "in"), { value: of("in_rate"), hide: "narrow" }),
+        figureColumn("out", "Out", usage, (it) => queueRate(it, "out"), { value: of("out_rate"), hide: "narrow" }),
         figureColumn("consumers", "Consumers", of("consumers"), count, {
           watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row)]),
           render: (row) => renderConsumers(usage(row)),

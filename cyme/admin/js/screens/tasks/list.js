@@ -16,7 +16,7 @@ import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { failureGroups } from "./failures.js";
 import { taskNames } from "./names.js";
-import { privateApps, privateArguments } from "./private-arguments.js";
+import { privateArguments } from "./private-arguments.js";
 import { taskTable } from "./table.js";
 
 const PAGE = 100;
@@ -192,9 +192,7 @@ class TaskList {
         run: (value) => this.#set({ [name]: value }),
         options: [["", all], ...new Set([this.filters[name], ...values].filter(Boolean))],
       });
-    const isSearch = Boolean(this.filters.q) && !TASK_ID.test(this.filters.q);
-    const hidden = privateApps(live, this.filters.app);
-    refill(this.privacy, [isSearch, hidden], () => [isSearch && privateArguments(this.context, hidden)]);
+    void this.#explainSearch();
     // With a filter the list comes first. Move the figures, so that the list keeps the focus.
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
@@ -218,12 +216,25 @@ class TaskList {
     ]);
   }
 
+  /** An order's number may look like the id of a task, so only a match by id needs no explanation. */
+  async #explainSearch() {
+    const { api, signal } = this.context;
+    const { q, app } = this.filters;
+    const asks = q && !this.rows.some((row) => row.uuid === q);
+    // The task list reports an error.
+    const search = asks && (await api.get("/cluster/tasks/arguments/", { query: { app }, signal }).catch(() => null));
+    if (q !== this.filters.q || app !== this.filters.app) return;
+    refill(this.privacy, search, () => [search && privateArguments(this.context, search)]);
+  }
+
   #nothing() {
     if (this.isFiltered) {
       return empty({
         icon: "filter",
         title: `No task matches in the ${this.#period()}`,
-        body: "Remove a filter, or choose a longer period.",
+        body: this.filters.q
+          ? "An argument is found only if its app recorded arguments when the task ran. Other filters apply too."
+          : "Remove a filter, or choose a longer period.",
       });
     }
     return empty({
@@ -301,6 +312,7 @@ class TaskList {
       this.opensMatch = false;
       fill(this.trouble);
       this.#show([], page);
+      if (first?.uuid === this.filters.q) void this.#explainSearch();
       if (!this.next) write(this.total, `${plural(this.rows.length, "task")}, newest first`);
       else if (failure) write(this.total, "The tasks of this group, newest first");
       else if (isThorough) {

@@ -1,39 +1,39 @@
 /* Explains why a search does not look at the arguments of tasks, and offers the setting. */
 
-import { applicationOf } from "../../format.js";
 import { confirm } from "../../widgets/dialog.js";
 import { formatNames } from "../../widgets/diff-view.js";
-import { button, notice } from "../../parts.js";
+import { h } from "../../dom.js";
+import { button, code, notice } from "../../parts.js";
 import { toast } from "../../toast.js";
 
 const BUTTONS_MAX = 3;
 
-/** Returns the names of the apps, or of one, whose arguments are not recorded. */
-export function privateApps(live, app = "") {
-  return live.apps
-    .all()
-    .filter((row) => applicationOf(row) && !row.show_arguments && (!app || row.name === app))
-    .map((row) => row.name)
-    .sort();
-}
-
-export function privateArguments(context, apps) {
+/** `search` is the reply of /cluster/tasks/arguments/. */
+export function privateArguments(context, search) {
   const { session, logIn } = context;
-  if (!session.may("operator")) {
+  const apps = search.unrecorded_apps;
+  const login = button("Log in", { small: true, run: logIn });
+  if (!search.may_search) {
     return notice({
       title: "Viewers cannot search arguments",
       body: "Log in with an operator's token to search them.",
+      actions: [login],
     });
   }
   if (!apps.length) return null;
+  const why = "Cyme does not record them, so the search cannot find them.";
+  const title = `The task arguments of ${formatNames(apps)} are private`;
+  if (session.may("admin")) {
+    const offer = (app) => button(`Record arguments of ${app}`, { small: true, run: () => record(context, app) });
+    return notice({ title, body: why, actions: apps.slice(0, BUTTONS_MAX).map(offer) });
+  }
   return notice({
-    title: `The task arguments of ${formatNames(apps)} are private`,
-    body: "Cyme does not record them, so the search cannot find them. An administrator can change that.",
-    actions: session.may("admin")
-      ? apps
-          .slice(0, BUTTONS_MAX)
-          .map((app) => button(`Record arguments of ${app}`, { small: true, run: () => record(context, app) }))
-      : [button("Log in", { small: true, run: logIn })],
+    title,
+    body: [
+      h("p", {}, `${why} Log in as an administrator to change that, or run:`),
+      code(`cyme set app ${apps[0]} show_arguments=true`, { copy: true }),
+    ],
+    actions: [login],
   });
 }
 

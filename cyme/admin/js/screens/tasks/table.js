@@ -7,6 +7,7 @@ import { createTable } from "../../table/table.js";
 import { taskBadge } from "../../tasks/task-view.js";
 import { figureColumn } from "../../table/columns.js";
 
+const ID_CHARS = 8;
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
 
 export function taskTable({ href, go }, empty) {
@@ -30,11 +31,12 @@ export function taskTable({ href, go }, empty) {
         head: true,
         class: "task-name-cell",
         render: (row) => [
-          link(row.url || row.name || row.uuid, address(row), { class: "strong" }),
+          link(row.url || row.name || row.uuid, address(row), { class: "strong", title: row.url || row.name }),
           row.exception ? h("span", { class: "reason", title: row.exception }, row.exception) : null,
         ],
         watch: (row) => `${row.name} ${row.url} ${row.exception}`,
       },
+      idColumn(),
       { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
       { id: "queue", label: "Queue", value: (row) => row.queue, hide: "medium", card: "none" },
       {
@@ -51,6 +53,13 @@ export function taskTable({ href, go }, empty) {
     tone: (row) => TONES[row.state] ?? "",
     empty,
   });
+}
+
+/** The beginning of an id, which tells apart the rows of one name. */
+export function idColumn() {
+  const short = ({ uuid }) => (uuid.length > ID_CHARS + 1 ? `${uuid.slice(0, ID_CHARS)}…` : uuid);
+  const render = (row) => h("span", { class: "mono", title: row.uuid, style: { "white-space": "nowrap" } }, short(row));
+  return { id: "uuid", label: "Id", value: (row) => row.uuid, render };
 }
 
 /** Returns the node name of a task's worker. Until a worker receives the task, the name is that of its sender. */

@@ -24,7 +24,9 @@ const TICKS_S = [
 const TICKS_MAX = 5;
 
 export async function mount(root, context) {
-  const [app, uuid] = context.params;
+  // The list of workflows names no app, and its id may be that of a group.
+  const isListed = context.params.length === 1;
+  const [app, uuid] = isListed ? ["-", ...context.params] : context.params;
   const { api, href, session, signal } = context;
   context.setTitle("Workflow");
   const [state, summary, refusal, body] = [h("span"), h("span"), h("div"), h("div", {}, waiting())];
@@ -76,7 +78,9 @@ export async function mount(root, context) {
 
   await styled();
   if (signal.aborted) return () => {};
-  const back = { href: href("tasks", app, uuid), label: "Task" };
+  const back = isListed
+    ? { href: href("workflows"), label: "Workflows" }
+    : { href: href("tasks", app, uuid), label: "Task" };
   fill(
     root,
     screenHead({ title: "Workflow", lead: summary, badge: state, back, actions: [resume] }),

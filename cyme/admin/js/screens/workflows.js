@@ -1,0 +1,174 @@
+/* The workflows of the cluster. Each leads to its timeline.
+
+   /admin/workflows/?state=failed&app=shop&q=export      /admin/workflows/ID */
+
+import { fill, h, refill, write } from "../dom.js";
+import { duration, millis, moment, plural } from "../format.js";
+import { button, empty, failed, link, notice, panel, screenHead, searchBox, select, time } from "../parts.js";
+import { figureColumn } from "../table/columns.js";
+import { createTable } from "../table/table.js";
+import { progressText, taskBadge } from "../tasks/task-view.js";
+import { loaded, pause, waiting } from "../widgets/waiting.js";
+import { idColumn } from "./tasks/table.js";
+
+const LOOK_MS = 3_000;
+/** The list costs the branch time, so the pause is at least this many times a request. */
+const PAUSE_TIMES = 10;
+const PAGE = 25;
+/** A reply may be short, so the screen asks up to this many times to fill a page. */
+const REQUESTS_MAX = 4;
+const ROWS_MAX = 2_000;
+const STATES = [
+  ["", "All states"],
+  ["running", "Running"],
+  ["failed", "Failed"],
+  ["done", "Done"],
+];
+
+export async function mount(root, context) {
+  if (context.params.length) return (await import("./tasks/workflow.js")).mount(root, context);
+  const { api, live, signal } = context;
+  const head = screenHead({ title: "Workflows", lead: "Chains, groups, chords, and tasks that have sent others." });
+  fill(root, head, waiting());
+  await loaded(live, "apps");
+  if (signal.aborted) return () => {};
+
+  const filters = Object.fromEntries(["q", "state", "app"].map((name) => [name, context.query.get(name) ?? ""]));
+  const [trouble, total] = [h("div", { class: "trouble" }), h("span", { role: "status" })];
+  let rows = new Map();
+  let page = null;
+  let showsOlder = false;
+  let looking = new AbortController();
+
+  /** A refresh keeps the present rows until it has all of its own. */
+  const look = async (cursor = null, isRefresh = false) => {
+    looking.abort();
+    const own = (looking = new AbortController());
+    showsOlder = Boolean(cursor);
+    const found = new Map(cursor ? rows : []);
+    const wanted = found.size + PAGE;
+    try {
+      for (let asked = 1, next = cursor; ; asked += 1) {
+        const reply = await api.get("/cluster/workflows/", { query: { ...filters, cursor: next }, signal: own.signal });
+        for (const row of reply.workflows) found.set(row.uuid, row);
+        next = reply.cursor;
+        const isLast = !next || found.size >= wanted || asked === REQUESTS_MAX;
+        if (isLast || !isRefresh) show(found, reply);
+        if (isLast) return;
+      }
+    } catch (error) {
+      if (!own.signal.aborted) refill(trouble, error.message, () => failed(error, () => look(cursor)));
+    }
+  };
+  const show = (found, reply) => {
+    [rows, page] = [found, reply];
+    const missing = page.missing_branches.join(", ");
+    refill(trouble, missing, () => [
+      missing && notice({ kind: "warn", body: `Workflows may be missing, because ${missing} did not answer.` }),
+    ]);
+    write(total, `${plural(rows.size, "workflow")}${page.cursor ? ` back to ${moment(page.searched_to)}` : ""}`);
+    older.hidden = !page.cursor || rows.size >= ROWS_MAX;
+    newest.hidden = !showsOlder;
+    table.setRows([...rows.values()]);
+    table.retell();
+  };
+  const set = (changes) => {
+    Object.assign(filters, changes);
+    context.setQuery(changes);
+    return look();
+  };
+  const follow = async () => {
+    while (!signal.aborted) {
+      const began = performance.now();
+      // The older rows would go with the next look.
+      if (!page || !(document.hidden || showsOlder)) await look(null, Boolean(page));
+      await pause(Math.max(LOOK_MS, PAUSE_TIMES * (performance.now() - began)));
+    }
+  };
+
+  const table = workflowTable(context, () => nothing(page, Object.values(filters).some(Boolean)));
+  const older = button("Look further back", { small: true, run: () => look(page.cursor) });
+  const newest = button("Resume", { icon: "play", small: true, title: "Follow the newest again", run: () => look() });
+  older.hidden = newest.hidden = true;
+  const apps = new Set([filters.app, ...live.apps.all().map((row) => row.name)].filter(Boolean).sort());
+  const choice = (name, label, options) =>
+    select({ label, options, value: filters[name], run: (value) => set({ [name]: value }) });
+  fill(
+    root,
+    head,
+    h(
+      "div",
+      { class: "toolbar" },
+      searchBox({
+        label: "Search workflows",
+        value: filters.q,
+        placeholder: "Name, id or exception of a task",
+        ms: 250,
+        run: (q) => set({ q }),
+      }),
+      h(
+        "div",
+        { class: "filter-selects" },
+        choice("state", "State", STATES),
+        choice("app", "App", [["", "All apps"], ...apps]),
+      ),
+    ),
+    panel(
+      { title: "Workflow list", note: total, flush: true, actions: [newest] },
+      trouble,
+      table.node,
+      h("div", { class: "list-foot" }, older),
+    ),
+  );
+  void follow();
+  return () => {
+    looking.abort();
+    table.destroy();
+  };
+}
+
+function workflowTable({ href, go }, whenEmpty) {
+  const address = (row) => href("workflows", row.uuid);
+  const steps = (row) => `${row.is_exact ? "" : "about "}${progressText(row.progress)}`;
+  const took = (row) => ((row.ended_at ? millis(row.ended_at) : Date.now()) - millis(row.began_at)) / 1000;
+  const note = (row) => row.exception ?? row.names.slice(1).join(", ");
+  return createTable({
+    label: "Workflows",
+    key: (row) => row.uuid,
+    columns: [
+      { id: "at", label: "Began", value: (row) => row.began_at, first: "down", render: (row) => time(row.began_at) },
+      { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },
+      {
+        id: "name",
+        label: "Workflow",
+        value: (row) => row.names[0],
+        head: true,
+        class: "task-name-cell",
+        render: (row) => [
+          link(row.names[0] ?? "unknown task", address(row), { class: "strong", title: row.names.join(", ") }),
+          note(row) ? h("span", { class: "reason", title: note(row) }, note(row)) : null,
+        ],
+        watch: (row) => `${row.names} ${row.exception}`,
+      },
+      idColumn(),
+      { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
+      { id: "steps", label: "Tasks", value: (row) => row.progress.total, render: steps, watch: steps, card: "wide" },
+      figureColumn("took", "Took", took, duration),
+    ],
+    sort: { by: "at", down: true },
+    open: (row) => go(address(row)),
+    tone: (row) => (row.state === "FAILURE" ? "bad" : ""),
+    empty: whenEmpty,
+  });
+}
+
+function nothing(page, isFiltered) {
+  if (!page) return waiting();
+  const since = page.cursor ? `since ${moment(page.searched_to)}` : "in the history";
+  if (isFiltered) return empty({ icon: "filter", title: `No workflow matches ${since}`, body: "Remove a filter." });
+  return empty({
+    icon: "workflows",
+    title: `There are no workflows ${since}`,
+    body: "A chain, a group or a chord appears here when a worker receives its first task.",
+  });
+}

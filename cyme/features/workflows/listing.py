@@ -1,0 +1,135 @@
+"""Lists workflows, by the latest of their tasks that matches a filter.
+
+A workflow has no record. So the branches name *leads*: tasks that belong to some workflow. The
+asked branch gathers the workflow of each lead as the timeline does, and both show the same state.
+A page ends when its time is used up, so it may be short although older workflows match.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
+from typing import Final
+
+import gevent
+
+from cyme.controller.use_cases import UseCases
+from cyme.features.workflows.facts import WorkflowFacts
+from cyme.features.workflows.rules import listing
+from cyme.features.workflows.rules.listing import Summary
+from cyme.features.workflows.rules.shape import FAILED, SUCCESS
+from cyme.models.records import BranchId
+from cyme.monitoring.positions import moment_at, position_of
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.task_lists import PAGE_MAX, task_list
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, key_of
+from cyme.peers.remote import remote
+from cyme.reports.tasks import ASK_S, PAUSE_S, TaskReports
+
+LIMIT_DEFAULT: Final = 25
+LIMIT_MAX: Final = 200
+
+#: The tasks of a larger workflow are counted, and not arranged.
+ARRANGED_MAX: Final = 200
+
+#: A page begins no further work after this many seconds.
+PAGE_S: Final = 0.6
+
+#: One of these states is that of some task in a workflow of a state.
+_TASK_STATES: Final = {listing.FAILURE: tuple(sorted(FAILED)), SUCCESS: (SUCCESS,)}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkflowList:
+    """A page of workflows. A workflow whose tasks span several pages is on each of them.
+
+    Attributes:
+        cursor: Where the next page begins; None if nothing older is left.
+        missing_branches: The branches that did not answer.
+    """
+
+    workflows: Sequence[Summary]
+    cursor: int | None
+    missing_branches: Sequence[BranchId]
+
+    @property
+    def searched_to(self) -> float | None:
+        return None if self.cursor is None else moment_at(self.cursor)
+
+
+class WorkflowLists(UseCases):
+    _facts: WorkflowFacts
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+
+    def page(self, wanted: TaskFilter, state: str | None) -> WorkflowList:
+        """Return the workflows in a state that have a matching task."""
+        everyone = self._members.ids()
+        parts = self._peers.ask_all(
+            everyone,
+            self.workflow_leads_here,
+            self._ask_old_branch,
+            timeout_s=ASK_S,
+            wanted=replace(wanted, states=_TASK_STATES.get(state or ""), limit=LIMIT_MAX),
+            only_open=state == listing.RUNNING,
+        )
+        # Below the position at which one branch has stopped, its leads would be left out.
+        cursor = max((each.cursor for each in parts.values() if each.cursor), default=None)
+        leads = chain.from_iterable(each.leads for each in parts.values())
+        leads_left = sorted(each for each in leads if each.position >= (cursor or 0))
+        ends_at = self._clock.monotonic() + PAGE_S
+        found: dict[str, Summary] = {}
+        covered: set[str] = set()
+        while leads_left:
+            lead = leads_left.pop()
+            if lead.key in covered:
+                continue
+            summary = self._summary(lead.key, list(parts), covered)
+            if summary and summary.progress.total > 1 and state in {None, summary.state}:
+                found.setdefault(summary.uuid, summary)
+            if len(found) >= wanted.limit or self._clock.monotonic() > ends_at:
+                if any(each.key not in covered for each in leads_left):
+                    cursor = lead.position
+                break
+            gevent.sleep(PAUSE_S)
+        missing = [each for each in everyone if each not in parts]
+        return WorkflowList(workflows=[*found.values()], cursor=cursor, missing_branches=missing)
+
+    def _summary(self, key: str, branches: list[BranchId], covered: set[str]) -> Summary | None:
+        """Return the row of a lead's workflow, and add the keys of its tasks to ``covered``."""
+        gathered = self._facts.gather(key, limit=ARRANGED_MAX, timeout_s=ASK_S, among=branches)
+        tasks = list(gathered.tasks.values())
+        ties = listing.ties_of(tasks)
+        covered.update((key,), ties.roots, ties.groups)
+        if not tasks:
+            return None  # the history has removed them meanwhile
+        is_whole = gathered.is_whole and len(branches) == len(self._members.ids())
+        summary = listing.summary_of(tasks, is_whole=is_whole, now=self._clock.wall())
+        if len(tasks) <= ARRANGED_MAX:
+            return summary
+        parts = self._peers.ask_all(branches, self.workflow_tally_here, timeout_s=ASK_S, ties=ties)
+        return listing.with_tallies(summary, chain.from_iterable(parts.values()))
+
+    @remote(writes=False)
+    def workflow_leads_here(
+        self, wanted: TaskFilter, only_open: bool, *, timeout_s: float
+    ) -> Leads:
+        """Return the newest matching task of each key; ``only_open`` skips most ended workflows."""
+        wanted = replace(wanted, limit=min(max(1, wanted.limit), LIMIT_MAX))
+        return self._telemetry.leads(wanted, only_open=only_open, timeout_s=timeout_s)
+
+    @remote(writes=False)
+    def workflow_tally_here(self, ties: Ties, *, timeout_s: float) -> tuple[Tally, ...]:
+        return tuple(self._telemetry.tally(ties, timeout_s=timeout_s))
+
+    def _ask_old_branch(
+        self, branch: BranchId, *, wanted: TaskFilter, timeout_s: float, **_only_open: bool
+    ) -> Leads:
+        """Ask an earlier Cyme for a page of all its tasks, and take the leads from that."""
+        wanted, call = replace(wanted, limit=PAGE_MAX), self._task_reports.find_tasks_here
+        part = self._peers.ask(branch, call, wanted=wanted, limit=PAGE_MAX, timeout_s=timeout_s)
+        page = task_list([part], wanted)
+        leads = (Lead(position_of(it.at, it.uuid), key) for it in page.tasks if (key := key_of(it)))
+        return Leads(leads=tuple(leads), cursor=page.cursor)

@@ -1,0 +1,107 @@
+"""Finds the tasks in the history that belong to workflows, and counts those of one workflow.
+
+No index lists them by time: it would slow down every write. The search scans the rows from the
+newest, a window at a time, and reports how far it came.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+import time
+from collections.abc import Sequence
+from functools import lru_cache, partial
+from pathlib import Path
+from typing import Final
+
+from cyme.models.tasks import TaskState
+from cyme.monitoring.history.schema import id_text, packed_id
+from cyme.monitoring.history.search import conditions_of, reading
+from cyme.monitoring.positions import moment_at
+from cyme.monitoring.task_filter import TaskFilter, bounds_of
+from cyme.monitoring.workflows import Lead, Leads, Tally, Ties
+
+WINDOW_ROWS: Final = 5_000
+
+#: The search begins no further window after this many seconds.
+SCAN_S: Final = 0.4
+
+_FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
+
+#: As ``key_of``. A task that has only sent others is known by their root.
+_KEY: Final = "coalesce(outer_group, in_group, root, uuid)"
+_IS_TIED: Final = """
+(coalesce(outer_group, in_group, root, plan) IS NOT NULL
+    OR EXISTS (SELECT 1 FROM tasks AS sent WHERE sent.root = tasks.uuid))
+"""
+
+_UNDER_WAY: Final = ", ".join(f"'{each.value}'" for each in TaskState if not each.is_final)
+
+#: A chain is also open while its next step waits in a queue, where no event reports it.
+_IS_OPEN: Final = f"""
+(state IN ({_UNDER_WAY}) OR (state = 'SUCCESS' AND plan IS NOT NULL AND awaits_step(plan)))
+"""
+
+
+def leads(path: Path, wanted: TaskFilter, only_open: bool, timeout_s: float) -> Leads:
+    """Return the newest matching task of each key. Raises ``sqlite3.Error`` like a search."""
+    ends_at = time.monotonic() + min(SCAN_S, timeout_s / 2)
+    first, until = bounds_of(wanted)
+    found: dict[bytes | str, int] = {}
+    with reading(path, timeout_s) as db:
+        fits, values = conditions_of(db, wanted)
+        db.create_function("awaits_step", 1, lru_cache(WINDOW_ROWS)(partial(_awaits_step, db)))
+        query = (
+            f"SELECT max(position), {_KEY} {_FROM} WHERE position >= :low AND position < :until"
+            f" AND {_IS_TIED} AND {fits} AND {_IS_OPEN if only_open else 'true'}"
+            " GROUP BY 2 ORDER BY 1 DESC"
+        )
+        while until > first:
+            row = db.execute(
+                "SELECT position FROM tasks WHERE position < ? ORDER BY 1 DESC LIMIT 1 OFFSET ?",
+                (until, WINDOW_ROWS - 1),
+            ).fetchone()
+            low = first if row is None else max(first, row[0])
+            rows = db.execute(query, {**values, "low": low, "until": until}).fetchall()
+            until = low
+            for position, key in rows:
+                found.setdefault(key, position)
+                if len(found) >= wanted.limit:
+                    until = position
+                    break
+            if len(found) >= wanted.limit or time.monotonic() > ends_at:
+                break
+    return Leads(
+        leads=tuple(Lead(position, id_text(key)) for key, position in found.items()),
+        cursor=until if until > first else None,
+    )
+
+
+def _awaits_step(db: sqlite3.Connection, plan: str) -> bool:
+    """Return whether the last task that a plan announces is missing from the history."""
+    try:
+        named = [str(uuid) for uuid, name, *_ in json.loads(plan)[1:] if name]
+    except (ValueError, TypeError, LookupError, RecursionError):  # any client can send events
+        return False
+    query = "SELECT 1 FROM tasks WHERE uuid = ?"
+    return bool(named) and db.execute(query, (packed_id(named[-1]),)).fetchone() is None
+
+
+def tally(path: Path, ties: Ties, left_out: Sequence[str], timeout_s: float) -> list[Tally]:
+    """Count the tasks of some ties by their states. Raises ``sqlite3.Error`` like a search."""
+    ids = {"uuid": ties.uuids, "root": ties.roots}
+    ids |= dict.fromkeys(("in_group", "outer_group"), ties.groups)
+    tied = " UNION ALL ".join(
+        f"SELECT position FROM tasks WHERE {column} IN ({','.join('?' * len(values))})"
+        for column, values in ids.items()
+    )
+    with reading(path, timeout_s) as db:
+        db.execute("CREATE TEMP TABLE left_out (id PRIMARY KEY)")
+        db.executemany("INSERT INTO left_out VALUES (?)", [(packed_id(it),) for it in left_out])
+        rows = db.execute(
+            "SELECT state, tasks, latest, (SELECT text FROM texts WHERE id = exception) FROM"
+            f" (SELECT state, count(*) AS tasks, max(position) AS latest, exception {_FROM}"
+            f" WHERE position IN ({tied}) AND uuid NOT IN left_out GROUP BY state)",
+            [packed_id(each) for values in ids.values() for each in values],
+        ).fetchall()
+    return [Tally(state, count, moment_at(at), text or "") for state, count, at, text in rows]
