@@ -336,7 +336,13 @@ function queues({ live, href, go }, limited) {
         render: (row) => meterOf(row, deepest),
       },
       figureColumn("oldest", "Oldest", (row) => row, oldestWait, { hide: "medium" }),
-      figureColumn("in", "In", (row) => row, (row) => queueRate(row, "in"), { value: (row) => row.in_rate }),
+      figureColumn(
+        "in",
+        "In",
+        (row) => row,
+        (row) => queueRate(row, "in"),
+        { value: (row) => row.in_rate },
+      ),
       figureColumn(
         "out",
         "Out",
