@@ -26,7 +26,7 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
 from cyme.models.task_events import TaskEvent
 from cyme.models.tasks import TaskState
-from cyme.monitoring.history import charts, performance, search
+from cyme.monitoring.history import charts, performance, search, workflows
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.performance.spans import Selection
@@ -36,7 +36,7 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
-from cyme.monitoring.workflows import Ties, WorkflowTask
+from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
 
 logger = logging.getLogger(__name__)
 
@@ -218,7 +218,15 @@ class TaskHistory:
         Raises:
             Unavailable: The file did not answer in time. A workflow must not look whole then.
         """
-        return self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s)
+        return self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s) or []
+
+    def leads(self, wanted: TaskFilter, *, only_open: bool, timeout_s: float) -> Leads:
+        """Return the written tasks that lead to workflows. Raises like ``tied``."""
+        return self._read_whole(workflows.leads, wanted, only_open, timeout_s=timeout_s) or Leads()
+
+    def tally(self, ties: Ties, left_out: Sequence[str], *, timeout_s: float) -> list[Tally]:
+        """Count the written tasks of some ties, except those with the ids in ``left_out``."""
+        return self._read(workflows.tally, ties, left_out, timeout_s=timeout_s, otherwise=[])
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
         """Count the matching written tasks, except those with the ids in ``left_out``."""
@@ -276,24 +284,23 @@ class TaskHistory:
         self, wanted: Selection, limit: int, *, timeout_s: float
     ) -> list[tuple[str, str, Totals]]:
         """Return the totals of each app and name. Raises ``Unavailable`` like ``tied``."""
-        return self._read_whole(performance.totals_by_name, wanted, limit, timeout_s=timeout_s)
+        totals = self._read_whole(performance.totals_by_name, wanted, limit, timeout_s=timeout_s)
+        return totals or []
 
     def summaries(
         self, wanted: Selection, step_s: int, *, timeout_s: float
     ) -> list[tuple[Series, int, Summary]]:
         """Return the summary of each series and step. Raises ``Unavailable`` like ``tied``."""
-        return self._read_whole(performance.summaries, wanted, step_s, timeout_s=timeout_s)
+        return self._read_whole(performance.summaries, wanted, step_s, timeout_s=timeout_s) or []
 
-    def _read_whole(
-        self, read: Callable[..., list[T]], *arguments: object, timeout_s: float
-    ) -> list[T]:
-        """Read rows whose absence would be misleading, or raise ``Unavailable``."""
+    def _read_whole(self, read: Callable[..., T], *arguments: object, timeout_s: float) -> T | None:
+        """Return None if there is no usable history. A slow one raises ``Unavailable``."""
         if self.writer is None or not self.writer.path.exists():
-            return []
+            return None
         found = self._read(read, *arguments, timeout_s=timeout_s, otherwise=None)
         if found is None and self.is_well:
             raise Unavailable("The task history did not answer in time. Try again.")
-        return found or []
+        return found
 
     def _read(
         self, read: Callable[..., T], *arguments: object, timeout_s: float, otherwise: T
