@@ -125,12 +125,13 @@ def _time(row: RankedName) -> tuple[float, ...]:
 
 
 def _cpu(row: RankedName) -> tuple[float, ...]:
-    return (row.totals.cpu_s.total,)
+    return row.totals.cpu_s.total, row.totals.cpu_s.samples > 0
 
 
 def _memory(row: RankedName) -> tuple[float, ...]:
     """A leak of small amounts counts with their sum, so it stands beside the highest peaks."""
-    return (max(row.totals.peak_bytes.largest or 0.0, row.totals.kept_bytes.total),)
+    peaks = row.totals.peak_bytes
+    return max(peaks.largest or 0.0, row.totals.kept_bytes.total), peaks.samples > 0
 
 
 def _change(row: RankedName) -> tuple[float, ...]:
