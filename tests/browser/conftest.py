@@ -15,6 +15,7 @@ from tests.browser.chromium import (
     axe_source,
     chromium,
 )
+from tests.browser.week import give_a_week
 from tests.system.clusters import together
 from tests.system.conftest import room, start_branch, target  # noqa: F401 - fixtures
 
@@ -122,6 +123,14 @@ def cluster(browser):
 def workshop(browser):
     """Yield a branch that tests change; each of them keeps to an app of its own."""
     with together(branch1=("--capacity", "2000", "--label", "zone=a")) as (branch,):
+        yield branch
+
+
+@pytest.fixture(scope="session")
+def week(browser):
+    """Yield a branch with a week of runs and no workers, for tests that change nothing."""
+    with together(branch1=()) as (branch,):
+        give_a_week(branch)
         yield branch
 
 

@@ -1,7 +1,8 @@
 """The pictures of the documentation: the screens of a small cluster that has things to do.
 
 They are written to ``docs/_pictures/``, in light and in dark, one as on a phone, and documentation
-that is built afterwards shows them. All that can be seen on them has happened.
+that is built afterwards shows them. All that can be seen on them has happened, except on those of
+performance: ``tests.browser.week`` makes up their week.
 """
 
 import os
@@ -40,6 +41,10 @@ SCREENS = {
     "schedules": ("schedules", "done"),
     "logs": ("logs?instance=mailer,thumbnails", "WebhookFailed"),
     "events": ("events", "instance.created"),
+}
+OF_A_WEEK = {
+    "performance": ("performance?hours=168", "30 names"),
+    "performance-task": ("performance/task?name=shop.orders.export&hours=168", "Release 43"),
 }
 
 MAILS = 24
@@ -115,8 +120,17 @@ def test_the_documentation_has_its_pictures(start_branch, open_page, target):
     expect(page.get_by_role("link", name=re.compile("Overview [1-9]"))).to_be_visible(
         timeout=WORKER_MS
     )
+    take_all(page, SCREENS)
+
+
+@pytest.mark.rare
+def test_the_documentation_has_its_pictures_of_a_week(week, open_page):
+    take_all(open_page(week, "/admin/about"), OF_A_WEEK)
+
+
+def take_all(page, screens):
     PICTURES.mkdir(exist_ok=True)
-    for name, (address, seen) in SCREENS.items():
+    for name, (address, seen) in screens.items():
         page.evaluate(GO, f"/admin/{address}")
         expect(page.locator("#main:not([aria-busy])")).to_contain_text(seen, timeout=WORKER_MS)
         for suffix, (scheme, size) in (LOOKS | ON_PHONES.get(name, {})).items():

@@ -23,6 +23,7 @@ SCREENS = {
     "tasks": "Tasks",
     "schedules": "Schedules",
     f"schedules/{APP}/nightly": "nightly",
+    "performance": "Performance",
     "logs": "Logs",
     "events": "Events",
     "tokens": "Tokens",

@@ -32,6 +32,7 @@ export const SCREENS = [
   things("queues", "Queues", "q", 2),
   things("tasks", "Tasks", "t", 2),
   things("schedules", "Schedules", "s", 2),
+  things("performance", "Performance", "p", 1),
   screen("logs", "Logs", "l", "Watch"),
   screen("events", "Events", "e", "Watch"),
   screen("alerts", "Alerts", "n", "Watch"),

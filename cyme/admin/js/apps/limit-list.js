@@ -6,7 +6,8 @@ import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { h, refill } from "../dom.js";
 import { count } from "../format.js";
 import { roleRefusal } from "../instances/instance-actions.js";
-import { badge, breakable, failed, iconButton } from "../parts.js";
+import { badge, breakable, failed, iconButton, link } from "../parts.js";
+import { performanceOf } from "../performance/address.js";
 import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
 
@@ -51,7 +52,13 @@ export function limitList(context, app) {
       h(
         "div",
         { class: "limit-text" },
-        h("span", {}, h("strong", {}, breakable(limit.name)), " ", limit.is_deleted && badge("deleted")),
+        h(
+          "span",
+          {},
+          link(breakable(limit.name), performanceOf({ app, name: limit.name })),
+          " ",
+          limit.is_deleted && badge("deleted"),
+        ),
         h("span", { class: "row-note" }, [limitText(limit), limit.warning].filter(Boolean).join(". ")),
       ),
       h(

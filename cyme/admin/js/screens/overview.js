@@ -1,7 +1,7 @@
 /* The Overview: findings, throughput, instances, queues and the latest events. */
 
 import { seriesChart, shareBar } from "../widgets/chart.js";
-import { fill, h, icon, refill, write } from "../dom.js";
+import { debounce, fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../widgets/event-row.js";
 import { allWaiting, bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
@@ -14,6 +14,8 @@ import { figureColumn } from "../table/columns.js";
 
 const QUEUES_SHOWN = 8;
 const EVENTS_SHOWN = 8;
+const REGRESSIONS_SHOWN = 5;
+const REGRESSIONS_MS = 60_000;
 /** Tasks are counted for this long, so the guide does not come back when the counts fall to zero. */
 const NEW_FOR_MS = 10 * 60_000;
 const STATES = [
@@ -58,6 +60,7 @@ export async function mount(root, context) {
     container,
     alerting.node,
     guide.node,
+    regressions(context),
     missing.node,
     figures.node,
     watched?.node,
@@ -148,6 +151,27 @@ function silent({ live }) {
       );
     },
   };
+}
+
+/** Shows what the present releases have made slower or larger. Only then is its code loaded. */
+function regressions({ api, href, live, signal }) {
+  const node = h("div", { class: "stack" });
+  const ask = debounce(async () => {
+    if (document.hidden) return;
+    try {
+      const found = (await api.get("/cluster/performance/regressions/", { signal })).regressions;
+      const view = found.length ? await import("../performance/regressions.js") : null;
+      const actions = [link("All changes", href("performance", { by: "change" }))];
+      refill(node, found, () => view?.regressionPanel(found, { shownMax: REGRESSIONS_SHOWN, actions }));
+    } catch {
+      // The verdict reports a branch that does not answer.
+    }
+  }, 200);
+  const timer = setInterval(ask, REGRESSIONS_MS);
+  const end = live.events.subscribe((fresh) => fresh.some(({ kind }) => kind.startsWith("release.")) && ask());
+  signal.addEventListener("abort", () => (clearInterval(timer), end()));
+  ask();
+  return node;
 }
 
 // --- figures ------------------------------------------------------------------------------------
@@ -242,7 +266,8 @@ function throughput(context) {
     ],
   });
   const none = h("p", { class: "chart-none" }, "No task has ended in the last ten minutes.");
-  const node = panel({ title: "Throughput", note: "tasks a second, the last ten minutes" }, chart.node, none);
+  const actions = [link("Slowest and largest tasks", context.href("performance"))];
+  const node = panel({ title: "Throughput", note: "tasks a second, the last ten minutes", actions }, chart.node, none);
   let annotated = null;
   const annotate = async () => {
     const latest = live.events.all().find((event) => event.kind.startsWith("release."))?.id;

@@ -7,6 +7,8 @@
 import { fill, h } from "../dom.js";
 import { duration } from "../format.js";
 import { code, facts, failed, link, notice, time } from "../parts.js";
+import { performanceOf } from "../performance/address.js";
+import { usageFacts } from "../performance/measures.js";
 import { href } from "../router.js";
 import { taskTimeline } from "./task-timeline.js";
 import { isFinal, progressText, resultView, taskBadge } from "./task-view.js";
@@ -140,6 +142,7 @@ export class TaskFollow {
     const rows = [];
     if (seen) {
       rows.push(
+        seen.name ? ["Task", link(seen.name, performanceOf(seen), { title: "The performance of this task" })] : null,
         seen.app ? ["App", link(seen.app, href("apps", seen.app))] : null,
         seen.queue ? ["Queue", this.app ? link(seen.queue, href("queues", this.app, seen.queue)) : seen.queue] : null,
         seen.instance ? ["Instance", link(seen.instance, href("instances", seen.instance))] : null,
@@ -148,6 +151,7 @@ export class TaskFollow {
         seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
         ["Last event", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
+        ...usageFacts(seen),
         // A result shows the exception in full, but an app may keep its results elsewhere.
         seen.exception && !this.hasResult
           ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]

@@ -4,6 +4,8 @@
      label: "Tasks a second",                       for screen readers
      series: [{ name: "Succeeded", tone: "ok" }, { name: "Failed", tone: "bad" }],
      unit: "/s", height: 180, isPast: false,        isPast: the last point is not now
+     words(value), when(unix_s),                    the texts of a point
+     overlay(series, points, x, y),                 draws the series, in place of stacked areas
    });
    chart.update([[unix_s, ok, failed], ...])        stacked; the oldest first; null is a gap
    chart.annotate([{ at: unix_s, label, text, tone }])  draws a line at each moment, such as a release
@@ -24,7 +26,8 @@ const LABEL_PART = 0.12;
 /** A shorter drag is a click. */
 const DRAG_PX = 6;
 
-export function seriesChart({ label, series, unit = "", height = 180, isPast = false }) {
+export function seriesChart({ label, series, unit = "", height = 180, isPast = false, ...more }) {
+  const { words: textOf = (value) => figure(value) + unit, when = clock, overlay } = more;
   const drawing = svg("svg", {
     viewBox: `0 0 ${WIDTH} ${height}`,
     class: "chart-drawing",
@@ -100,20 +103,20 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
     tip.dataset.side = part > 0.6 ? "left" : "right";
     fill(
       tip,
-      h("strong", {}, clock(point[0])),
+      h("strong", {}, when(point[0])),
       series.map((each, nth) =>
         h(
           "span",
           {},
           h("span", { class: "swatch", dataset: { tone: each.tone } }),
-          `${each.name} ${figure(point[nth + 1])}${unit}`,
+          `${each.name} ${textOf(point[nth + 1])}`,
         ),
       ),
       momentsAt(index).map((each) => h("span", {}, each.text)),
     );
-    const values = series.map((each, nth) => `${each.name} ${figure(point[nth + 1])}${unit}`);
+    const values = series.map((each, nth) => `${each.name} ${textOf(point[nth + 1])}`);
     if (aloud)
-      write(words, `${clock(point[0])}: ${[...values, ...momentsAt(index).map((each) => each.text)].join(", ")}`);
+      write(words, `${when(point[0])}: ${[...values, ...momentsAt(index).map((each) => each.text)].join(", ")}`);
   };
   /** Shows `steps` steps from an index of all points; null shows all. The cursor stays at its time. */
   const zoom = (first, steps = all.length) => {
@@ -182,7 +185,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
     back.hidden = !range;
     hint.hidden = Boolean(range);
     const sums = points.map((point) => series.reduce((sum, _, nth) => sum + (point[nth + 1] ?? 0), 0));
-    const most = niceCeiling(Math.max(0, ...sums));
+    const most = niceCeiling(Math.max(0, ...(overlay ? points.flatMap((point) => point.slice(1)) : sums)));
     const room = height - TOP - BOTTOM;
     const x = (index) => (points.length > 1 ? (index / (points.length - 1)) * WIDTH : 0);
     const y = (value) => TOP + room - (most ? (value / most) * room : 0);
@@ -203,7 +206,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
         svg("path", { d: `M${up.join("L")}`, class: "line", "data-tone": each.tone }),
       ];
     });
-    fill(drawing, lines, areas);
+    fill(drawing, lines, overlay?.(series, points, x, y) ?? areas);
     annotate(moments);
     fill(
       axis,
@@ -219,7 +222,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
         h(
           "span",
           {},
-          isPast
+          isPast || (index < ticks.length - 1 && ticks[1] - ticks[0] >= 43_200)
             ? shortly(each)
             : index === ticks.length - 1 && isLatest()
               ? "now"
@@ -228,8 +231,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
       ),
     );
     const totals = series.map(
-      (each, nth) =>
-        `${each.name} ${figure(points.at(-1)?.[nth + 1] ?? 0)}${unit} ${isPast || !isLatest() ? "at the end" : "now"}`,
+      (each, nth) => `${each.name} ${textOf(points.at(-1)?.[nth + 1])} ${isPast || !isLatest() ? "at the end" : "now"}`,
     );
     plot.setAttribute(
       "aria-label",

@@ -3,6 +3,7 @@
 import { fill, h, refill } from "../../dom.js";
 import { dayIn, duration } from "../../format.js";
 import { button, code, detailGrid, empty, facts, failed, link, notice, panel, screenHead, time } from "../../parts.js";
+import { performanceOf } from "../../performance/address.js";
 import { isPausedHere, removeSchedule, sendRun, setPaused } from "../../schedules/schedule-actions.js";
 import { editSchedule, followed } from "../../schedules/schedule-form.js";
 import { delayOf, isSent, isStale, runBadge, UnsentRuns } from "../../schedules/schedule-runs.js";
@@ -253,7 +254,7 @@ class ScheduleScreen {
     };
     return facts([
       ["App", link(row.app, href("apps", row.app))],
-      ["Task", h("span", { class: "mono wrap-anywhere" }, row.task)],
+      ["Task", link(row.task, performanceOf({ app: row.app, name: row.task }), { class: "mono wrap-anywhere" })],
       this.mayChange && ["Arguments", json(row.args)],
       this.mayChange && ["Keyword arguments", json(row.kwargs)],
       ["When", h("span", { class: row.cron ? "mono" : "" }, describeTiming(row).text)],

@@ -1,15 +1,19 @@
-/* Tasks by their names: how many ended and failed, how long they waited and ran.
+/* Tasks by their names: how many ended and failed, how long they waited and ran. A name leads to its
+   performance, and the rest of its row chooses it.
 
    const names = taskNames(context, { chosen(name) {} });   names.node   await names.show(filters)
    names.close() */
 
 import { fill, h } from "../../dom.js";
 import { count, duration, percent } from "../../format.js";
-import { failed } from "../../parts.js";
+import { failed, link } from "../../parts.js";
+import { performanceOf } from "../../performance/address.js";
 import { createTable } from "../../table/table.js";
 import { figureColumn } from "../../table/columns.js";
 
 const TROUBLED = 0.05;
+
+const nameOf = (row) => (row.name ? link(row.name, performanceOf(row)) : "unknown");
 
 export function taskNames({ api, signal }, { chosen }) {
   const trouble = h("div", { class: "trouble" });
@@ -18,7 +22,7 @@ export function taskNames({ api, signal }, { chosen }) {
     label: "Tasks by name",
     key: (row) => `${row.app}/${row.name}`,
     columns: [
-      { id: "name", label: "Task", value: (row) => row.name, head: true, render: (row) => row.name || "unknown" },
+      { id: "name", label: "Task", value: (row) => row.name, head: true, render: nameOf },
       { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
       figureColumn("ended", "Done", (row) => row.ended - row.failed, count),
       figureColumn("failed", "Failed", (row) => row.failed, count, {

@@ -8,6 +8,7 @@ import { isFinal, progressText, taskBadge, taskTone } from "../../tasks/task-vie
 import { toast } from "../../toast.js";
 import { confirm } from "../../widgets/dialog.js";
 import { pause, waiting } from "../../widgets/waiting.js";
+import { styled } from "../../widgets/styles.js";
 
 const LOOK_MS = 1_000;
 const ENDED_LOOK_MS = 5_000;
@@ -74,7 +75,7 @@ export async function mount(root, context) {
     }
   };
 
-  await styled();
+  await styled("workflow");
   if (signal.aborted) return () => {};
   const back = { href: href("tasks", app, uuid), label: "Task" };
   fill(
@@ -84,17 +85,6 @@ export async function mount(root, context) {
   );
   void follow();
   return () => {};
-}
-
-let styles = null;
-
-/** The page's own style sheet is part of every first load, so this screen brings its own. */
-function styled() {
-  styles ??= new Promise((resolve) => {
-    const url = new URL("../../../css/workflow.css", import.meta.url);
-    document.head.append(h("link", { rel: "stylesheet", href: url, onload: resolve, onerror: resolve }));
-  });
-  return styles;
 }
 
 async function continued(api, path) {

@@ -1,0 +1,77 @@
+/* What is measured of a run, how each figure is written, and why one can be unknown.
+
+   MEASURES.run_s                               { label, words(value) }
+   whyUnknown("cpu_s", { app, instance, hasCpu })     a sentence
+   usageFacts(task)                             the rows of facts() for one task that has ended */
+
+import { h } from "../dom.js";
+import { bytes, duration, figure, NOTHING } from "../format.js";
+import { live } from "../live.js";
+import { session } from "../session.js";
+
+const GREENLETS = ["gevent", "eventlet"];
+const ENDED = ["SUCCESS", "FAILURE"];
+/** A factor that is closer to 1 than this is no change. */
+const SAME = 0.005;
+
+/** Unlike duration(), it tells apart tasks of a few milliseconds, and those of 10 and 10.9 seconds. */
+export function seconds(value) {
+  if (value === null || value === 0 || value >= 60) return duration(value);
+  const digits = (number) => figure(Number(number.toPrecision(number < 10 ? 2 : 3)));
+  return value < 0.9995 ? `${digits(value * 1000)} ms` : `${digits(value)} s`;
+}
+
+/** Kept memory is negative if a process has become smaller. */
+export function size(value) {
+  return value < 0 ? `−${bytes(-value)}` : bytes(value);
+}
+
+/** Returns "+12 %" for a small change, and "3.1 ×" from the double on. */
+export function factorText(factor) {
+  if (factor === null) return NOTHING;
+  if (factor >= 2) return `${figure(Number(factor.toPrecision(2)))} ×`;
+  if (Math.abs(factor - 1) < SAME) return "0 %";
+  return `${factor > 1 ? "+" : "−"}${Math.round(Math.abs(factor - 1) * 100)} %`;
+}
+
+export const MEASURES = {
+  run_s: { label: "Running", words: seconds },
+  wait_s: { label: "Waiting", words: seconds },
+  cpu_s: { label: "Processor time", words: seconds },
+  peak_bytes: { label: "Peak of memory", words: size },
+  kept_bytes: { label: "Memory kept", words: size },
+};
+
+/** The history does not record the pool of a run, so the present pools stand for it. */
+export function whyUnknown(measure, { app, instance = null, hasCpu }) {
+  if (measure === "run_s") return "No event has reported the start of a run.";
+  if (measure === "wait_s") return "A task with a countdown has no wait, nor has one whose arrival no event reported.";
+  if (!app || session.watches) return "Cyme measures this only in the workers that it starts.";
+  const pools = poolsOf(app, instance);
+  if (hasCpu) {
+    return pools.includes("threads")
+      ? "The tasks of a pool of threads share their memory."
+      : "The worker could not measure the memory of one task. That needs Linux, and the pool prefork or solo.";
+  }
+  const greenlets = pools.find((pool) => GREENLETS.includes(pool));
+  return greenlets
+    ? `The tasks of a ${greenlets} pool share one thread and their memory.`
+    : "The worker did not measure it. An earlier Cyme may have started that worker, or written this history.";
+}
+
+function poolsOf(app, instance) {
+  const inherited = live.apps.get(app)?.pool;
+  const workers = live.instances.ofApp(app).filter((row) => !instance || row.name === instance);
+  return workers.length ? workers.map((row) => row.pool ?? inherited) : [inherited];
+}
+
+export function usageFacts(task) {
+  const has = (measure) => typeof task[measure] === "number";
+  if (!ENDED.includes(task.state) && !has("cpu_s")) return [];
+  const source = { app: task.app, instance: task.instance, hasCpu: has("cpu_s") };
+  const unknown = (measure) => h("span", { class: "quiet" }, `Unknown. ${whyUnknown(measure, source)}`);
+  const known = (measure) => [MEASURES[measure].label, MEASURES[measure].words(task[measure])];
+  if (!has("cpu_s")) return [["Processor time, memory", unknown("cpu_s")]];
+  if (!has("peak_bytes")) return [known("cpu_s"), ["Memory", unknown("peak_bytes")]];
+  return ["cpu_s", "peak_bytes", "kept_bytes"].map(known);
+}
