@@ -4,6 +4,7 @@
      title: "Restart w1", group: "Instances", hint: "foo on branch1", keywords: "reboot",
      icon: "restart", href: "/admin/...", run: () => {}, rank: 0 }])
        called each time the palette opens; either href or run. rank 1 sorts actions below objects.
+   loadCommandsBy(load)     the palette opens at once, and lists its commands when load() has resolved
    openPalette("w1")        opens it, with an initial text
 
    The best 50 matches are shown. The letters need not be adjacent. */
@@ -20,6 +21,11 @@ const TASK_CHARS_MIN = 2;
 const TYPING_MS = 300;
 const sources = new Map();
 let opened = null;
+let loadCommands = async () => {};
+
+export function loadCommandsBy(load) {
+  loadCommands = load;
+}
 
 export function addCommands(name, source) {
   sources.set(name, source);
@@ -28,7 +34,11 @@ export function addCommands(name, source) {
 
 export function openPalette(text = "") {
   if (opened) return;
-  const commands = [...sources.values()].flatMap((source) => source());
+  let commands = [];
+  const listed = loadCommands().then(() => {
+    commands = [...sources.values()].flatMap((source) => source());
+    if (node.open) find();
+  }, toast.problem);
   const listId = uniqueId("palette");
   const input = h("input", {
     type: "text",
@@ -130,9 +140,10 @@ export function openPalette(text = "") {
       event.preventDefault();
       at = (at + step + matches.length) % matches.length;
       highlight();
-    } else if (event.key === "Enter" && matches[at]) {
+    } else if (event.key === "Enter") {
       event.preventDefault();
-      choose(matches[at]);
+      // Typing can be faster than the first load of the commands.
+      void listed.then(() => node.open && matches[at] && choose(matches[at]));
     }
   });
   node.addEventListener("click", (event) => event.target === node && node.close());

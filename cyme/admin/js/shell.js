@@ -3,12 +3,11 @@
 
 import { api } from "./api.js";
 import { nextTheme, themeSwitch } from "./appearance.js";
-import { addEverything } from "./commands.js";
 import { fill, h, icon, on, write } from "./dom.js";
 import { plural } from "./format.js";
 import { addKey, keysInUse, shown } from "./keys.js";
 import { live } from "./live.js";
-import { openPalette } from "./palette.js";
+import { loadCommandsBy, openPalette } from "./palette.js";
 import { badge, button, failed, iconButton, logo, refreshTimes } from "./parts.js";
 import { current, go, href, setQuery, startRouting } from "./router.js";
 import { SCREENS, screenNamed } from "./screens.js";
@@ -46,7 +45,8 @@ export class Shell {
   start() {
     this.#build();
     this.#keys();
-    this.#removers.push(addEverything({ session, actions: this.#actions, help: () => this.#help() }));
+    let commands = null;
+    loadCommandsBy(() => (commands ??= this.#addCommands()));
     this.#removers.push(live.status.subscribe((status) => this.#showStatus(status)));
     this.#removers.push(live.vitals.subscribe((vitals) => this.#showAlerts(vitals)));
     const timer = setInterval(refreshTimes, REFRESH_MS);
@@ -196,6 +196,11 @@ export class Shell {
       }),
     );
     return node;
+  }
+
+  async #addCommands() {
+    const { addEverything } = await import("./commands.js");
+    this.#removers.push(addEverything({ session, actions: this.#actions, help: () => this.#help() }));
   }
 
   #keys() {
