@@ -24,6 +24,7 @@ SCREENS = {
     "workflows": "Workflows",
     "schedules": "Schedules",
     f"schedules/{APP}/nightly": "nightly",
+    "performance": "Performance",
     "logs": "Logs",
     "events": "Events",
     "tokens": "Tokens",

@@ -33,6 +33,7 @@ export const SCREENS = [
   things("tasks", "Tasks", "t", 2),
   screen("workflows", "Workflows", "w", "Work"),
   things("schedules", "Schedules", "s", 2),
+  things("performance", "Performance", "p", 1),
   screen("logs", "Logs", "l", "Watch"),
   screen("events", "Events", "e", "Watch"),
   screen("alerts", "Alerts", "n", "Watch"),
