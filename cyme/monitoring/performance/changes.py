@@ -12,7 +12,6 @@ from math import sqrt
 from typing import Final, NamedTuple
 
 from cyme.monitoring.performance.summaries import Sums, Totals
-from cyme.text.sizes import rounded_size
 from cyme.text.words import listed
 
 #: Each side of a comparison needs this many runs.
@@ -100,4 +99,4 @@ def _seconds(duration_s: float) -> str:
 
 def _size(count: float) -> str:
     mebibytes = count / 1024**2
-    return f"{mebibytes:.1f}M" if mebibytes < 10 else rounded_size(count)  # noqa: PLR2004
+    return f"{mebibytes:.{1 if mebibytes < 10 else 0}f} MB"  # noqa: PLR2004

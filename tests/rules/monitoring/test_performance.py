@@ -118,8 +118,8 @@ def test_a_week_has_few_steps():
     [
         ({"run_s": 0.1}, {"run_s": 3.0}, "takes 3.0 s instead of 100 ms"),
         ({"cpu_s": 0.002}, {"cpu_s": 150}, "computes for 150 s instead of 2.0 ms"),
-        ({"peak_bytes": M}, {"peak_bytes": 300 * M}, "peaks at 300M instead of 1.0M"),
-        ({"kept_bytes": -M}, {"kept_bytes": 2 * M}, "keeps 2.0M on each run"),
+        ({"peak_bytes": M}, {"peak_bytes": 300 * M}, "peaks at 300 MB instead of 1.0 MB"),
+        ({"kept_bytes": -M}, {"kept_bytes": 2 * M}, "keeps 2.0 MB on each run"),
         ({"run_s": 1.0}, {"run_s": 1.4}, ""),
         ({"run_s": 0.001}, {"run_s": 0.01}, ""),
         ({"kept_bytes": -9 * M}, {"kept_bytes": 0}, ""),
@@ -175,7 +175,7 @@ def test_each_criterion_puts_its_own_name_first():
         "change": ["leaks", "hot"],
     }
     leak, heat, slower, *_ = rows(Criterion.CHANGE)
-    assert leak.regression.summary == "Since release 43, leaks keeps 20M on each run."
+    assert leak.regression.summary == "Since release 43, leaks keeps 20 MB on each run."
     assert heat.regression.summary.startswith("Against the day before, hot computes for 90 ms")
     assert heat.regression.changes == (Change("cpu_s", pytest.approx(0.01), pytest.approx(0.09)),)
     assert (slower.change, slower.regression) == (pytest.approx(1.4), None)
