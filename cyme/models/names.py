@@ -72,8 +72,8 @@ def direct_queue(instance: str) -> str:
 def node_name(instance: str, branch: str) -> str:
     """Return the Celery node name of ``instance`` as run by ``branch``.
 
-    The name includes the branch because an instance has two workers during a move, and RabbitMQ
-    ends the second worker with the same node name.
+    The name includes the branch because an instance has two workers during a move, and commands
+    and events must tell them apart.
     """
     return f"{instance}@{branch}"
 

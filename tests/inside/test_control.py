@@ -7,6 +7,7 @@ import kombu
 import pytest
 
 from cyme.inside.worker import control
+from tests.brokers.tasks.ground import unique
 from tests.inside.installing import install
 
 
@@ -64,3 +65,27 @@ def test_a_queue_with_a_name_alone_is_declared_as_the_application_does():
     app.amqp.queues.create_missing = False
     node.dispatch("add_consumer", {"queue": "other"}, answer_in="json")
     assert "other" not in app.amqp.queues
+
+
+@pytest.mark.rabbitmq
+@pytest.mark.parametrize("is_exclusive", [True, False])  # since Celery 5.7, and before
+def test_a_worker_gets_all_commands_while_a_dead_connection_has_its_queue(
+    rabbitmq_url, is_exclusive
+):
+    app = celery.Celery("zoo", broker=rabbitmq_url, set_as_current=False)
+    app.conf.update(
+        control_exchange=unique("control"),
+        control_queue_exclusive=is_exclusive,
+        control_queue_durable=not is_exclusive,  # RabbitMQ 4.3 refuses a queue that is neither
+    )
+    node, came = node_of(app), []
+    node.handlers["note"] = lambda _, number: came.append(number)
+    with app, app.connection_for_read() as dead, app.connection_for_read() as live:
+        [usual] = node.listen(dead.channel()).queues
+        assert usual.name == f"w@h.{app.conf.control_exchange}.pidbox"
+        node.listen(live.channel())
+        for number in range(4):
+            app.control.broadcast("note", {"number": number}, destination=["w@h"])
+        while len(came) < 4:
+            live.drain_events(timeout=10)
+        assert came == [0, 1, 2, 3]

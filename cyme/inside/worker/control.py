@@ -18,6 +18,7 @@ from typing import Any
 
 from kombu import Producer
 
+from cyme.inside.worker.command_queue import SpareQueue
 from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.commands import ANSWER_IN
 
@@ -27,6 +28,7 @@ EVENT_SERIALIZERS = frozenset({"json", "msgpack"})
 
 def install(hooks: Hooks) -> None:
     hooks.extend_control(Answering)
+    hooks.extend_control(SpareQueue)
     if _has_two_urls(hooks.app):
         hooks.extend_consumer(_EventsAtReadUrl)
     hooks.wrap_command("reserved", _waiting_tasks)
