@@ -102,8 +102,10 @@ class _Memory:
                 tries.second_at = task.at
         tasks = [*map(self._as_retry, _distinct([*self.retried.values(), *of_new]))]
         for task in tasks:
-            if task.state == TaskState.RETRY and task.name not in self.tries:
-                self.tries[task.name] = Tries(task.at)
+            if task.state == TaskState.RETRY:
+                if task.name not in self.tries:
+                    self.tries[task.name] = Tries(task.at)
+                self.tries[task.name].poll.note(task.uuid, task.at)
             if task.state == TaskState.RETRY or (task.retries and task.state != TaskState.STARTED):
                 self.retried[task.uuid] = task
         return tasks
@@ -256,6 +258,7 @@ class TrialTasks(UseCases):
             known_to_end=memory.known_to_end,
             counted=memory.counted,
             overdue={name for name, each in memory.tries.items() if each.is_overdue(now)},
+            polled_s={name: each.poll.lasted_s for name, each in memory.tries.items()},
             watch_s=release.watch_s,
         )
         tried = releases.on_trial(release)[-WORKERS_MAX:]

@@ -14,7 +14,13 @@ HELD = {"state": "RECEIVED", "retries": 1}
 
 
 @pytest.fixture
-def after(town, monkeypatch):  # noqa: F811
+def earlier():
+    """Return the tasks from before the release, for a test to fill."""
+    return []
+
+
+@pytest.fixture
+def after(town, monkeypatch, earlier):  # noqa: F811
     """Return a function that puts the first worker's tasks in a state, and lets time pass."""
     house, first = on_trial(town, watch_s=20.0)
     name, began, tasks = house.records.release("shop").first, house.clock.wall(), []
@@ -23,6 +29,8 @@ def after(town, monkeypatch):  # noqa: F811
     )
 
     def recent(wanted, **_):
+        if wanted.instances is None and wanted.until is not None:
+            return earlier
         is_asked = name in (wanted.instances or ()) and wanted.until is None
         return [each for each in tasks if is_asked and each.state in wanted.states]
 
@@ -57,3 +65,11 @@ def test_tasks_that_raise_at_each_quick_try_fail_a_deploy(after):
     after(4.0, **RAISED)
     assert after(20.0, **RAISED, retries=2).state is ReleaseState.FIRST
     assert "failed 9 of 9 poll" in after(20.0, **RAISED, retries=7).reason
+
+
+def test_a_task_that_polls_without_end_fails_a_deploy(after, earlier):
+    done = TaskSighting(uuid="", name="poll", app="shop", state="SUCCESS", runtime_s=0.1, at=0.0)
+    earlier += (replace(done, uuid=f"old{n}") for n in range(5))
+    for tries in range(1, 13):
+        assert after(15.0, state="RETRY", retries=tries).state is ReleaseState.FIRST
+    assert "only retries poll" in after(15.0, state="RETRY", retries=13).reason

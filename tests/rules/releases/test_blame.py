@@ -106,6 +106,20 @@ def test_a_release_is_not_blamed_for_a_surge_an_outage_or_an_operator(diagnosis,
     assert (bool(judged.fault), bool(judged.others)) == (is_brought, not is_brought)
 
 
+@pytest.mark.parametrize(
+    ("later", "depth", "is_brought"),
+    [(("b", "a"), 0, True), (("a",), 0, False), (("b", "a"), 50, False)],
+    ids=["they go on", "only during the restart", "a surge"],
+)
+def test_tasks_that_go_on_expiring_without_a_backlog_fail_a_deploy(later, depth, is_brought):
+    def expired(tasks):
+        return replace(found(Cause.TASKS_EXPIRED, tasks=tasks, instances=("w1",)), depth=depth)
+
+    assert health(first(), [expired(("a",))], BUSY) == Health(is_unsettled=not depth, waiting=depth)
+    judged = health(first(), [expired(("a",)), expired(later)], BUSY)
+    assert (bool(judged.fault), bool(judged.others)) == (is_brought, not is_brought)
+
+
 def test_only_a_deploy_that_advances_is_diagnosed():
     others = change()[1], first(waived=(COMPARISON,)), deploy(state=ReleaseState.REVERTING)
     assert is_diagnosed(first())

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.releases.rules.retries import Tries
+from cyme.features.releases.rules.retries import Poll, Tries
 from cyme.features.releases.rules.rollout import next_step
 from cyme.features.releases.rules.task_comparison import TaskRun, compare
 from tests.rules.releases.test_rollout import first, fleet
@@ -24,3 +24,35 @@ def test_a_worker_whose_tasks_all_poll_has_received_tasks():
     polls = [TaskRun(name="m", instance="w2", is_retried=True)] * 2
     step = next_step(first(), fleet(tasks=compare(polls, [], [], is_strict=True)))
     assert step.reason == "w2 answers, but has only retried its tasks so far (2)"
+
+
+@pytest.mark.parametrize(
+    ("change", "is_endless"),
+    [
+        ({}, True),
+        ({"polled_s": 170.0}, False),
+        ({"earlier": []}, False),
+        ({"earlier": [TaskRun(name="m", runtime_s=60.0)] * 9}, False),
+        ({"earlier": [TaskRun(name="m", has_recovered=True)] * 9}, False),
+        ({"others": [TaskRun(name="m")]}, False),
+    ],
+    ids=["endless", "early", "new task", "long work", "polled before", "some end"],
+)
+def test_a_quick_task_that_now_polls_without_end_fails_a_deploy(change, is_endless):
+    quick = [TaskRun(name="m", runtime_s=0.2)] * 9
+    case = {"polled_s": 185.0, "earlier": quick, "others": []} | change
+    new = [TaskRun(name="m", is_retried=True)] * 9 + case["others"]
+    tasks = compare(new, [], case["earlier"], is_strict=True, polled_s={"m": case["polled_s"]})
+    assert tasks.fault.startswith("only retries m: none has succeeded after 185 s") is is_endless
+
+
+def test_a_poll_lasts_while_one_task_is_retried_without_a_long_pause():
+    def lasted_s(*tries):
+        poll = Poll()
+        for task, at in tries:
+            poll.note(task, at)
+        return poll.lasted_s
+
+    assert lasted_s(("a", 0), ("b", 5), ("a", 15), ("a", 30), ("a", 15)) == 30
+    assert lasted_s(("a", 0), ("a", 40), ("a", 80)) == 0
+    assert lasted_s(("a", 0), ("a", 10), ("b", 20), ("b", 35), ("b", 40)) == 5

@@ -6,6 +6,8 @@ Laws:
 * Neither is a finding about a broker, a machine or what an operator has set.
 * Tasks that wait where no worker takes them are the release's, unless its caller has allowed that.
 * A backlog is the release's if its workers lag. Otherwise more tasks arrive.
+* Tasks that go on expiring without a backlog are the release's, on whichever worker: a new worker
+  may have sent them. Those that expired only during a restart are not.
 * Any other finding is the release's unless it names a worker that runs the earlier code. So a new
   cause of the diagnosis counts without a change here.
 * A finding counts once two diagnoses in a row have given it, because restarts cause brief ones.
@@ -19,7 +21,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final
@@ -36,6 +38,9 @@ KEY_CHARS_MAX: Final = 500
 
 #: A deploy waits for a whole diagnosis until this many in a row were not.
 TRIES_MAX: Final = 4
+
+#: So many waiting tasks are no backlog.
+WAITING_FEW: Final = 3
 
 #: Among the earlier findings of a release, this key says that there may have been more.
 _INCOMPLETE: Final = "incomplete"
@@ -102,8 +107,13 @@ def health(
         return Health(is_unsettled=True)
     *before, latest = diagnoses
     new = [each for each in latest.findings if _is_new(release, each)]
-    brought = [each for each in new if _is_brought(release, each, tasks)]
     repeated = _still_open(before)
+    has_backlog = any(each.waiting > WAITING_FEW for each in diagnoses[-2:])
+    brought = [
+        each
+        for each in new
+        if _is_brought(release, each, tasks) or (not has_backlog and _expire_anew(each, repeated))
+    ]
     unclosed = _still_open(diagnoses).values()
     is_suspected = any(_is_new(release, it) and _is_brought(release, it, tasks) for it in unclosed)
     is_looking = release.state is ReleaseState.FIRST or bool(release.warnings)
@@ -153,6 +163,12 @@ def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
     if cause in _COMPARED:
         return cause is Cause.TASKS_FAILING and finding.name in tasks.overdue
     return cause not in _NOT_OF_CODE and all(is_admitted(release, it) for it in finding.instances)
+
+
+def _expire_anew(finding: Finding, earlier: Mapping[str, Finding]) -> bool:
+    """Return whether a finding names expired tasks that the earlier diagnoses did not."""
+    known = earlier[_key(finding)].tasks if _key(finding) in earlier else ()
+    return finding.cause is Cause.TASKS_EXPIRED and not set(finding.tasks) <= set(known)
 
 
 def _fault(finding: Finding) -> str:

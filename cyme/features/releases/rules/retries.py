@@ -6,7 +6,8 @@ due. So the release measures the pause between the first two tries.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from math import inf
 
 from cyme.timers import timer_s
 
@@ -17,6 +18,29 @@ LEAST_S = timer_s(30.0)
 #: It never has more seconds than this from its first try. Celery's default pause is 180.
 MOST_S = timer_s(200.0)
 
+#: A task polls while it is retried at least this often, in seconds.
+POLL_S = 20.0
+
+
+@dataclass(slots=True)
+class Poll:
+    """Follows one task of a name for as long as it polls, and then the next.
+
+    The time since the first retry of the name would not do: earlier tasks may have ended on an old
+    worker, or without an event.
+    """
+
+    task: str = ""
+    since: float = -inf
+    lasted_s: float = 0.0
+
+    def note(self, task: str, at: float) -> None:
+        """Note that a task was retried."""
+        if at - self.since > self.lasted_s + POLL_S:
+            self.task, self.since, self.lasted_s = task, at, 0.0
+        elif task == self.task:
+            self.lasted_s = max(self.lasted_s, at - self.since)
+
 
 @dataclass(slots=True)
 class Tries:
@@ -24,6 +48,7 @@ class Tries:
 
     first_at: float
     second_at: float | None = None
+    poll: Poll = field(default_factory=Poll)
 
     def is_overdue(self, now: float) -> bool:
         if now - self.first_at >= MOST_S:

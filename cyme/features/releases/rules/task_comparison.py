@@ -11,6 +11,8 @@ Laws:
   the release waits for it to succeed once.
 * A retry is no failure. Without an exception it is how a task waits for something. With one, it
   counts only if no task of its name has recovered on the new workers in its time (``retries``).
+* A task that polls without end hangs. That needs no end of its name on the new workers, and far
+  more time than the earlier code took without any retry.
 * A long task is not a hung task. Tasks hang only if none of their name has ended on a new worker,
   and the other workers needed far less time. Events may be late or lost, so the driver also asks
   the worker before it accepts that verdict.
@@ -54,6 +56,9 @@ SLOW_S = 3.0
 #: A hung task has run this many times longer than the longest of at least ``RUNTIMES_MIN`` others.
 HUNG_FACTOR = 5.0
 RUNTIMES_MIN = 3
+
+#: A task polls without end after at least this many seconds.
+ENDLESS_S = 180.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,14 +131,15 @@ def compare(
     known_to_end: Collection[str] = (),
     counted: Mapping[str, Collection[str]] | None = None,
     overdue: Collection[str] = (),
+    polled_s: Mapping[str, float] | None = None,
     watch_s: float = 0.0,
 ) -> Comparison:
     """Compare the tasks of new workers with those of old workers, now and before the release.
 
     With ``is_strict``, a task that has no history is expected to succeed. Tasks whose names are
     ``known_to_end`` do not hang, even if no event shows an end. Retries of the ``overdue`` names
-    have had their time. ``counted`` has the names of which each new worker has ended a task, by
-    its own count.
+    have had their time, and ``polled_s`` has how long one task of each name has polled.
+    ``counted`` has the names of which each new worker has ended a task, by its own count.
     """
     old_by = _by_name(sorted([*beside, *earlier], key=lambda run: run.age_s))
     new, waiting, retrying = _apart_from_open_retries(new, old_by, overdue)
@@ -163,6 +169,12 @@ def compare(
     doubt = _failures_text(worst, old_by[worst[0].name]) if worst else ""
     is_due = any(run.age_s >= DOUBT_S for run in worst)
     fault = fault or (doubt if is_due and len(worst) > 1 else "")
+    endless = (
+        _endless(name, old_by[name], (polled_s or {}).get(name, 0.0))
+        for name in sorted(retrying)
+        if not _ended(new_by[name])
+    )
+    fault = fault or next(filter(None, endless), "")
     return Comparison(
         tallies=_tallies(new, waiting, earlier, excused, counted or {}, watch_s=watch_s),
         has_baseline=bool(beside or earlier),
@@ -198,6 +210,19 @@ def _apart_from_open_retries(
             doubtful[run.name] += 1
     retrying = frozenset(name for name, count in doubtful.items() if count >= FAILURES_MIN)
     return kept, waiting, retrying
+
+
+def _endless(name: str, old: Sequence[TaskRun], polled_s: float) -> str:
+    """Return in words that the tasks of a name poll without end; empty if they may yet succeed."""
+    if len(_ended(old)) < RUNTIMES_MIN:
+        return ""
+    usual_s = max(run.runtime_s for run in old)
+    if polled_s < max(ENDLESS_S, HUNG_FACTOR * usual_s):
+        return ""
+    return (
+        f"only retries {name}: none has succeeded after {polled_s:.0f} s (before: at most "
+        f"{usual_s:.1f} s). If that is intended, deploy with skip_comparison"
+    )
 
 
 def _tallies(
