@@ -8,7 +8,7 @@ from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.releases.rules import pace
 from cyme.features.releases.rules.blame import Health, health, known_findings
 from cyme.features.releases.rules.rollout import next_step
-from cyme.features.releases.rules.task_comparison import Comparison, TaskRun, compare
+from cyme.features.releases.rules.task_comparison import Comparison, Tally, TaskRun, compare
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON, EVERYONE, STRANDING, is_diagnosed
 from tests.rules.releases.samples import change, deploy
@@ -16,6 +16,7 @@ from tests.rules.releases.test_rollout import BUSY, UP, first, fleet, ran, waits
 
 LAGS = replace(BUSY, lagging=frozenset({"w2"}))
 RETRIES = replace(BUSY, retrying=frozenset({"mail"}))
+POLLS = replace(LAGS, tallies={"w2": Tally(retried=9)})
 GAP = Diagnosis(unknown=("the queue mails",), is_whole=False)
 
 
@@ -96,6 +97,8 @@ def test_a_gap_delays_a_deploy_only_where_another_diagnosis_may_change_its_verdi
         (found(Cause.TASKS_FAILING, name="mail"), BUSY, False),
         (found(Cause.TASKS_FAILING, name="mail"), RETRIES, False),
         (found(Cause.TASKS_FAILING, name="mail"), replace(RETRIES, overdue={"mail"}), True),
+        (found(Cause.SLOTS_UNUSED, instances=("w2",)), LAGS, True),
+        (found(Cause.SLOTS_UNUSED, instances=("w2",)), POLLS, False),
         (found(Cause.QUEUE_PAUSED), LAGS, False),
         (found(Cause.RESULT_BACKEND_DOWN, instances=("w2",)), BUSY, True),
         (found(Cause.RESULT_BACKEND_DOWN, instances=("w1", "w2")), BUSY, False),

@@ -157,6 +157,8 @@ def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
     cause = finding.cause
     if cause in _STRANDED:
         return STRANDING not in (release.waived or ())
+    if cause is Cause.SLOTS_UNUSED and any(tasks.of(each).retried for each in finding.instances):
+        return False  # a try that ends in a retry uses a slot, and is no finished task
     if cause in _BACKLOG:
         is_theirs = not finding.instances or not tasks.lagging.isdisjoint(finding.instances)
         return bool(tasks.lagging) and is_theirs
