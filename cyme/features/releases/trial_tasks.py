@@ -105,7 +105,7 @@ class _Memory:
             if task.state == TaskState.RETRY:
                 if task.name not in self.tries:
                     self.tries[task.name] = Tries(task.at)
-                self.tries[task.name].poll.note(task.uuid, task.at)
+                self.tries[task.name].poll.note(task.uuid, task.at, task.retries)
             if task.state == TaskState.RETRY or (task.retries and task.state != TaskState.STARTED):
                 self.retried[task.uuid] = task
         return tasks

@@ -70,6 +70,6 @@ def test_tasks_that_raise_at_each_quick_try_fail_a_deploy(after):
 def test_a_task_that_polls_without_end_fails_a_deploy(after, earlier):
     done = TaskSighting(uuid="", name="poll", app="shop", state="SUCCESS", runtime_s=0.1, at=0.0)
     earlier += (replace(done, uuid=f"old{n}") for n in range(5))
-    for tries in range(1, 13):
+    for tries in range(1, 11):
         assert after(15.0, state="RETRY", retries=tries).state is ReleaseState.FIRST
-    assert "only retries poll" in after(15.0, state="RETRY", retries=13).reason
+    assert "only retries poll" in after(15.0, state="RETRY", retries=11).reason

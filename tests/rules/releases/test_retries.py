@@ -30,7 +30,7 @@ def test_a_worker_whose_tasks_all_poll_has_received_tasks():
     ("change", "is_endless"),
     [
         ({}, True),
-        ({"polled_s": 170.0}, False),
+        ({"polled_s": 140.0}, False),
         ({"earlier": []}, False),
         ({"earlier": [TaskRun(name="m", runtime_s=60.0)] * 9}, False),
         ({"earlier": [TaskRun(name="m", has_recovered=True)] * 9}, False),
@@ -47,12 +47,13 @@ def test_a_quick_task_that_now_polls_without_end_fails_a_deploy(change, is_endle
 
 
 def test_a_poll_lasts_while_one_task_is_retried_without_a_long_pause():
-    def lasted_s(*tries):
+    def lasted_s(*tries, retries=10):
         poll = Poll()
         for task, at in tries:
-            poll.note(task, at)
+            poll.note(task, at, retries)
         return poll.lasted_s
 
     assert lasted_s(("a", 0), ("b", 5), ("a", 15), ("a", 30), ("a", 15)) == 30
-    assert lasted_s(("a", 0), ("a", 40), ("a", 80)) == 0
-    assert lasted_s(("a", 0), ("a", 10), ("b", 20), ("b", 35), ("b", 40)) == 5
+    assert lasted_s(("a", 0), ("a", 70), ("a", 140)) == 0
+    assert lasted_s(("a", 0), ("a", 40), retries=3) == 0
+    assert lasted_s(("a", 0), ("a", 10), ("b", 20), ("b", 75), ("b", 80)) == 5

@@ -18,8 +18,10 @@ LEAST_S = timer_s(30.0)
 #: It never has more seconds than this from its first try. Celery's default pause is 180.
 MOST_S = timer_s(200.0)
 
-#: A task polls while it is retried at least this often, in seconds.
-POLL_S = 20.0
+#: A task polls once it has had this many retries, and while it is seen this often, in seconds.
+#: Tasks that never end pile up, so their tries come later than their countdown asks.
+POLL_RETRIES = 10
+POLL_S = 60.0
 
 
 @dataclass(slots=True)
@@ -32,14 +34,16 @@ class Poll:
 
     task: str = ""
     since: float = -inf
+    seen_at: float = -inf
     lasted_s: float = 0.0
 
-    def note(self, task: str, at: float) -> None:
+    def note(self, task: str, at: float, retries: int) -> None:
         """Note that a task was retried."""
-        if at - self.since > self.lasted_s + POLL_S:
-            self.task, self.since, self.lasted_s = task, at, 0.0
-        elif task == self.task:
-            self.lasted_s = max(self.lasted_s, at - self.since)
+        if at - self.seen_at > POLL_S:
+            self.task, self.since, self.seen_at, self.lasted_s = task, at, at, 0.0
+        elif task == self.task and at > self.seen_at:
+            self.seen_at = at
+            self.lasted_s = at - self.since if retries >= POLL_RETRIES else 0.0
 
 
 @dataclass(slots=True)

@@ -58,7 +58,7 @@ HUNG_FACTOR = 5.0
 RUNTIMES_MIN = 3
 
 #: A task polls without end after at least this many seconds.
-ENDLESS_S = 180.0
+ENDLESS_S = 150.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
