@@ -312,6 +312,9 @@ def test_a_pool_that_idles_between_tasks_is_found_before_its_queue_is_overloaded
     assert "because new processes start slowly" in reason()
     assert reason(oldest_s=5.0) == reason(in_rate=0.1) == ""
     assert reason(worker("w1", active(500.0, uuid="old"), reserved(), has={"slots": 2})) == ""
+    poller = broker.add_event("received", retries=30)
+    assert "new processes" not in reason(), "its earlier tries are forgotten"
+    broker.add_event("succeeded", poller)
     broker.add_event("succeeded", broker.add_event("started", queue="other"), after_s=15.0)
     assert reason() == "", "a task of another queue had the slot"
 

@@ -167,13 +167,14 @@ def test_a_name_that_a_sender_chose_is_quoted_for_the_shell():
 
 
 @pytest.mark.parametrize("cause", [Cause.BROKER_FULL, Cause.BROKER_AWAY])
-def test_what_only_waits_for_an_unusable_broker_is_no_second_finding(cause):
+@pytest.mark.parametrize("state", ["pending", "unknown"])
+def test_what_only_waits_for_an_unusable_broker_is_no_second_finding(cause, state):
     outage = Finding(cause=cause, broker="mq", reason="r")
 
     def with_broker(url, finding=outage):
         return verdict(
             finding,
-            instances=(instance("pending", state_s=90.0), instance("disabled", "w2")),
+            instances=(instance(state, state_s=90.0), instance("disabled", "w2")),
             alerts=(alert(AlertKind.SCHEDULE_NOT_SENT), alert(AlertKind.SCHEDULE_LATE)),
             brokers={"shop": url},
             instance_brokers={"w1": url, "w2": url},

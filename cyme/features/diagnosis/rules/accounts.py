@@ -27,7 +27,7 @@ from cyme.models.inspection import Holding
 from cyme.models.task_events import EXPIRED, TaskEventKind
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.outcomes import RETRIES_MIN, Outcomes
-from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.recent_tasks import TRIES_MAX, SeenTask
 
 _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.REVOKED})
 
@@ -67,7 +67,9 @@ def by_queue(
             empty_s=_empty_s(polled(it.name)),
             unfallen_s=_unfallen_s(polled(it.name)),
             unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
-            use=_slot_use(Case.of(facts, it), runs, known_s),
+            use=None
+            if _is_polled(grouped[it.name])
+            else _slot_use(Case.of(facts, it), runs, known_s),
             removals=tuple(_removals(facts, grouped[it.name], polled(it.name), known_s)),
         )
         for it in facts.queues
@@ -82,6 +84,11 @@ def _runs_by_worker(tasks: Iterable[SeenTask], now: float) -> Mapping[str, Seque
             for name in {task.worker, instance_of(task.worker)} if now - ended < MINUTE_S else ():
                 runs[name].append((task.uuid, began, ended))
     return runs
+
+
+def _is_polled(tasks: Iterable[SeenTask]) -> bool:
+    """Return whether open tasks have had more tries than they remember, so runs are missing."""
+    return any(each.retries >= TRIES_MAX and not each.is_over for each in tasks)
 
 
 def _slot_use(

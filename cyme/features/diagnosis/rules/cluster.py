@@ -156,6 +156,7 @@ _MEANINGS: Final = {
 _OF_INSTANCES: Final = frozenset(
     {AlertKind.INSTANCE_DISABLED, AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
 )
+_WAITING_FOR_BROKER: Final = frozenset({InstanceState.PENDING, InstanceState.UNKNOWN})
 _OUTAGES: Final = frozenset({Cause.BROKER_AWAY, Cause.BROKER_FULL})
 _UNSENT: Final = frozenset({AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCHEDULE_LATE})
 _OF_SCHEDULES: Final = _UNSENT | {AlertKind.SCHEDULE_FAILING}
@@ -194,8 +195,8 @@ def _apart_from_outages(facts: ClusterFacts, findings: Sequence[Finding]) -> Clu
     unusable = {each.broker for each in findings if each.cause in _OUTAGES and not each.queue}
 
     def waits(worker: WorkerFacts) -> bool:
-        is_pending = worker.state is InstanceState.PENDING and not worker.lost_branch
-        return is_pending and facts.instance_brokers.get(worker.instance) in unusable
+        is_waiting = worker.state in _WAITING_FOR_BROKER and not worker.lost_branch
+        return is_waiting and facts.instance_brokers.get(worker.instance) in unusable
 
     def is_effect(alert: Alert) -> bool:
         return alert.kind in _UNSENT and facts.brokers.get(alert.app or "") in unusable
