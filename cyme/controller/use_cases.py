@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import dataclass_transform
 
@@ -11,6 +12,7 @@ from cyme.controller.writes import Writes
 from cyme.errors import Unavailable
 from cyme.events.log import Journal
 from cyme.greenlets.deadlines import Deadlines
+from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import Broker
@@ -57,6 +59,14 @@ class UseCases:
         self._members, self._peers = context.members, context.peers
         self._owners, self._leaders = context.owners, context.leaders
         context.peers.serve(self)
+
+    @property
+    def _find_application(self) -> FindApplication:
+        return self._records.application
+
+    @property
+    def _namespace_of(self) -> Callable[[str], str]:
+        return self._records.namespace_of
 
     def _can_write(self) -> bool:
         """Return whether this branch has current records, and can store changes of them."""

@@ -448,7 +448,7 @@ class CancelRun(UseCases):
 
     def _prefetch(self, node: str) -> int:
         instance, records = self._plan.instances[node], self._records
-        application = records.application(instance, records.app(instance.app))
+        application = self._find_application(instance, records.app(instance.app))
         multiplier = application.prefetch_multiplier if application is not None else None
         slots = self._find.effective(instance).max_concurrency or 1
         return slots * (multiplier or PREFETCH_MULTIPLIER)

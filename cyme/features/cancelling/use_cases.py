@@ -188,7 +188,7 @@ class TaskCancelling(UseCases):
         ]
 
         def unloaded() -> list[App]:
-            return [app for app in apps if self._records.application(None, app) is None]
+            return [app for app in apps if self._find_application(None, app) is None]
 
         load_s = LOADING_PART * timeout_s
         for_all(unloaded(), lambda app: self._applications.insist_on(app, load_s), timeout_s=load_s)

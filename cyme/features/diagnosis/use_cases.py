@@ -253,7 +253,7 @@ class Diagnoses(UseCases):
         of the question.
         """
         wanted = None if queues is None else frozenset(queues)
-        key = self._records.namespace_of(key)
+        key = self._namespace_of(key)
         known = [each for each in self._asked(wanted, instances) if each.scope == key]
         # Other apps on the broker may take tasks from these queues, or have similar queues.
         others = [
@@ -387,7 +387,7 @@ class Diagnoses(UseCases):
         return [each for each in seen if subject in {each.uuid, each.name}]
 
     def _is_task_name(self, subject: str) -> bool:
-        applications = (self._records.application(None, app) for app in self._records.apps())
+        applications = (self._find_application(None, app) for app in self._records.apps())
         return any(each is not None and subject in each.tasks for each in applications)
 
     def _queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:
@@ -428,7 +428,7 @@ class Diagnoses(UseCases):
                 unconsumed = set(known.queues).difference(*known.consumers.values())
                 watched = self._watched_on(brokers[access])
                 asked = Asked(
-                    key=self._records.namespace_of(access[0]),
+                    key=self._namespace_of(access[0]),
                     broker=brokers[access],
                     there=known,
                     queues=None if queues is None else queues & names,
@@ -456,7 +456,7 @@ class Diagnoses(UseCases):
         brokers: Mapping[Access, Broker],
     ) -> tuple[str, ...]:
         """Return the workers of the queue's apps that consume from it on another broker."""
-        apps, namespace_of = there[here].queues[queue], self._records.namespace_of
+        apps, namespace_of = there[here].queues[queue], self._namespace_of
         instances = (
             (brokers[access].masked_url, self._records.instance(name))
             for access, known in there.items()

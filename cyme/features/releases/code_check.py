@@ -138,7 +138,7 @@ class CodeChecker(UseCases):
 
     def _earlier(self, old: App, release: Release, own: WorkerSpec) -> Application:
         """Return the application that a release replaces."""
-        known = self._records.application(None, old) or Application()
+        known = self._find_application(None, old) or Application()
         spec = in_revision(self._records, old.spec, release.before)
         if (
             spec != old.spec
@@ -158,7 +158,7 @@ class CodeChecker(UseCases):
         after = broker_of(
             None, replace(old, spec=spec), self._default_broker, lambda *_: application
         )
-        if not earlier.tasks or shares_queues(before, after, self._records.namespace_of):
+        if not earlier.tasks or shares_queues(before, after, self._namespace_of):
             return changes
         return replace(changes, brokers=(before.masked_url, after.masked_url))
 

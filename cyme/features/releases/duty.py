@@ -207,7 +207,7 @@ class ReleaseDriver(UseCases):
         nodes: dict[Broker, dict[str, str]] = {}
         for each in fleet.instances:
             if fleet.is_away(each.owner) and releases.affects(release, each.spec):
-                broker = broker_of(each, old, self._default_broker, self._records.application)
+                broker = broker_of(each, old, self._default_broker, self._find_application)
                 nodes.setdefault(broker, {})[each.node] = each.name
         behind: set[str] = set()
         for broker, names in nodes.items():
@@ -225,7 +225,7 @@ class ReleaseDriver(UseCases):
     def _shut_down(self, app: App, release: Release, instance: Instance) -> bool:
         """Shut a stranded worker down, unless its branch died before it restarted that worker."""
         new = replace(app, spec=release.after.spec)
-        broker = broker_of(instance, new, self._default_broker, self._records.application)
+        broker = broker_of(instance, new, self._default_broker, self._find_application)
         control = self._brokers.control(broker)
         with suppress(CymeError):  # a worker that hangs does not answer
             age_s = self._clock.wall() - release.created_at

@@ -122,7 +122,7 @@ class ReleaseChecks(UseCases):
         if work is None or work.release != (release.number, release.created_at):
             work = self._works[app.name] = _Work(
                 release=(release.number, release.created_at),
-                earlier_took_s=(self._records.application(None, app) or Application()).load_took_s,
+                earlier_took_s=(self._find_application(None, app) or Application()).load_took_s,
             )
         instances = self._instances(app)
         back_s = self._broker_back_s(release, instances)

@@ -109,7 +109,7 @@ class Gate(UseCases):
 
     def _send(self, app: App, release: Release, instance: Instance) -> str:
         """Send the gate to one instance. The new code sends it, as the old may lack the task."""
-        application = self._records.application(instance, released_app(self._records, instance))
+        application = self._find_application(instance, released_app(self._records, instance))
         broker = self._find.broker_of(instance)
         url = app.spec.broker if application and application.broker else settled(broker)
         source = source_of(replace(app.spec, broker=url), OWN_PYTHON)

@@ -64,7 +64,7 @@ class References(UseCases):
         for each in self._records.instances():
             if each.name not in default and (
                 each.app == app.name
-                or shares_queues(self._find.broker_of(each), broker, self._records.namespace_of)
+                or shares_queues(self._find.broker_of(each), broker, self._namespace_of)
             ):
                 named.update(self._find.queues_consumed(each))
         return changes.Consumers(named=frozenset(named), has_default=bool(default) or not own)
@@ -99,7 +99,7 @@ class References(UseCases):
         """Count the messages in the queues of an app by their tasks, as far as time allows."""
         instances = self._records.instances_of(app.name)
         queues = {queue for each in instances for queue in self._find.queues_consumed(each)}
-        own = (self._records.application(None, app) or Application()).queues
+        own = (self._find_application(None, app) or Application()).queues
         declared = self._records.queues_of(app.name)
         names = {*queues, *(each.name for each in own), *(each.name for each in declared)}
         found: dict[str, str] = {}

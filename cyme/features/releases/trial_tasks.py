@@ -277,7 +277,7 @@ class TrialTasks(UseCases):
         own = self._find.broker_of(instances[name])
         for other in sorted(it for it in busy if fleet.groups.get(it) == fleet.groups.get(name)):
             theirs = self._find.broker_of(instances[other])
-            if not shares_queues(own, theirs, self._records.namespace_of):
+            if not shares_queues(own, theirs, self._namespace_of):
                 return (
                     f"moved {name} to {own.masked_url}, where it gets no task. Its tasks still "
                     f"reach {other} on {theirs.masked_url}"

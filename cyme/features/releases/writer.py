@@ -75,9 +75,7 @@ class ReleaseWriter(UseCases):
             return False
         return any(
             each.spec.max_concurrency is None
-            and not pool_of(
-                effective_spec(each, after, None, self._records.application)
-            ).can_autoscale
+            and not pool_of(effective_spec(each, after, None, self._find_application)).can_autoscale
             for each in self._records.instances_of(after.name)
         )
 

@@ -211,7 +211,7 @@ class TaskRetries(UseCases):
         With ``uuid``, only that task is retried, whatever its events show, unless it failed before
         ``wanted.since``. A ``rate`` of 0 only counts.
         """
-        namespace_of = self._records.namespace_of
+        namespace_of = self._namespace_of
         known = [
             each for each in self._brokers_of(wanted) if shares_queues(each, broker, namespace_of)
         ]
@@ -290,7 +290,7 @@ class TaskRetries(UseCases):
     def _check_free(self, brokers: Sequence[Broker], caller: Caller) -> None:
         require(caller, Role.OPERATOR, "run tasks again")
         for run in self._running.values():
-            if any(shares_queues(run.broker, each, self._records.namespace_of) for each in brokers):
+            if any(shares_queues(run.broker, each, self._namespace_of) for each in brokers):
                 raise Conflict(
                     f"A retry is already under way on the broker {run.broker.masked_url}. Wait "
                     "until it ends (GET /cluster/tasks/retry/)."
@@ -350,7 +350,7 @@ class TaskRetries(UseCases):
         self._retries[retry.id] = retry
         wanted = self._of_broker(broker, wanted)
         everywhere = broker_plans(self._records, self._default_broker)
-        namespace_of = self._records.namespace_of
+        namespace_of = self._namespace_of
         plans = [each for each in everywhere if shares_queues(each.broker, broker, namespace_of)]
         run = self._running[retry.id] = RetryRun(
             tasks=self._gateway,
@@ -506,7 +506,7 @@ class TaskRetries(UseCases):
         in_use, _ = self._find.brokers_in_use(apps, instances)
         found: list[Broker] = []
         for broker in in_use.values():
-            if not any(shares_queues(broker, each, self._records.namespace_of) for each in found):
+            if not any(shares_queues(broker, each, self._namespace_of) for each in found):
                 found.append(broker)
         return found
 
@@ -517,7 +517,7 @@ class TaskRetries(UseCases):
 
         @cache
         def is_it(other: Broker) -> bool:
-            return shares_queues(broker, other, self._records.namespace_of)
+            return shares_queues(broker, other, self._namespace_of)
 
         names = {app.name for app in self._records.apps() if is_it(self._find.broker_of(app))}
         for instance in self._records.instances():

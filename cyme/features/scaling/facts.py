@@ -109,7 +109,7 @@ class ScalingFacts(UseCases):
     def members(self, app: App) -> dict[Queues, list[Instance]]:
         """Return the instances by their queues on the app's broker, the oldest first."""
         find, groups = self._find, dict[Queues, list[Instance]]()
-        broker, namespace_of = find.broker_of(app), self._records.namespace_of
+        broker, namespace_of = find.broker_of(app), self._namespace_of
         for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
             if is_stand_in(each.name, each.queues):
                 continue  # it belongs to a release, and takes no task of a queue
@@ -139,7 +139,7 @@ class ScalingFacts(UseCases):
         records = self._records
         if app.spec.application_name is None:
             return tuple(each.name for each in records.queues_of(app.name))
-        return tuple(sorted((records.application(None, app) or Application()).consumed))
+        return tuple(sorted((self._find_application(None, app) or Application()).consumed))
 
     def groups(
         self, app: App, question: Question, probe: LoadProbe, *, with_outcomes: Iterable[Queues]
@@ -336,11 +336,11 @@ class ScalingFacts(UseCases):
 
     def _slots(self, app: App, instance: Instance | None, question: Question) -> tuple[int, int]:
         """Return the concurrency of an instance, and the limit to which it may be raised."""
-        spec = effective_spec(instance, app, self._default_broker, self._records.application)
+        spec = effective_spec(instance, app, self._default_broker, self._find_application)
         own, given = spec.max_concurrency or 1, explicit_spec(instance, app)
         if question.is_advice:
             return own, own
-        is_set = _sets_concurrency(given, self._records.application(instance, app) or Application())
+        is_set = _sets_concurrency(given, self._find_application(instance, app) or Application())
         return own, concurrency_max(question.bounds, spec, is_set=is_set)
 
     def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
@@ -358,7 +358,7 @@ class ScalingFacts(UseCases):
     def _due_queues(self, app: App, names: Iterable[Queues]) -> set[str]:
         """Return the queues that need a worker although they may be empty."""
         records, now = self._records, self._clock.wall()
-        application = records.application(None, app) or Application()
+        application = self._find_application(None, app) or Application()
         due = {each.name for each in application.queues if each.is_broadcast}
         for schedule in records.schedules_of(app.name):
             with suppress(InvalidRequest):  # a newer Cyme may have written it

@@ -90,7 +90,7 @@ class BackendFactFinder(UseCases):
         return Failure(reason) if reason else None
 
     def _application_of(self, instance: Instance) -> Application | None:
-        return self._records.application(instance, released_app(self._records, instance))
+        return self._find_application(instance, released_app(self._records, instance))
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)

@@ -205,7 +205,7 @@ class BrokerFactFinder(UseCases):
         stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of)
         returning = set(leaving(pasts, by_node, now))
         records = filter(None, map(self._records.app, apps))
-        applications = filter(None, (self._records.application(None, each) for each in records))
+        applications = filter(None, (self._find_application(None, each) for each in records))
         names = {name for each in applications for name in each.tasks}
         names |= self._unmanaged_workers.watched_tasks(asked.broker)
         others = self._unmanaged_workers.known_here(asked.broker)

@@ -126,7 +126,7 @@ class ClusterFactFinder(UseCases):
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
         """Return the facts of a worker that come from its record and its supervisor."""
         now, status = self._clock.wall(), fresh.status
-        application = self._records.application(instance, self._records.app(instance.app))
+        application = self._find_application(instance, self._records.app(instance.app))
         return WorkerFacts(
             instance=instance.name,
             app=instance.app,

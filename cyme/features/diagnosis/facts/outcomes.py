@@ -121,7 +121,7 @@ class OutcomeFactFinder(UseCases):
         """Return the periods of the tasks that the apps' own beats send, by app and task."""
         periods: dict[tuple[str, str], float] = {}
         for app in filter(None, map(self._records.app, apps)):
-            application = self._records.application(None, app) or Application()
+            application = self._find_application(None, app) or Application()
             taken_over = {each.task for each in self._records.schedules_of(app.name)}
             for task, period_s in application.beat_periods_s:
                 if task not in taken_over and (not single or task in application.single_beat_tasks):

@@ -71,7 +71,7 @@ class QueueFactFinder(UseCases):
             BrokerUnavailable: The broker does not answer.
         """
         deadline = time.monotonic() + LOOK_S
-        key_of = cache(lambda url: self._records.namespace_of(broker_key(Broker(url))))
+        key_of = cache(lambda url: self._namespace_of(broker_key(Broker(url))))
         rows = self._watching.rows() if asked.queues is None else ()
         known = {
             row.name: row
@@ -187,7 +187,7 @@ class QueueFactFinder(UseCases):
         """Return the virtual hosts of a server that the cluster or an application names."""
         named = [self._default_broker]
         for app in self._records.apps():
-            loaded = self._records.application(None, app)
+            loaded = self._find_application(None, app)
             named += filter(None, (self._find.broker_of(app), loaded.broker if loaded else None))
         server = broker.hostname, broker.port
         hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}
