@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cyme.cli.kinds import column
 from cyme.cli.printing import table
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.columns import column
 from cyme.cli.text.figures import clock_time
 from cyme.cli.text.tables import Row
 from cyme.client.errors import ClientError

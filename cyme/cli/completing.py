@@ -42,7 +42,7 @@ def names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
 
 
 def typed_words(among: Sequence[ResourceKind], metavar: str = "TYPE [NAME]...") -> Decorator:
-    """Return the argument ``words`` of a command: a type, then names (``kinds.split_types``)."""
+    """Return the argument ``words`` of a command: a type, then names (``split_types``)."""
 
     def complete(ctx: click.Context, parameter: click.Parameter, incomplete: str) -> list[Any]:
         words = list(ctx.params.get(parameter.name or "") or ())

@@ -10,6 +10,7 @@ from cyme.cli import kinds
 from cyme.cli.exits import BadUsage
 from cyme.cli.printing import table
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.columns import age, column, number
 from cyme.client.errors import ClientError
 
 if TYPE_CHECKING:
@@ -18,10 +19,10 @@ if TYPE_CHECKING:
 
 _TASKS_MAX = 20
 _TASKS = (
-    kinds.number("pid"),
-    kinds.column("uuid"),
-    kinds.column("name", flexible=True),
-    kinds.age("began_at", "RUNS"),
+    number("pid"),
+    column("uuid"),
+    column("name", flexible=True),
+    age("began_at", "RUNS"),
 )
 
 

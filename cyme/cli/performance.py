@@ -13,6 +13,7 @@ from cyme.cli.printing import table
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.columns import age, column, number
 from cyme.cli.text.paint import Paint
 from cyme.cli.text.tables import Column, Row
 from cyme.client.errors import ClientError
@@ -51,15 +52,15 @@ _MEASURES: Mapping[str, tuple[str, Callable[[float], str]]] = {
 
 def _figure(measure: str, part: str, title: str, *, wide: bool = False) -> Column:
     _, write = _MEASURES[measure]
-    return kinds.number(measure, title, lambda sums: write(sums[part]), wide=wide)
+    return number(measure, title, lambda sums: write(sums[part]), wide=wide)
 
 
 NAMES = kinds.ResourceKind("task names", "task", (), "name", (
-    kinds.column("name", flexible=True),
-    kinds.column("app", flexible=True),
-    kinds.number("runs"),
-    kinds.number("failed"),
-    kinds.number("time_share", "TIME", lambda share: f"{share:.0%}"),
+    column("name", flexible=True),
+    column("app", flexible=True),
+    number("runs"),
+    number("failed"),
+    number("time_share", "TIME", lambda share: f"{share:.0%}"),
     _figure("wait_s", "mean", "WAIT", wide=True),
     _figure("run_s", "mean", "RUN"),
     _figure("cpu_s", "mean", "CPU"),
@@ -67,7 +68,7 @@ NAMES = kinds.ResourceKind("task names", "task", (), "name", (
     _figure("peak_bytes", "largest", "PEAK"),
     _figure("kept_bytes", "mean", "KEEPS"),
     _figure("kept_bytes", "total", "ALL KEPT", wide=True),
-    kinds.number("change", None, lambda factor: f"{factor:.1f}x"),
+    number("change", None, lambda factor: f"{factor:.1f}x"),
 ))  # fmt: skip
 
 
@@ -125,7 +126,7 @@ def _figures(session: Session, name: Row) -> Iterator[str]:
             cells.pop("total", None)  # peaks do not add up
         rows.append({"label": label, **(cells or {"mean": "unknown"})})
     yield "figures"
-    columns = [kinds.column("label", " "), *(kinds.number(part) for part in parts)]
+    columns = [column("label", " "), *(number(part) for part in parts)]
     yield from table(session, columns, rows, indent="  ")
 
 
@@ -134,10 +135,10 @@ def _histogram(session: Session, name: Row) -> Iterator[str]:
     if len(bars) > 1:
         most = max(each["runs"] for each in bars)
         columns = [
-            kinds.number("low", "FROM", _seconds),
-            kinds.number("high", "TO", _seconds),
-            kinds.number("runs"),
-            kinds.column("runs", " ", lambda runs: "#" * max(1, round(_BAR_CHARS * runs / most))),
+            number("low", "FROM", _seconds),
+            number("high", "TO", _seconds),
+            number("runs"),
+            column("runs", " ", lambda runs: "#" * max(1, round(_BAR_CHARS * runs / most))),
         ]
         yield "run times"
         yield from table(session, columns, bars, indent="  ")
@@ -146,9 +147,9 @@ def _histogram(session: Session, name: Row) -> Iterator[str]:
 def _releases(session: Session, name: Row) -> Iterator[str]:
     if name["compared"]:
         columns = [
-            kinds.column("release", None, lambda number: str(number or "before the first")),
-            kinds.number("runs"),
-            kinds.number("failed"),
+            column("release", None, lambda number: str(number or "before the first")),
+            number("runs"),
+            number("failed"),
             _figure("run_s", "median", "MEDIAN"),
             _figure("run_s", "p95", "P95"),
             _figure("cpu_s", "mean", "CPU"),
@@ -163,6 +164,6 @@ def _extremes(
     session: Session, title: str, runs: list[Row], write: Callable[[float], str]
 ) -> Iterator[str]:
     if runs:
-        columns = [kinds.column("uuid"), kinds.number("value", None, write), kinds.age("at")]
+        columns = [column("uuid"), number("value", None, write), age("at")]
         yield title
         yield from table(session, columns, runs, indent="  ", headers=False)

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import actions, kinds, waiting
+from cyme.cli.cells import change_text
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
 from cyme.client.errors import NotFound
@@ -80,7 +81,7 @@ def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> 
     begins = "would begin" if members.get("dry_run") else "begins"
     session.info(f"Release {release['number']} of {app} {begins}{undoes}.")
     for change in release["changes"]:
-        session.info(f"~ {kinds.change_text(change)}")
+        session.info(f"~ {change_text(change)}")
     if release["way_back"] and not undoes:
         session.info(release["way_back"])
     _show_code(session, release)

@@ -17,6 +17,7 @@ from cyme.cli.kinds import ResourceKind
 from cyme.cli.printing import form_of, print_next
 from cyme.cli.reading import Wanted, instances_app, rows_of
 from cyme.cli.session import AWAY, Session
+from cyme.cli.text.columns import state
 from cyme.cli.text.tables import Row, Table
 from cyme.client.errors import BadReply, InvalidRequest, NotFound, NotSupported
 from cyme.client.events import Event
@@ -152,7 +153,7 @@ def printer(session: Session, kind: ResourceKind) -> Callable[[Sequence[Row]], N
     columns = list(kind.columns_for(wide=form.name == "wide"))
     room = _ROOM_OF_EVENTS if kind is kinds.EVENTS else _ROOM
     if kind is not kinds.EVENTS and "STATE" not in {column.title for column in columns}:
-        columns.insert(1, kinds.state())  # to show "gone" for deleted rows
+        columns.insert(1, state())  # to show "gone" for deleted rows
     headers = not session.given.no_headers
     table = Table(columns, headers=headers, width=session.width, colour=session.colour, room=room)
 

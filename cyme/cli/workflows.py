@@ -6,22 +6,22 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from cyme.cli import kinds
-from cyme.cli.kinds import progress_text
+from cyme.cli.cells import progress_text
 from cyme.cli.printing import table
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.columns import column, number, state
 from cyme.client.errors import ClientError
 
 _WORDS = {"NOT_SENT": "not sent", "PLANNED": "planned"}
 _COLUMNS = (
-    kinds.column("step"),
-    kinds.state(),
-    kinds.number("waited", None, figures.seconds),
-    kinds.number("ran", None, figures.seconds),
-    kinds.column("uuid"),
-    kinds.column("note", flexible=True),
+    column("step"),
+    state(),
+    number("waited", None, figures.seconds),
+    number("ran", None, figures.seconds),
+    column("uuid"),
+    column("note", flexible=True),
 )
 
 

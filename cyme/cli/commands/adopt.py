@@ -12,11 +12,12 @@ import click
 from cyme.cli import environment
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_variables
-from cyme.cli.kinds import ResourceKind, column, number
+from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, LISTED, YES, command, option, wait_timeout
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import AWAY, Session, present
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.columns import column, number
 from cyme.client.adoptions import ADOPT_S, PATH
 
 _POLL_S = 0.5

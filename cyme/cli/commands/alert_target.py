@@ -8,10 +8,11 @@ import click
 
 from cyme.cli import environment
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
-from cyme.cli.kinds import ResourceKind, column, number
+from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import Session
+from cyme.cli.text.columns import column, number
 from cyme.client.info import Info
 
 _TARGETS = ResourceKind("alert-targets", "alert-target", (), "name", (

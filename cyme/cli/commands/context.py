@@ -10,10 +10,11 @@ import click
 from cyme.cli import environment
 from cyme.cli.contexts import Context, read_config, write_config
 from cyme.cli.exits import BadUsage
-from cyme.cli.kinds import ResourceKind, column
+from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import CONTEXT, OUTPUT, Group, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import Session
+from cyme.cli.text.columns import column
 from cyme.cli.text.tables import Column
 from cyme.client.addresses import BranchAddress, address_of
 

@@ -14,6 +14,7 @@ from cyme.cli.options import NOWAIT, OUTPUT, QUEUE, WAIT_TIMEOUT, command, kept,
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
 from cyme.cli.session import Session, present
+from cyme.cli.type_names import split_types
 from cyme.client.errors import NotFound
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def create(
     names_and_type, parameters = split_words(words)
     if not names_and_type:
         raise BadUsage("Name the type to create. Use: cyme create TYPE NAME.")
-    kind, names = kinds.split_types(names_and_type, _CREATED)
+    kind, names = split_types(names_and_type, _CREATED)
     inherited = _app_labels(session, parameters) if kind is kinds.INSTANCES else {}
     members = with_absolute_paths(session, parameters_in(parameters, inherited))
     members |= present({"queues": queues, "branch": branch})

@@ -12,6 +12,7 @@ from cyme.cli.options import NOWAIT, STOP_TIMEOUT, YES, command, kept, option, s
 from cyme.cli.reading import Wanted, rows_of
 from cyme.cli.session import Session
 from cyme.cli.text.tables import Row
+from cyme.cli.type_names import split_types
 
 _DELETED = (
     kinds.APPS,
@@ -66,7 +67,7 @@ def delete(
     force: bool,
     missing_ok: bool,
 ) -> int:
-    kind, names = kinds.split_types(words, _DELETED)
+    kind, names = split_types(words, _DELETED)
     if kind is kinds.CONSUMERS:
         return _delete_consumers(session, names, missing_ok=missing_ok)
     if kind is kinds.EARLIER_WORKERS:

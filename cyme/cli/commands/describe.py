@@ -16,6 +16,7 @@ from cyme.cli import (
     scaling,
     workflows,
 )
+from cyme.cli.cells import when
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
@@ -24,8 +25,10 @@ from cyme.cli.reading import Wanted, rows_of, vitals
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.columns import column, json_text, number, text_of
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
+from cyme.cli.type_names import split_types
 from cyme.client.errors import ClientError, NotFound, Unavailable
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.info import plain
@@ -74,8 +77,8 @@ _OF_QUEUES = {
 _WITH_INSTANCES = frozenset({kinds.APPS, kinds.QUEUES, kinds.BRANCHES})
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "QUEUES", "RESTARTS", "REASON")
 _OF_PROCESSES = (
-    kinds.number("pid"),
-    kinds.number("proportional_bytes", "MEMORY (PSS)", figures.size),
+    number("pid"),
+    number("proportional_bytes", "MEMORY (PSS)", figures.size),
 )
 #: Fields that are shown in another form.
 _SHOWN_BELOW = frozenset(
@@ -125,7 +128,7 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
 @OUTPUT
 @performance.LAST
 def describe(session: Session, words: Sequence[str], span: str) -> None:
-    kind, names = kinds.split_types(words, _DESCRIBED)
+    kind, names = split_types(words, _DESCRIBED)
     if not names:
         raise BadUsage(f"Which {kind.singular}? 'cyme get {kind.plural}' lists them.")
     try:
@@ -166,7 +169,7 @@ def print_details(session: Session, kind: kinds.ResourceKind, names: Sequence[st
 
 def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator[str]:
     if kind is kinds.SCHEDULES:
-        row = {"when": kinds.when(row), **row, **_arguments(row)}
+        row = {"when": when(row), **row, **_arguments(row)}
         del row["at"]  # "when" already shows it
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
     if kind is kinds.INSTANCES and row.get("scaling"):
@@ -237,26 +240,26 @@ def _label(name: str) -> str:
 
 def _text(name: str, value: object) -> str:
     if name == "broker" and isinstance(value, Mapping):
-        return kinds.text_of(value.get("url"))
+        return text_of(value.get("url"))
     if name in _MOMENTS and figures.parsed(value) is not None:
         return f"{figures.clock_time(value)} ({figures.age_since(value, datetime.now(UTC))} ago)"
     if name in _MEASURES and isinstance(value, int | float):
         return _MEASURES[name](value)
-    return kinds.text_of(value)
+    return text_of(value)
 
 
 def _arguments(schedule: Row) -> Row:
     """Return a schedule's arguments as JSON text. The branch hides them from viewers."""
     given = {name: schedule[name] for name in ("args", "kwargs")}
-    return {name: value and kinds.json_text(value) for name, value in given.items()}
+    return {name: value and json_text(value) for name, value in given.items()}
 
 
 def _runs(session: Session, row: Row) -> Iterator[str]:
     """Yield a schedule's next runs, in its time zone and in local time, and its last runs."""
     zone = _zone_named(str(row["timezone"]))
-    there = kinds.column("at", str(row["timezone"]), lambda at: figures.clock_time(at, zone))
-    here = kinds.column("at", "HERE", figures.clock_time)
-    note = kinds.column("note", flexible=True, folds=True)
+    there = column("at", str(row["timezone"]), lambda at: figures.clock_time(at, zone))
+    here = column("at", "HERE", figures.clock_time)
+    note = column("note", flexible=True, folds=True)
     if runs := row["next_runs"]:
         yield "next runs"
         is_same = zone is None or all(there.value(run) == here.value(run) for run in runs)

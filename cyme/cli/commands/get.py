@@ -15,6 +15,8 @@ from cyme.cli.options import LISTED, QUEUE, command, on_branch, option, selector
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import Wanted, note_unsearched_arguments, rows_of
 from cyme.cli.session import Session
+from cyme.cli.text.columns import sorted_by
+from cyme.cli.type_names import split_types
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -115,7 +117,7 @@ def get(
     if words[0].lower() in kinds.WORKERS.names:
         kind, names = kinds.WORKERS, list(words[1:])
     else:
-        kind, names = kinds.split_types(words, kinds.KINDS)
+        kind, names = split_types(words, kinds.KINDS)
     given = {name for name, value in filters.items() if value not in (None, {})}
     _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
     wanted = Wanted(names=names, with_vitals=session.given.output != "name", **filters)
@@ -156,4 +158,4 @@ def _sorted(kind: kinds.ResourceKind, rows: list[Row], member: str, *, reverse: 
             f"No {kind.singular} has {member!r} to sort by.{did_you_mean(member, known)} "
             f"There are {', '.join(known)}."
         )
-    return kinds.sorted_by(member, rows, reverse=reverse)
+    return sorted_by(member, rows, reverse=reverse)

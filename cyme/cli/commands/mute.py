@@ -7,22 +7,22 @@ from contextlib import suppress
 
 import click
 
-from cyme.cli import kinds
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, table
 from cyme.cli.reading import vitals
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.columns import column
 from cyme.cli.text.tables import Row
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError
 
 _PROBLEMS = (
-    kinds.column("cause"),
-    kinds.column("subject"),
-    kinds.column("app", flexible=True),
-    kinds.column("reason", flexible=True, folds=True),
+    column("cause"),
+    column("subject"),
+    column("app", flexible=True),
+    column("reason", flexible=True, folds=True),
 )
 
 

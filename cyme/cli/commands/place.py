@@ -8,11 +8,12 @@ import click
 
 from cyme.cli import actions, kinds
 from cyme.cli.environment import may_ask
-from cyme.cli.kinds import ResourceKind, column
+from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, INSTANCE, LISTED, NOWAIT, OUTPUT, YES, command, kept, option
 from cyme.cli.printing import print_rows, print_written
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session
+from cyme.cli.text.columns import column
 from cyme.cli.waiting import wait_until_empty
 from cyme.text.words import counted
 

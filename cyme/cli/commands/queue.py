@@ -31,19 +31,21 @@ from cyme.cli.printing import print_data, print_result, print_rows
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import json_safe, one_line
+from cyme.cli.text.columns import age, column, number
+from cyme.cli.type_names import has_type, split_types
 from cyme.client.errors import ClientError, NotFound, TaskPending
 from cyme.client.info import plain
 from cyme.client.tasks import Task, TaskResult, queue_url
 from cyme.text.words import counted
 
 _WAITING = kinds.ResourceKind("tasks", "task", (), "uuid", (
-    kinds.column("uuid"),
-    kinds.column("name", flexible=True),
-    kinds.age("sent_at", "WAITS"),
-    kinds.column("eta", write=figures.clock_time),
-    kinds.number("retries"),
-    kinds.column("args", wide=True, flexible=True),
-    kinds.column("kwargs", wide=True, flexible=True),
+    column("uuid"),
+    column("name", flexible=True),
+    age("sent_at", "WAITS"),
+    column("eta", write=figures.clock_time),
+    number("retries"),
+    column("args", wide=True, flexible=True),
+    column("kwargs", wide=True, flexible=True),
 ))  # fmt: skip
 
 #: Renew the request for a result after this long, because the branch may restart meanwhile.
@@ -208,8 +210,8 @@ def _named(
     session: Session, words: Sequence[str], *others: kinds.ResourceKind
 ) -> tuple[kinds.ResourceKind, str, str]:
     """Return the kind, app and name in ``words``. The kind defaults to a queue."""
-    if kinds.has_type(words[0]) or any(words[0] in {each.singular, each.plural} for each in others):
-        kind, found = kinds.split_types(words, (kinds.QUEUES, *others))
+    if has_type(words[0]) or any(words[0] in {each.singular, each.plural} for each in others):
+        kind, found = split_types(words, (kinds.QUEUES, *others))
         apps: Sequence[str] = ()
     else:
         kind, found, apps = kinds.QUEUES, [words[-1]], words[:-1]

@@ -13,6 +13,7 @@ from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session
+from cyme.cli.type_names import split_types
 
 _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
 
@@ -45,7 +46,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
     names_and_type, parameters = split_words(words)
     if not names_and_type or not parameters:
         raise BadUsage("Use: cyme set TYPE NAME PARAMETER=VALUE.")
-    kind, names = kinds.split_types(names_and_type, _CHANGED)
+    kind, names = split_types(names_and_type, _CHANGED)
     if not names:
         raise BadUsage(f"Which {kind.singular}?")
 

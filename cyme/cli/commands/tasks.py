@@ -32,6 +32,7 @@ from cyme.cli.parameters import json_or_text
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.session import Session, present
 from cyme.cli.text import figures
+from cyme.cli.text.columns import column
 from cyme.client.info import Info, plain
 from cyme.client.schedules import Schedules
 from cyme.client.tasks import AppTasks
@@ -54,11 +55,11 @@ _LEFT_OUT = (
 )
 
 _TAKEN = kinds.ResourceKind("schedules", "schedule", (), "name", (
-    kinds.column("entry", flexible=True),
-    kinds.column("name", "SCHEDULE", flexible=True),
-    kinds.column("done", "RESULT"),
-    kinds.column("missed", "MISSED RUN"),
-    kinds.column("why", flexible=True, folds=True),
+    column("entry", flexible=True),
+    column("name", "SCHEDULE", flexible=True),
+    column("done", "RESULT"),
+    column("missed", "MISSED RUN"),
+    column("why", flexible=True, folds=True),
 ))  # fmt: skip
 
 

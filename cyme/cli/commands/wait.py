@@ -18,6 +18,7 @@ from cyme.cli.releases import SEEN_S, check_outcome, open_release
 from cyme.cli.session import Session
 from cyme.cli.text.figures import parsed
 from cyme.cli.text.tables import Row
+from cyme.cli.type_names import split_types
 from cyme.client.errors import NotFound
 from cyme.text.words import counted
 
@@ -53,7 +54,7 @@ _STAYS_EMPTY_S = 8.0
 @WAIT_TIMEOUT
 @OUTPUT
 def wait(session: Session, words: Sequence[str], state: str | None) -> int:
-    kind, names = kinds.split_types(words, _AWAITED)
+    kind, names = split_types(words, _AWAITED)
     if not names:
         raise BadUsage(f"Which {kind.singular}?")
     if kind is kinds.TASKS:

@@ -8,10 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from cyme.cli.kinds import column, number, queue_rate, sorted_by, state
+from cyme.cli.cells import queue_rate
 from cyme.cli.reading import limited, limits_at_hand, queues_in
 from cyme.cli.text import figures
 from cyme.cli.text.clean import cut, one_line
+from cyme.cli.text.columns import column, number, sorted_by, state
 from cyme.cli.text.paint import Paint, painted
 from cyme.cli.text.tables import Column, Row, Table
 from cyme.client.errors import NotFound
