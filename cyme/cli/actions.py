@@ -2,30 +2,26 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import application, kinds
 from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
 from cyme.cli.kinds import ResourceKind
-from cyme.cli.reading import instance, limited, limits_of, row_of
-from cyme.client.calls import value_of
+from cyme.cli.reading import instance, limited, limits_of, row_of, section_of
+from cyme.cli.rows import as_row
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
-from cyme.client.messages import ASYNC, path_of, written_path
-from cyme.client.models import STRICT
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
     from cyme.cli.text.tables import Row
+    from cyme.client import Instances
 
 #: Kinds whose names are unique only within an app.
 _NAMED_IN_APP = frozenset({kinds.QUEUES, kinds.SCHEDULES})
 
-#: The HTTP status of a write that created nothing.
-_NOTHING_NEW = 200
 MOVE_TIMEOUT_S = 140.0
 
 
@@ -44,27 +40,26 @@ def create(
         row_of(session, kinds.APPS, app)  # or the API would create it
     if kind in {kinds.APPS, kinds.INSTANCES} and session.given.broker:
         members = {"broker": session.given.broker, **members}
-    ask = session.calls.ask
-    if not name:
-        path = path_of(app, kind.plural, *((ASYNC,) if session.given.nowait else ()))
-        headers = {"Idempotency-Key": str(uuid.uuid4())}
-        reply = ask("POST", path, members=members, headers=headers, is_idempotent=True)
-    else:
-        path = _path(session, kind, app, name)
-        headers = {} if may_exist else {"If-None-Match": "*"}
-        if kind is kinds.APPS and not session.given.nowait:
-            headers |= STRICT
-        try:
-            reply = ask("PUT", path, members=members, headers=headers)
-        except PreconditionFailed as exc:
-            raise CommandFailed(
-                f"The {kind.singular} {name} exists already. 'cyme set {kind.singular} {name} "
-                "NAME=VALUE' changes it.",
-                Exit.CONFLICT,
-            ) from exc
-    written: Row = value_of(reply)
+    nowait = session.given.nowait
+    try:
+        answer = section_of(session, kind, app).write(
+            name,
+            members,
+            nowait=nowait,
+            must_be_new=not may_exist,
+            strict=kind is kinds.APPS and not nowait,
+        )
+    except PreconditionFailed as exc:
+        if not name:
+            raise
+        raise CommandFailed(
+            f"The {kind.singular} {name} exists already. 'cyme set {kind.singular} {name} "
+            "NAME=VALUE' changes it.",
+            Exit.CONFLICT,
+        ) from exc
+    written = as_row(answer.info)
     how = "declared" if kind is kinds.QUEUES else "created"
-    if name and reply.status == _NOTHING_NEW:
+    if answer.existed:
         how = "there already, with these parameters"
     elif kind is kinds.INSTANCES and written.get("branch"):
         how += f" on the branch {written['branch']}"
@@ -86,9 +81,9 @@ def change(
     what: str = "is changed",
 ) -> Row:
     """Change an existing object. ``If-Match: *`` keeps a typo from creating a new one."""
-    path = _path(session, kind, app, name)
+    section = section_of(session, kind, app)
     try:
-        written: Row = session.calls.value("PUT", path, members=members, headers={"If-Match": "*"})
+        answer = section.write(name, members, nowait=session.given.nowait, if_match="*")
     except PreconditionFailed as exc:
         if kind is not kinds.QUEUES:
             raise
@@ -97,6 +92,7 @@ def change(
             "NAME=VALUE' overrides that declaration.",
             Exit.CONFLICT,
         ) from exc
+    written = as_row(answer.info)
     _done(session, f"The {kind.singular} {name} {what}.")
     for each in application.warnings_of(session, written) if kind is kinds.APPS else ():
         session.warn(each)
@@ -106,23 +102,24 @@ def change(
 def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = False) -> None:
     """Delete an app or an object of an app."""
     stop_timeout_s = session.given.stop_timeout_s
-    app, answer = name, None
+    app = name
+    answer: Row = {}
     left = left_at_broker(session, name) if kind is kinds.APPS else ""
     try:
         if kind is not kinds.APPS:
             app = app_of(session, name) if kind is kinds.INSTANCES else session.need_app()
-        path = _path(session, kind, app, name)
-        answer = session.calls.value("DELETE", path, query={"force": force or None})
+        section = section_of(session, kind, app)
+        answer = section.remove(name, nowait=session.given.nowait, force=force)
     except (ClientError, CommandFailed) as exc:
         # The worker of a deleted instance may still run tasks, which --stop-timeout can drop.
         if stop_timeout_s is None or exit_of(exc) is not Exit.NOT_FOUND:
             raise
     if stop_timeout_s is not None:
-        session.post("instances", name, "stop", stop_timeout=stop_timeout_s)
+        session.client.instances.stop(name, stop_timeout=stop_timeout_s)
     _done(session, f"The {_called(kind, app, name)} is deleted.", _finishing(answer, "delete"))
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
-    if kind is kinds.QUEUES and isinstance(answer, dict):
+    if kind is kinds.QUEUES:
         for group in answer.get("ended_policies", ()):
             session.info(f"The scaling policy of the group {group} is deleted with it.")
     if kind is kinds.QUEUES and (waiting := for_limits(session, app, name)):
@@ -158,10 +155,11 @@ def left_at_broker(session: Session, app: str) -> str:
 def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> Row:
     """Make an instance start or stop consuming from a queue."""
     app = app_of(session, name)
-    path = (app, "instances", name, "queues", queue)
-    session.calls.value(
-        "PUT" if consumes else "DELETE", written_path(*path, nowait=session.given.nowait)
-    )
+    consumers = session.client.apps.of(app).instances.of(name).consumers
+    if consumes:
+        consumers.add(queue, session.given.nowait)
+    else:
+        consumers.delete(queue, session.given.nowait)
     end = "" if consumes else " no more"
     _done(session, f"The instance {name} consumes from the queue {queue}{end}.")
     return {"app": app, "instance": name, "queue": queue}
@@ -169,49 +167,52 @@ def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> 
 
 def set_limits(session: Session, name: str, limits: Mapping[str, int]) -> Mapping[str, Any]:
     """Set the limits of an instance's concurrency, and return them."""
-    path = _path(session, kinds.INSTANCES, app_of(session, name), name) + "autoscale/"
-    written: Mapping[str, Any] = session.calls.value("PUT", path, members=limits)
-    return written
+    instances = session.client.apps.of(app_of(session, name)).instances
+    return as_row(instances.autoscale(name, limits, nowait=session.given.nowait))
 
 
 def start(session: Session, row: Row) -> None:
     """Start an instance. Also try again if it is disabled or in backoff."""
-    path = (str(row["app"]), "instances", str(row["name"]))
+    model = _instances_beside(session, row).of(str(row["name"]))
     if not row.get("is_enabled", True):
-        session.calls.value("PUT", path_of(*path), members={"is_enabled": True})
+        model.start()
     elif row.get("state") in {"disabled", "backoff"}:
-        session.post(*path, "restart")
+        model.restart()
     session.info(f"The instance {row['name']} will start.")
 
 
 def stop(session: Session, row: Row) -> None:
     """Stop an instance until it is started, and report the tasks that its worker finishes."""
+    app, name = str(row["app"]), str(row["name"])
+    stop_timeout_s, for_s = session.given.stop_timeout_s, session.given.for_s
     try:
-        _stop_worker(session, row, "stop", "will stop")
+        instances = _instances_beside(session, row)
+        answer = instances.stop(name, stop_timeout=stop_timeout_s, until=for_s)
     except NotFound:  # an older branch has no stop endpoint and no time limits
-        if session.given.stop_timeout_s is not None or session.given.for_s is not None:
+        if stop_timeout_s is not None or for_s is not None:
             raise
-        app, name = str(row["app"]), str(row["name"])
         change(session, kinds.INSTANCES, app, name, {"is_enabled": False}, what="will stop")
+        return
+    what = f"will stop for {duration_text(for_s)}" if for_s else "will stop"
+    _report_end(session, name, answer, "stop", what)
 
 
 def restart(session: Session, row: Row) -> None:
-    _stop_worker(session, row, "restart", "restarts")
+    name, instances = str(row["name"]), _instances_beside(session, row)
+    answer = instances.restart(name, stop_timeout=session.given.stop_timeout_s)
+    _report_end(session, name, answer, "restart", "restarts")
 
 
-def _stop_worker(session: Session, row: Row, verb: str, what: str) -> None:
-    path = (str(row["app"]), "instances", str(row["name"]), verb)
-    for_s = session.given.for_s
-    answer = session.post(*path, stop_timeout=session.given.stop_timeout_s, until=for_s)
-    what += f" for {duration_text(for_s)}" if for_s else ""
-    session.info(f"The instance {row['name']} {what}.{_finishing(answer, verb)}")
-    if isinstance(answer, dict) and answer.get("note"):
+def _report_end(session: Session, name: str, answer: Row, verb: str, what: str) -> None:
+    """Report that the worker of an instance ends, with the branch's note about it."""
+    session.info(f"The instance {name} {what}.{_finishing(answer, verb)}")
+    if answer.get("note"):
         session.warn(answer["note"])
 
 
-def _finishing(answer: Any, verb: str) -> str:
+def _finishing(answer: Row, verb: str) -> str:
     """Describe the tasks that a worker finishes and how to drop them; empty if it runs none."""
-    tasks = answer.get("tasks") if isinstance(answer, dict) else None
+    tasks = answer.get("tasks")
     if not tasks:
         return ""
     count, longest_s = tasks["running"], tasks["longest_s"]
@@ -225,12 +226,9 @@ def _finishing(answer: Any, verb: str) -> str:
 def move(session: Session, name: str, branch: str | None) -> Row:
     """Move an instance. Without ``branch``, the cluster chooses a suitable one."""
     before = instance(session, name)
-    moved: Row = session.calls.value(
-        "POST",
-        _path(session, kinds.INSTANCES, str(before["app"]), name) + "move/",
-        query={"branch": branch},
-        timeout_s=session.given.timeout_s or MOVE_TIMEOUT_S,
-    )
+    timeout_s = session.given.timeout_s or MOVE_TIMEOUT_S
+    instances = _instances_beside(session, before)
+    moved = as_row(instances.move(name, branch, nowait=session.given.nowait, timeout_s=timeout_s))
     to = moved.get("branch")
     if to is not None and to == before.get("branch"):
         session.info(f"The instance {name} was on the branch {to} already, and stays there.")
@@ -275,10 +273,9 @@ def app_of(session: Session, instance_name: str) -> str:
     return session.given.app or str(instance(session, instance_name)["app"])
 
 
-def _path(session: Session, kind: ResourceKind, app: str, name: str) -> str:
-    """Return the path of a write; with ``--nowait``, its asynchronous form."""
-    segments = (name,) if kind is kinds.APPS else (app, kind.plural, name)
-    return written_path(*segments, nowait=session.given.nowait)
+def _instances_beside(session: Session, row: Row) -> Instances:
+    """Return the instances of the app that an instance belongs to."""
+    return session.client.apps.of(str(row["app"])).instances
 
 
 def _called(kind: ResourceKind, app: str, name: str) -> str:

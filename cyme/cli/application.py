@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cyme.cli.printing import table
+from cyme.cli.rows import as_row
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column
 from cyme.cli.text.figures import clock_time
@@ -86,5 +87,5 @@ def _notes(found: Row | None) -> Sequence[str]:
 def _read(session: Session, app: str) -> Row | None:
     found: Row | None = None
     with suppress(ClientError):  # an older branch also answers with an error
-        found = session.get(app, "application")
+        found = as_row(session.client.apps.of(app).application())
     return found

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -15,6 +15,7 @@ from cyme.errors import CymeError
 if TYPE_CHECKING:
     from cyme.cli.kinds import ResourceKind
     from cyme.cli.session import Session
+    from cyme.client import App, Client
 
 #: A completion must feel immediate.
 TIMEOUT_S = 0.5
@@ -31,7 +32,7 @@ def names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
 
     session = Session(replace(given_in(ctx), timeout_s=TIMEOUT_S, loglevel=None, logfile=None))
     try:
-        found = [_name_of(each) for each in _all(session, kind)]
+        found = [str(each) for each in _all(session, kind)]
     except (CymeError, OSError, ValueError):
         return []
     finally:
@@ -63,29 +64,46 @@ def typed_words(among: Sequence[ResourceKind], metavar: str = "TYPE [NAME]...") 
     )
 
 
-def _all(session: Session, kind: str) -> Iterable[Any]:
+def _all(session: Session, kind: str) -> Iterable[str]:
     if kind == "context":
         from cyme.cli.contexts import read_config  # noqa: PLC0415 - rarely completed
 
         return read_config().contexts
-    of_app = (session.app,) if session.app else ()
-    paths: Mapping[str, Sequence[str]] = {
-        "app": (),
-        "branch": ("branches",),
-        "instance": (*of_app, "instances"),
-        "consumer": (*of_app, "instances"),
-        "queue": (*of_app, "queues"),
-        "schedule": (*(of_app or ("cluster",)), "schedules"),
-        "limit": (*of_app, "limits") if of_app else ("cluster", "limits"),
-        "task": ("cluster", "tasks"),
-    }
     if kind == "token":
         from cyme.cli import kinds, reading  # noqa: PLC0415 - rarely completed
 
-        return reading.rows_of(session, kinds.TOKENS, reading.Wanted())
-    found: Iterable[Any] = session.get(*paths[kind]) if kind in paths else ()
-    return found
+        return [row["name"] for row in reading.rows_of(session, kinds.TOKENS, reading.Wanted())]
+    client = session.client
+    if kind == "app":
+        return client.apps.all_names()
+    if kind == "branch":
+        return client.branches
+    if kind == "task":
+        return [task["uuid"] for task in client.all_tasks()]
+    return _of_app(client.apps.of(session.app), kind) if session.app else _of_cluster(client, kind)
 
 
-def _name_of(found: Any) -> str:
-    return str(found.get("uuid") or found["name"]) if isinstance(found, dict) else str(found)
+def _of_app(app: App, kind: str) -> list[str]:
+    match kind:
+        case "instance" | "consumer":
+            return app.instances.all_names()
+        case "queue":
+            return app.queues.all_names()
+        case "schedule":
+            return app.schedules.all_names()
+        case "limit":
+            return app.limits.all_names()
+    return []
+
+
+def _of_cluster(client: Client, kind: str) -> list[str]:
+    match kind:
+        case "instance" | "consumer":
+            return client.instances.all_names()
+        case "queue":
+            return [queue.name for queue in client.all_queues()]
+        case "schedule":
+            return [schedule.name for schedule in client.all_schedules()]
+        case "limit":
+            return [limit.name for limit in client.all_limits()]
+    return []

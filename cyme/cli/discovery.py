@@ -131,7 +131,7 @@ def _is_cyme(url: str) -> bool:
 
     try:
         with Client(url, timeout_s=PING_S, retries=0) as client:
-            return bool(client.calls.value("GET", "/ping/") == {"ok": "pong"})
+            return client.ping()
     except CymeError:
         return False
 

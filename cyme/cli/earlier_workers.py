@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from cyme.cli import kinds
 from cyme.cli.exits import BadUsage
 from cyme.cli.printing import table
+from cyme.cli.rows import as_rows
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import age, column, number
 from cyme.client.errors import ClientError
@@ -30,7 +31,7 @@ def lines_of(session: Session, instance: str) -> Iterator[str]:
     """Yield the earlier workers of an instance and their tasks; nothing if it has none."""
     workers: Sequence[Row] = ()
     with suppress(ClientError):  # an older branch does not list them
-        workers = session.get("cluster", "earlier-workers", instance=instance)
+        workers = as_rows(session.client.instances.of(instance).earlier_workers())
     if not workers:
         return
     yield f"earlier workers ('cyme delete earlier-workers {one_line(instance)}' ends them)"
@@ -48,8 +49,8 @@ def end(session: Session, words: Sequence[str]) -> int:
         raise BadUsage("Use: cyme delete earlier-workers INSTANCE [PID]...")
     instance, *pids = words
     session.confirm(f"End earlier workers of {instance} and drop their tasks", 1)
-    for pid in pids or [None]:  # type: ignore[list-item]
-        ended = session.delete("cluster", "earlier-workers", instance, pid=pid)
+    for pid in [int(each) for each in pids] or [None]:  # type: ignore[list-item]
+        ended = session.client.instances.of(instance).end_earlier_workers(pid)
         for worker in ended:
             count = worker["task_count"]
             tasks = "its tasks" if count is None else f"{count} task{'' if count == 1 else 's'}"

@@ -8,6 +8,7 @@ from typing import Any
 
 from cyme.cli import kinds
 from cyme.cli.parameters import json_or_text
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import Session
 from cyme.models.variables import ALL_VARIABLES
 
@@ -28,7 +29,7 @@ def warn_of_overrides(session: Session, app: Mapping[str, Any], members: Mapping
     """Warn of instances that override a changed parameter; ``app`` is as before the change."""
     if session.given.nowait:
         return
-    rows = session.get(app["name"], "instances", details=True)
+    rows = as_rows(session.client.apps.of(app["name"]).instances.all())
     for member in members:
         own = [row for row in rows if member in row["own"]]
         if member == "env" and all("own_env" in row for row in own):  # else an older branch
@@ -61,7 +62,7 @@ def warn_of_replaced(
     if kind is not kinds.INSTANCES or not given or session.given.nowait:
         return
     for row in rows:
-        app = session.get(row["app"])
+        app = as_row(session.client.apps.get(row["app"]))
         for name in given:
             if lost := [part for part in _parts(app[name]) if part not in members[name]]:
                 session.warn(

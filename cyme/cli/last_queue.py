@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from cyme.cli.rows import as_row, as_rows
 from cyme.client.errors import ClientError
 from cyme.text.words import does, listed
 
@@ -17,13 +18,13 @@ if TYPE_CHECKING:
 def warn_of_deletion(session: Session, app: str, queues: Collection[str]) -> None:
     """Warn before some queues of an app are deleted by force."""
     with suppress(ClientError):  # the deletion reports an error of the branch
-        warn(session, session.get(app, "instances", details=True), queues)
+        warn(session, as_rows(session.client.apps.of(app).instances.all()), queues)
 
 
 def warn_of_cancel(session: Session, instance: str, queues: Collection[str] | None) -> None:
     """Warn before an instance stops consuming from some of its queues, or from all (None)."""
     with suppress(ClientError):  # as above
-        warn(session, [session.get("instances", instance)], queues)
+        warn(session, [as_row(session.client.instances.get(instance))], queues)
 
 
 def application_of(row: Row) -> str | None:
@@ -43,9 +44,9 @@ def warn(session: Session, rows: Iterable[Row], lost: Collection[str] | None = N
         return
     names, usual = [str(row["name"]) for row in left], ""
     with suppress(ClientError):
-        app = session.get(left[0]["app"])
+        app = as_row(session.client.apps.get(left[0]["app"]))
         if all(application_of(row) == application_of(app) for row in left):
-            usual = listed(session.get(app["name"], "application")["consumed"])
+            usual = listed(as_row(session.client.apps.of(app["name"]).application())["consumed"])
     session.warn(
         f"Without a queue of {'its' if len(names) == 1 else 'their'} own, {does(names, 'consume')} "
         f"from the queues of the application{f': {usual}' if usual else ''}. 'cyme stop "

@@ -8,14 +8,13 @@ from dataclasses import replace
 from cyme.cli.contexts import read_config, write_config
 from cyme.cli.environment import config_path
 from cyme.cli.exits import CommandFailed
-from cyme.client.calls import Calls
+from cyme.client import Client, Transport
 from cyme.errors import CymeError
 from cyme.store.files import replace_file
 
 #: A command waits this long for the list of branches after it has done its work, in seconds.
 REFRESH_S = 2.0
 
-_URLS = "/cluster/urls/"
 _NAME_CHARS = 16
 
 
@@ -30,16 +29,16 @@ def store_authority(certificate: str, fingerprint: str) -> str:
     return str(path)
 
 
-def refresh_urls(name: str, calls: Calls) -> None:
+def refresh_urls(name: str, transport: Transport) -> None:
     """Store the cluster's current branches in a context, with the one that answers first.
 
     The token is safe at each new URL, because a server there must prove that it is a member.
     """
     with suppress(CymeError):  # the stored URLs work, and the next command tries again
-        urls = Calls(calls.transport, timeout_s=REFRESH_S, retries=0).value("GET", _URLS)["urls"]
+        urls = Client(transport=transport, timeout_s=REFRESH_S, retries=0).branch_urls()
         config = read_config()
         before = config.context(name)
         # The user may reach that branch at another address than the cluster does.
-        after = replace(before, urls=tuple(dict.fromkeys((calls.transport.url, *urls))))
+        after = replace(before, urls=tuple(dict.fromkeys((transport.url, *urls))))
         if after != before:
             write_config(config.with_context(name, after, use=False))

@@ -6,7 +6,7 @@ A new command needs a line in ``cyme.cli.catalogue``, and a function like this i
     @command("undrain", "Have a drained branch take instances again.")
     @click.argument("branch", type=BRANCH)
     def undrain(session: Session, branch: str) -> None:
-        session.post("branches", branch, "undrain")
+        session.client.branch_of(branch).undrain()
         session.info(f"The branch {branch} takes instances again.")
 
 It may return an exit code.

@@ -87,7 +87,7 @@ def regression_lines(regressions: list[Row]) -> Iterator[str]:
 def warn_of_regressions(session: Session, release: Row) -> None:
     """Name the tasks that a release has made clearly slower or larger."""
     with suppress(ClientError):  # an earlier branch has no such figures
-        every = session.client.performance.regressions(app=release["app"])["regressions"]
+        every = session.patient_client.performance.regressions(app=release["app"])["regressions"]
         own = [each for each in every if each["release"] == release["number"]]
         for line in regression_lines(own):
             session.warn(line)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cyme.cli import scaler
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.printing import print_data
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.scaling import (
     group_text,
     pause_text,
@@ -17,12 +18,12 @@ from cyme.cli.scaling import (
     wanted_lines,
 )
 from cyme.client.errors import NotFound
-from cyme.client.messages import path_of
 from cyme.text.words import counted, does, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
     from cyme.cli.text.tables import Row
+    from cyme.client import GroupScaling, Scaling
 
 #: The sorted queues of a group; None for the whole app.
 Group = list[str] | None
@@ -41,18 +42,18 @@ def is_transient(row: Row) -> bool:
     return scaler.is_added(row) or bool((row.get("scaling") or {}).get("until"))
 
 
-def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, float]) -> None:
+def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, Any]) -> None:
     before = policies_of(session, app)
     if "max" not in changes and not (policy_of(before) or policy_of(before, group)):
         raise BadUsage(f"The app {app} has no policy yet. Add --max N, the most workers.")
     if group is not None:
         _check_knows_groups(session, app)
-    policy = session.calls.value("PUT", _path(app, group), members=changes)
+    policy = as_row(_scaling_of(session, app, group).set(**changes))
     policies = policies_of(session, app)
     if group is None:
         session.info(f"The app {app} has {policy_text(policy)}.")
         least = max(policy["min"], sum(each["min"] for each in policies if "queues" in each))
-        _warn_of_own(session, session.get(app, "instances", details=True), least)
+        _warn_of_own(session, as_rows(session.client.apps.of(app).instances.all()), least)
     else:
         session.info(group_text(policy, policies))
         _explain_group(session, policy, policy_of(policies))
@@ -63,13 +64,14 @@ def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, f
         print_data(session, policy)
 
 
-def _path(app: str, group: Group) -> str:
-    return path_of(app, "scaling", *(() if group is None else ("queues", ",".join(group))))
+def _scaling_of(session: Session, app: str, group: Group) -> Scaling | GroupScaling:
+    scaling = session.client.apps.of(app).scaling
+    return scaling if group is None else scaling.group(group)
 
 
 def _check_knows_groups(session: Session, app: str) -> None:
     try:
-        session.get("cluster", "scaling", "queues", app=app)
+        session.client.group_scaling_policies(app=app)
     except NotFound as exc:
         raise CommandFailed(
             "This branch runs an earlier Cyme, which has no policies for groups. Upgrade it."
@@ -78,8 +80,8 @@ def _check_knows_groups(session: Session, app: str) -> None:
 
 def _explain_group(session: Session, policy: Row, of_app: Row | None) -> None:
     """Warn of the ways in which a group's policy may differ from what its author expects."""
-    queues, consumed = set(policy["queues"]), session.get("cluster", "consumers")
-    rows = session.get(policy["app"], "instances", details=True)
+    queues, consumed = set(policy["queues"]), session.client.consumed_queues()
+    rows = as_rows(session.client.apps.of(policy["app"]).instances.all())
     members = [row for row in rows if set(consumed.get(row["name"], ())) == queues]
     _warn_of_own(session, members, policy["min"])
     if of_app is not None and of_app["max"] < policy["max"]:
@@ -115,7 +117,7 @@ def end(session: Session, app: str, group: Group) -> None:
         if not policies:
             session.info(f"The app {app} has no scaling policy.")
             return
-        session.delete(app, "scaling")
+        session.client.apps.of(app).scaling.delete()
         if groups:
             session.info(f"The policies of its groups are deleted too: {listed(groups)}.")
         session.info(
@@ -127,7 +129,7 @@ def end(session: Session, app: str, group: Group) -> None:
         others = f" Of its groups, {does(groups, 'have')} one." if groups else ""
         session.info(f"The group {name} of the app {app} has no policy of its own.{others}")
         return
-    session.calls.ask("DELETE", _path(app, group))
+    _scaling_of(session, app, group).delete()
     then = "follows the policy of the app" if policy_of(policies) else "keeps its present workers"
     session.info(f"The group {name} {then}.")
 
@@ -146,7 +148,8 @@ def switch(session: Session, app: str, *, pauses: bool, for_s: float | None) -> 
 
 
 def show(session: Session, app: str, group: Group) -> None:
-    policies, wanted = policies_of(session, app), session.get(app, "wanted")
+    policies = policies_of(session, app)
+    wanted = as_row(session.client.apps.of(app).scaling.wanted())
     policy, groups = policy_of(policies), [each for each in policies if "queues" in each]
     if group is not None:
         groups = [each for each in groups if each["queues"] == group]

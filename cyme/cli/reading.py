@@ -13,16 +13,18 @@ from cyme.cli import kinds, unmanaged
 from cyme.cli.exits import CommandFailed, Exit, did_you_mean, error_text
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.last_queue import application_of
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.text.figures import clock_time, parsed, seconds
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
-from cyme.client.calls import value_of
 from cyme.client.errors import ClientError, InvalidRequest, NotFound, NotSupported
 from cyme.client.info import plain
-from cyme.client.messages import path_of
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
+    from cyme.client import Instances
+    from cyme.client.models import Model
+    from cyme.client.sections import Section
 
 
 #: A schedule's run is late if no worker has received it after this many seconds.
@@ -34,14 +36,6 @@ _LIMITS_S = 1.5
 
 #: The figures of a queue that the cluster does not watch.
 _UNWATCHED: Row = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
-#: The paths that list the objects of all apps.
-_EVERYWHERE = {
-    kinds.QUEUES: ("queues",),
-    kinds.SCHEDULES: ("cluster", "schedules"),
-    kinds.LIMITS: ("cluster", "limits"),
-}
-#: A branch returns at most this many tasks, with a link to the next page.
-_TASKS_MAX = 500
 #: The workflows of a list and of one page, and the seconds that the search for a page may take.
 _WORKFLOWS, _WORKFLOWS_MAX, _WORKFLOWS_S = 25, 200, 3.0
 
@@ -87,7 +81,25 @@ def row_of(session: Session, kind: ResourceKind, name: str) -> Row:
 
 def instance(session: Session, name: str) -> Row:
     """Return an instance. With ``-a``, look only in that app."""
-    return _things_in(session, [name], *_of_app(session.given.app), "instances")[0]
+    return _rows_in(instances_of(session, session.given.app), [name])[0]
+
+
+def instances_of(session: Session, app: str | None) -> Instances:
+    """Return the client's collection of the instances of an app, or of all apps."""
+    return session.client.apps.of(app).instances if app else session.client.instances
+
+
+def section_of(session: Session, kind: ResourceKind, app: str) -> Section[Any]:
+    """Return the client's collection of the apps, or of one kind of objects of an app."""
+    model = session.client.apps.of(app)
+    sections: Mapping[ResourceKind, Section[Any]] = {
+        kinds.APPS: session.client.apps,
+        kinds.INSTANCES: model.instances,
+        kinds.QUEUES: model.queues,
+        kinds.SCHEDULES: model.schedules,
+        kinds.LIMITS: model.limits,
+    }
+    return sections[kind]
 
 
 def instances_app(session: Session, wanted: Wanted) -> str | None:
@@ -97,7 +109,7 @@ def instances_app(session: Session, wanted: Wanted) -> str | None:
 
 def _instances(session: Session, wanted: Wanted) -> list[Row]:
     app = instances_app(session, wanted)
-    rows = _things_in(session, wanted.names, *_of_app(app), "instances")
+    rows = _rows_in(instances_of(session, app), wanted.names)
     if wanted.queue is None:
         return rows
     return [row for row, queues in _with_queues(session, rows) if wanted.queue in queues]
@@ -108,13 +120,16 @@ def _with_queues(session: Session, instances: Sequence[Row]) -> list[tuple[Row, 
     consumed: Mapping[str, Sequence[str]] = {}
     if any(application_of(row) and not row["queues"] for row in instances):
         with suppress(NotFound):  # an earlier Cyme reports only the named queues
-            consumed = session.get("cluster", "consumers")
+            consumed = session.client.consumed_queues()
     return [(row, row["queues"] or consumed.get(row["name"], ())) for row in instances]
 
 
 def _branches(session: Session, wanted: Wanted) -> list[Row]:
-    rows = _things_in(session, wanted.names, "branches")
-    if wanted.names or not wanted.with_vitals:
+    client = session.client
+    if wanted.names:
+        return [_row_named(name, client.branch, lambda: client.branches) for name in wanted.names]
+    rows = as_rows(client.all_branches())
+    if not wanted.with_vitals:
         return rows
     loads = vitals(session).get("branches", {})
     return [{**row, **loads.get(row["id"], {})} for row in rows]
@@ -127,7 +142,7 @@ def _in_apps(session: Session, kind: ResourceKind, names: Sequence[str]) -> list
     """
     app = session.app
     if app is None:
-        rows: list[Row] = session.get(*_EVERYWHERE[kind])
+        rows = _in_all_apps(session, kind)
         if not names:
             return rows
         apps = [str(each["app"]) for each in rows if each["name"] == names[0]]
@@ -140,7 +155,15 @@ def _in_apps(session: Session, kind: ResourceKind, names: Sequence[str]) -> list
                 Exit.USAGE if apps else Exit.NOT_FOUND,
             )
         app = apps[0]
-    return [{"app": app, **row} for row in _things_in(session, names, app, kind.plural)]
+    return [{"app": app, **row} for row in _rows_in(section_of(session, kind, app), names)]
+
+
+def _in_all_apps(session: Session, kind: ResourceKind) -> list[Row]:
+    if kind is kinds.QUEUES:
+        return as_rows(session.client.all_queues())
+    if kind is kinds.SCHEDULES:
+        return as_rows(session.client.all_schedules())
+    return as_rows(session.client.all_limits())
 
 
 def _queues(session: Session, wanted: Wanted) -> list[Row]:
@@ -166,21 +189,18 @@ def _queues(session: Session, wanted: Wanted) -> list[Row]:
 def limits_of(session: Session, app: str | None = None) -> list[Row]:
     """Return the limits of an app, or of all apps, with their figures."""
     try:
-        found: list[Row] = (
-            session.get(app, "limits", details=True) if app else session.get("cluster", "limits")
-        )
+        limits = session.client.apps.of(app).limits.all() if app else session.client.all_limits()
     except (NotFound, NotSupported):  # an earlier Cyme has no limits
         return []
-    return found
+    return as_rows(limits)
 
 
 def limits_at_hand(session: Session) -> list[Row]:
     """Return the limits of all apps, without the figures of brokers that do not answer soon."""
     try:
-        found: list[Row] = session.get("cluster", "limits", timeout=_LIMITS_S)
+        return as_rows(session.client.all_limits(wait_s=_LIMITS_S))
     except (InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
         return limits_of(session)
-    return found
 
 
 def limited(limits: Sequence[Row], app: str | None = None, queue: str | None = None) -> int | None:
@@ -197,7 +217,7 @@ def _queue_vitals(session: Session, app: str, name: str, vitals: Mapping[str, An
     if rows and rows[0]["depth"] is not None:
         return rows[0]
     try:
-        stats: Row = session.get(app, "queues", name, "stats")
+        stats = as_row(session.client.apps.of(app).queues.of(name).stats())
     except ClientError as exc:
         return rows[0] if rows else {"app": app, "name": name, "error": exc.detail}
     return stats
@@ -242,35 +262,29 @@ def _consumers(session: Session, wanted: Wanted) -> list[Row]:
 
 def _tasks(session: Session, wanted: Wanted) -> list[Row]:
     if wanted.names:
-        return [session.get("cluster", "tasks", name) for name in wanted.names]
-    limit = wanted.limit or 0
-    query = {
-        "app": session.app, "queue": wanted.queue, "state": wanted.state, "q": wanted.text,
-        "limit": min(limit, _TASKS_MAX) or None, "name": wanted.name, "since": wanted.since,
-        "until": wanted.until, "release": wanted.release, "failure": wanted.failure,
-    }  # fmt: skip
-    reply = session.calls.ask("GET", path_of("cluster", "tasks"), query=query)
-    rows: list[Row] = list(value_of(reply))
-    while len(rows) < limit and "link" in reply.headers:
-        reply = session.calls.ask("GET", reply.headers["link"].partition(">")[0].lstrip("<"))
-        rows += value_of(reply)
-    return rows[: wanted.limit]
+        return as_rows(session.client.task(name) for name in wanted.names)
+    tasks = session.client.all_tasks(
+        app=session.app, queue=wanted.queue, state=wanted.state, q=wanted.text,
+        limit=wanted.limit, name=wanted.name, since=wanted.since, until=wanted.until,
+        release=wanted.release, failure=wanted.failure,
+    )  # fmt: skip
+    return as_rows(tasks)
 
 
 def _failures(session: Session, wanted: Wanted) -> list[Row]:
-    found = session.get(
-        "cluster", "failures", app=session.app, queue=wanted.queue, q=wanted.text,
-        name=wanted.name, since=wanted.since, until=wanted.until, release=wanted.release,
+    found = session.client.failures(
+        app=session.app, queue=wanted.queue, q=wanted.text, name=wanted.name,
+        since=wanted.since, until=wanted.until, release=wanted.release,
     )  # fmt: skip
     if not found["is_complete"]:
         session.warn("There are too many failures to list them all; choose fewer with --since.")
-    return _named(found["groups"], "id", wanted.names, "No failed task belongs to")
+    return _named(as_rows(found["groups"]), "id", wanted.names, "No failed task belongs to")
 
 
 def note_unsearched_arguments(session: Session) -> None:
     """Warn if a search for tasks cannot find some arguments."""
     with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
-        if note := session.client.argument_search(app=session.app)["note"]:
+        if note := session.patient_client.argument_search(app=session.app)["note"]:
             session.warn(note)
 
 
@@ -280,7 +294,7 @@ def _workflows(session: Session, wanted: Wanted) -> list[Row]:
     limit, rows, cursor = wanted.limit or _WORKFLOWS, dict[str, Row](), None
     deadline = time.monotonic() + _WORKFLOWS_S * max(1, limit / _WORKFLOWS_MAX)
     while True:
-        page = session.client.workflows(
+        page = session.patient_client.workflows(
             state=wanted.state, app=session.app, queue=wanted.queue, name=wanted.name,
             q=wanted.text, since=wanted.since, until=wanted.until, cursor=cursor,
             limit=min(limit, _WORKFLOWS_MAX),
@@ -300,7 +314,7 @@ def _workflows(session: Session, wanted: Wanted) -> list[Row]:
 
 def _workflow(session: Session, uuid: str) -> Row:
     """Return the workflow of any of its tasks or groups, with the fields of a list."""
-    found = plain(session.client.workflow(uuid))
+    found = plain(session.patient_client.workflow(uuid))
     steps = found["rows"]
     return {
         **found,
@@ -317,26 +331,30 @@ def _releases(session: Session, wanted: Wanted) -> list[Row]:
     rows: list[Row] = []
     for name in wanted.names:
         if name.isdecimal():
-            rows.append(session.get(session.need_app(), "releases", name))
+            app = session.need_app()
+            rows.append(as_row(session.client.apps.of(app).releases.get(int(name))))
         else:
-            rows += session.get(name, "releases")
+            rows += as_rows(session.client.apps.of(name).releases.all())
     if not wanted.names:
-        rows = session.get(session.app or "cluster", "releases")
+        client, only = session.client, session.app
+        rows = as_rows(client.apps.of(only).releases.all() if only else client.all_releases())
     return [row for row in rows if wanted.fits(row)][: wanted.limit]
 
 
 def _events(session: Session, wanted: Wanted) -> list[Row]:
-    rows: list[Row] = session.get(
-        "events", follow=0, app=session.given.app, limit=wanted.limit,
-        instance=",".join(wanted.names) or None, branch=wanted.branch,
-    )  # fmt: skip
-    return rows
+    events = session.client.event_infos(
+        app=session.given.app,
+        limit=wanted.limit,
+        instance=",".join(wanted.names) or None,
+        branch=wanted.branch,
+    )
+    return as_rows(events)
 
 
 def _tokens(session: Session, wanted: Wanted) -> list[Row]:
     branch = wanted.branch or here(session)
     own = {"scope": "branch", "purpose": "access", "state": "valid", "expires_at": None}
-    rows: list[Row] = [{**row, **own} for row in session.get("branches", branch, "tokens")]
+    rows: list[Row] = [{**row, **own} for row in session.client.tokens(branch).infos()]
     rows += [{**row, "scope": "cluster"} for row in cluster_tokens(session) or ()]
     rows.sort(key=lambda row: str(row["name"]))
     return _named(rows, "name", wanted.names, f"The branch {branch!r} has no token named")
@@ -345,7 +363,7 @@ def _tokens(session: Session, wanted: Wanted) -> list[Row]:
 def cluster_tokens(session: Session) -> list[Row] | None:
     """Return the tokens of the cluster; None if the branch is too old to have any."""
     try:
-        return list(session.get("cluster", "tokens"))
+        return as_rows(session.client.cluster_tokens.infos())
     except (InvalidRequest, NotFound, NotSupported):
         return None
 
@@ -356,24 +374,24 @@ def _alerts(session: Session, wanted: Wanted) -> list[Row]:
 
 
 def _mutes(session: Session, wanted: Wanted) -> list[Row]:
-    rows: list[Row] = session.get("cluster", "mutes")
+    rows = as_rows(session.client.mutes.all())
     named = [row for row in rows if not wanted.names or row["cause"] in wanted.names]
     return [row for row in named if not row["app"] or session.given.app in {None, row["app"]}]
 
 
 def _earlier_workers(session: Session, wanted: Wanted) -> list[Row]:
-    rows: list[Row] = session.get("cluster", "earlier-workers", app=session.given.app)
+    rows = as_rows(session.client.earlier_workers(app=session.given.app))
     return [row for row in rows if not wanted.names or row["instance"] in wanted.names]
 
 
 def _adoptions(session: Session, wanted: Wanted) -> list[Row]:
-    rows: list[Row] = session.get("cluster", "adoptions")
+    rows = as_rows(session.client.adoptions.all())
     named = [row for row in rows if not wanted.names or row["node"] in wanted.names]
     return [row for row in named if session.app in (None, row["app"])]
 
 
 def _unmanaged_workers(session: Session, wanted: Wanted) -> list[Row]:
-    rows: list[Row] = session.get("cluster", "unmanaged-workers")
+    rows = as_rows(session.client.unmanaged_workers())
     if wanted.names:
         return _named(rows, "node", wanted.names, "There is no unmanaged worker")
     return [row for row in rows if session.given.app in {None, *row["apps"]}]
@@ -410,8 +428,7 @@ def _workers(session: Session, wanted: Wanted) -> list[Row]:
 
 def vitals(session: Session) -> Mapping[str, Any]:
     """Return the cluster's figures: instances, queues, tasks, branches and alerts."""
-    found: Mapping[str, Any] = session.get("cluster", "vitals")
-    return found
+    return as_row(session.client.vitals())
 
 
 def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
@@ -442,7 +459,7 @@ def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
 
 def here(session: Session) -> str:
     """Return the id of the connected branch."""
-    return str(session.get("cluster")["branch"])
+    return str(session.client.cluster()["branch"])
 
 
 def _named(rows: Sequence[Row], key: str, names: Sequence[str], missing: str) -> list[Row]:
@@ -454,32 +471,29 @@ def _named(rows: Sequence[Row], key: str, names: Sequence[str], missing: str) ->
     return [row for name in names for row in rows if str(row[key]) == name] or list(rows)
 
 
-def _of_app(app: str | None) -> tuple[str, ...]:
-    return (app,) if app else ()
-
-
-def _things_in(session: Session, names: Sequence[str], *collection: str) -> list[Row]:
-    """Return the named objects of a collection, or all. Suggest a name for a missing one."""
+def _rows_in(section: Section[Any], names: Sequence[str]) -> list[Row]:
+    """Return the named objects of a collection, or all."""
     if not names:
-        found: list[Row] = session.get(*collection, details=True)
-        return found
-    rows: list[Row] = []
-    for name in names:
+        return as_rows(section.all())
+    return [_row_named(name, section.get, section.all_names) for name in names]
+
+
+def _row_named(name: str, read: Callable[[str], Model], all_names: Callable[[], list[str]]) -> Row:
+    """Return one object. Suggest a name for a missing one."""
+    try:
+        return as_row(read(name))
+    except NotFound as exc:
         try:
-            rows.append(session.get(*collection, name))
-        except NotFound as exc:
-            try:
-                known = [str(each) for each in session.get(*collection)]
-            except ClientError:
-                known = []
-            raise CommandFailed(
-                f"{error_text(exc)}{did_you_mean(name, known)}", Exit.NOT_FOUND
-            ) from exc
-    return rows
+            known = [str(each) for each in all_names()]
+        except ClientError:
+            known = []
+        raise CommandFailed(
+            f"{error_text(exc)}{did_you_mean(name, known)}", Exit.NOT_FOUND
+        ) from exc
 
 
 _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
-    kinds.APPS: lambda session, wanted: _things_in(session, wanted.names),
+    kinds.APPS: lambda session, wanted: _rows_in(session.client.apps, wanted.names),
     kinds.INSTANCES: _instances,
     kinds.QUEUES: _queues,
     kinds.SCHEDULES: _schedules,

@@ -11,8 +11,8 @@ from cyme.cli import actions, kinds, waiting
 from cyme.cli.cells import change_text
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
+from cyme.cli.rows import as_row, as_rows
 from cyme.client.errors import NotFound
-from cyme.client.messages import path_of
 from cyme.models.status import ChangeState
 from cyme.text.words import counted, first_few
 
@@ -52,7 +52,7 @@ SEEN_S = 5.0
 def open_release(session: Session, app: str) -> Row | None:
     """Return the release of an app that is under way."""
     try:
-        latest: list[Row] = session.get(app, "releases")[:1]
+        latest = as_rows(session.client.apps.of(app).releases.all())[:1]
     except NotFound:  # an earlier branch
         return None
     return latest[0] if latest and not latest[0]["ended_at"] else None
@@ -63,22 +63,33 @@ def check_outcome(session: Session, release: Row) -> None:
 
     Wait for a deploy to end, because instances do not show that it has yet to reach them.
     """
+    history = session.client.apps.of(release["app"]).releases
     if release["kind"] == "change":
-        release = session.get(release["app"], "releases", str(release["number"]))
+        release = as_row(history.get(release["number"]))
     elif not (release := follow(session, release, session.given.wait_timeout_s))["ended_at"]:
         raise CommandFailed(goes_on(release), Exit.TIMED_OUT)
-    is_latest = session.get(release["app"], "releases")[0]["number"] == release["number"]
+    is_latest = history.all()[0].number == release["number"]
     if is_latest and release["state"] in {"reverting", "reverted", "failed"}:
         raise CommandFailed(f"The app {release['app']} runs as before: {release['reason']}")
 
 
-def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> Row:
-    """Post to ``releases`` or ``rollback``, and show what changes and what can be restored."""
-    release: Row = session.calls.value("POST", path_of(app, what), members=members)
+def start(session: Session, app: str, members: Mapping[str, Any]) -> Row:
+    """Start a release, and show what changes and what can be restored."""
+    release = session.client.apps.of(app).releases.add_with(members)
+    return _announced(session, app, as_row(release), dry_run=bool(members.get("dry_run")))
+
+
+def start_rollback(session: Session, app: str, members: Mapping[str, Any]) -> Row:
+    """Take a release back, or start the release that undoes it and show what that changes."""
+    release = session.client.apps.of(app).releases.rollback_with(members)
+    return _announced(session, app, as_row(release), dry_run=bool(members.get("dry_run")))
+
+
+def _announced(session: Session, app: str, release: Row, *, dry_run: bool) -> Row:
     if is_taken_back(release):
         return release
     undoes = f", to undo release {release['undoes']}" if release["undoes"] else ""
-    begins = "would begin" if members.get("dry_run") else "begins"
+    begins = "would begin" if dry_run else "begins"
     session.info(f"Release {release['number']} of {app} {begins}{undoes}.")
     for change in release["changes"]:
         session.info(f"~ {change_text(change)}")
@@ -138,12 +149,12 @@ def is_taken_back(release: Row) -> bool:
 
 def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
     """Report each step of a release, and return it when it has ended or one step takes too long."""
-    app, number = str(release["app"]), str(release["number"])
+    history, number = session.client.apps.of(release["app"]).releases, release["number"]
     shown, since, is_explained = "", time.monotonic(), False
 
     def poll(_is_last: bool) -> bool:
         nonlocal release, shown, since, is_explained
-        before, release = release, session.get(app, "releases", number)
+        before, release = release, as_row(history.get(number))
         _show_shipment(session, release.get("shipment"), before.get("shipment"))
         if release.get("code") != before.get("code"):
             _show_code(session, release)
@@ -165,7 +176,7 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
 
 
 def _explain_delay(session: Session, release: Row) -> None:
-    for row in session.get(release["app"], "instances", details=True):
+    for row in as_rows(session.client.apps.of(release["app"]).instances.all()):
         is_held_up = waiting.change_of(row) not in (ChangeState.NONE, ChangeState.QUEUED)
         if is_held_up or row["state"] not in ("running", "stopped"):
             session.info(f"{row['name']}: {row['state']}: {row['reason']}")
@@ -196,10 +207,9 @@ def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
         "watch": ROLLING_WATCH_S,
         "start_timeout": step_s + ROLLING_WATCH_S,
     }
+    history = session.client.apps.of(app).releases
     try:
-        planned = session.calls.value(
-            "POST", path_of(app, "releases"), members={**members, "dry_run": True}
-        )
+        planned = as_row(history.add_with({**members, "dry_run": True}))
     except NotFound:  # an earlier branch, which restarts the workers one at a time by itself
         planned = None
     if (
@@ -211,20 +221,20 @@ def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
         if planned is None:
             _wait_for_workers(session, app)
         return
-    release = follow(session, start(session, app, "releases", {**members, **options}), step_s)
+    release = follow(session, start(session, app, {**members, **options}), step_s)
     if release["state"] == "done":
         session.info(f"The app {app} is changed.")
         return
     code = Exit.FAILED
     if not release["ended_at"]:
         session.warn(f"Release {release['number']} has made no progress for {step_s:g} s.")
-        session.post(app, "rollback", release=release["number"])
+        history.rollback_with({"release": release["number"]})
         code = Exit.TIMED_OUT
     raise CommandFailed("The app is not changed.", Exit.PARTLY if release["passed"] else code)
 
 
 def _wait_for_workers(session: Session, app: str) -> None:
     time.sleep(SEEN_S)
-    rows = session.get(app, "instances", details=True)
+    rows = as_rows(session.client.apps.of(app).instances.all())
     names = [str(row["name"]) for row in rows if row["is_enabled"]]
     waiting.wait_for(session, names, waiting.is_running, "running")

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from cyme.cli.exits import BadUsage, CommandFailed, Exit, error_text, exit_of
 from cyme.cli.releases import ROLLED, roll_out
 from cyme.cli.restarts import in_batches
+from cyme.cli.rows import as_rows
 from cyme.client import fleet
 from cyme.client.errors import ClientError
 from cyme.client.fleet import Action, Change, Kind, Plan
@@ -77,14 +78,14 @@ class Rollout:
         return None, ""
 
     def _app(self, change: Change) -> Exit:
-        check_unchanged(change, self.session.client.apps.get(change.app).info)
+        check_unchanged(change, self.session.patient_client.apps.get(change.app).info)
         roll_out(self.session, change.app, change.parameters)
         self.done.append(change)
         self._report(change, None)
         return Exit.OK
 
     def _instances(self, app: str, changes: Sequence[Change]) -> Exit:
-        rows = self.session.get(app, "instances", details=True)
+        rows = as_rows(self.session.client.apps.of(app).instances.all())
         stopped = {row["name"] for row in rows if row.get("state") == "stopped"}
         by_name = {change.name: change for change in changes}
         names = [name for name in by_name if name not in stopped]
@@ -93,14 +94,14 @@ class Rollout:
         return self._at_once(others) if code is Exit.OK else code
 
     def _one(self, change: Change) -> None:
-        outcome = fleet.apply(self.session.client, Plan((change,)))
+        outcome = fleet.apply(self.session.patient_client, Plan((change,)))
         if outcome.failed:
             raise outcome.failed[0].error
         self.done.append(change)
         self._report(change, None)
 
     def _at_once(self, changes: Sequence[Change]) -> Exit:
-        outcome = fleet.apply(self.session.client, Plan(tuple(changes)), self._report)
+        outcome = fleet.apply(self.session.patient_client, Plan(tuple(changes)), self._report)
         self.done += outcome.done
         return Exit.OK if outcome.is_complete else exit_of(outcome.failed[0].error)
 

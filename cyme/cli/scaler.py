@@ -32,7 +32,7 @@ def scaled_apps(session: Session, app: str | None) -> dict[str, list[Row]]:
 
 def pause(session: Session, app: str, for_s: float | None) -> None:
     try:
-        session.post(app, "scaling", "pause", until=for_s)
+        session.client.apps.of(app).scaling.pause(for_s)
     except NotFound:
         session.warn(
             f"This branch cannot pause the scaling of {app}, so the scaler may add workers again. "
@@ -44,14 +44,16 @@ def pause(session: Session, app: str, for_s: float | None) -> None:
 
 
 def resume(session: Session, app: str) -> None:
-    session.post(app, "scaling", "resume")
+    session.client.apps.of(app).scaling.resume()
     session.info(f"The scaling of {app} continues.")
 
 
 def warn_if_ignored(session: Session, app: str) -> None:
     """Warn if an older branch scales an app."""
     with suppress(ClientError):  # the change has succeeded even if this request fails
-        wanted = session.get(app, "wanted") if len(session.get("branches")) > 1 else {}
+        if len(session.client.branches) <= 1:
+            return
+        wanted = session.client.apps.of(app).scaling.wanted()
         if wanted.get("is_outdated"):
             session.warn(f"This has no effect yet: {wanted['obstacles'][0]}.")
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from cyme.cli.rows import as_rows
 from cyme.cli.text.clean import one_line
 from cyme.client.durations import duration_text
 from cyme.client.errors import NotFound, NotSupported, Unavailable
@@ -21,8 +22,8 @@ def policies_of(session: Session, app: str | None) -> list[Row]:
     """Return the policies of an app, or of all apps. Those of groups come last and have queues."""
     found: list[Row] = []
     with suppress(NotFound, NotSupported):  # an older branch has fewer kinds
-        found += session.get("cluster", "scaling", app=app)
-        found += session.get("cluster", "scaling", "queues", app=app)
+        found += as_rows(session.client.scaling_policies(app=app))
+        found += as_rows(session.client.group_scaling_policies(app=app))
     return found
 
 
@@ -94,7 +95,8 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
     if paused := pause_text(policies):
         yield f"  {paused}"
     try:
-        yield from (f"  {line}" for line in wanted_lines(session.get(app, "wanted")))
+        wanted = session.client.apps.of(app).scaling.wanted()
+        yield from (f"  {line}" for line in wanted_lines(wanted))
     except Unavailable as exc:
         yield f"  {one_line(exc.detail)}"
 

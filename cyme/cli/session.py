@@ -16,14 +16,13 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.client.addresses import address_of
-from cyme.client.calls import LOAD_TIMEOUT_S, TIMEOUT_S, Calls
+from cyme.client.calls import TIMEOUT_S
 from cyme.client.errors import ConnectionFailed, Timeout, Unavailable
-from cyme.client.messages import path_of
 
 if TYPE_CHECKING:
     from cyme.cli.discovery import Chosen
     from cyme.cli.options import Given
-    from cyme.client import Client
+    from cyme.client import Client, Transport
 
 #: The errors of a branch that is briefly unavailable, for example during a restart.
 AWAY = (ConnectionFailed, Timeout, Unavailable)
@@ -48,42 +47,48 @@ class Session:
         return choose(self.given.url, self.given.context, self.given.state_dir)
 
     @cached_property
-    def calls(self) -> Calls:
-        """Sends requests to the branch or, with ``--local``, to its directory."""
-        self._log()
-        if self.given.local:
-            return self.client.calls
-        from cyme.client.connections import Connections  # noqa: PLC0415 - not needed with --local
-
-        chosen = self.chosen
-        addresses = [address_of(url) for url in chosen.need_urls()]
-        connections = Connections(
-            addresses, chosen.tokens, ca=chosen.ca, server_name=chosen.server_name
-        )
-        return Calls(
-            connections,
-            timeout_s=self.timeout_s,
-            retry_after_s_max=GRACE_S,
-            load_timeout_s=LOAD_TIMEOUT_S,
-            on_loading=lambda: self.info("Waiting for the application to load."),
-        )
-
-    @cached_property
     def client(self) -> Client:
-        """The Python client, which uses the same connections."""
+        """Sends requests to the branch or, with ``--local``, to its directory.
+
+        It reports a wait for an application's load, and raises if a branch asks for a long wait.
+        """
+        self._log()
         if self.given.local:
             from cyme.branch.offline import open_directory  # noqa: PLC0415 - it loads a whole branch
 
             given = self.given
             directory = None if given.instance_dir is None else Path(given.instance_dir)
             return open_directory(directory, broker=given.broker, timeout_s=self.timeout_s)
-        from cyme.client.client import Client  # noqa: PLC0415 - few commands need it
+        from cyme.client.client import Client  # noqa: PLC0415 - some commands ask no branch
 
-        return Client(transport=self.calls.transport, timeout_s=self.timeout_s)
+        return Client(
+            transport=self._connections,
+            timeout_s=self.timeout_s,
+            retry_after_s_max=GRACE_S,
+            on_loading=lambda: self.info("Waiting for the application to load."),
+        )
+
+    @cached_property
+    def patient_client(self) -> Client:
+        """A client on the same connections that waits silently, as long as a branch asks it to."""
+        usual = self.client  # it sets up the log, and opens the directory of --local
+        if self.given.local:
+            return usual
+        from cyme.client.client import Client  # noqa: PLC0415 - as above
+
+        return Client(transport=self._connections, timeout_s=self.timeout_s)
+
+    @cached_property
+    def _connections(self) -> Transport:
+        from cyme.client.connections import Connections  # noqa: PLC0415 - not needed with --local
+
+        chosen = self.chosen
+        addresses = [address_of(url) for url in chosen.need_urls()]
+        return Connections(addresses, chosen.tokens, ca=chosen.ca, server_name=chosen.server_name)
 
     @property
     def url(self) -> str:
-        return self.calls.transport.url
+        return self.client.url
 
     @property
     def timeout_s(self) -> float:
@@ -104,30 +109,18 @@ class Session:
         if self.given.app == "":
             raise BadUsage("-a is empty; leave it out to mean all apps.")
 
-    def get(self, *segments: str, **query: Any) -> Any:
-        """GET a path, and return the reply's value."""
-        return self.calls.value("GET", path_of(*segments), query=query)
-
-    def post(self, *segments: str, **query: Any) -> Any:
-        """POST to a path, and return the reply's value."""
-        return self.calls.value("POST", path_of(*segments), query=query)
-
-    def delete(self, *segments: str, **query: Any) -> Any:
-        """DELETE a path, and return the reply's value."""
-        return self.calls.value("DELETE", path_of(*segments), query=query)
-
     def learn_branches(self) -> None:
         """After a command has used the context of an invitation, update that context's URLs."""
         chosen = vars(self).get("chosen")
-        if "calls" in vars(self) and chosen is not None and chosen.server_name:
+        if "_connections" in vars(self) and chosen is not None and chosen.server_name:
             from cyme.cli.logins import refresh_urls  # noqa: PLC0415 - only for such contexts
 
             self.flush()
-            refresh_urls(chosen.context, self.calls)
+            refresh_urls(chosen.context, self._connections)
 
     def close(self) -> None:
-        if vars(self).keys() & {"calls", "client"}:  # they are created at the first request
-            self.calls.transport.close()
+        if "client" in vars(self):  # it is created at the first request
+            self.client.close()
 
     # --- output -----------------------------------------------------------------------------------
 

@@ -16,10 +16,10 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.last_queue import application_of
 from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.parameters import parameters_with_file
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.text.clean import one_line
 from cyme.client import bundles
 from cyme.client.errors import ClientError, NotFound
-from cyme.client.messages import path_of
 from cyme.client.packing import Project, packed
 from cyme.models.bundles import PLACE, subdirectory
 from cyme.models.names import check_name, is_stand_in
@@ -29,6 +29,7 @@ from cyme.text.words import counted, first_few, listed
 if TYPE_CHECKING:
     from cyme.cli.session import Session
     from cyme.cli.text.tables import Row
+    from cyme.client import App
 
 LEFT_OUT_SHOWN_MAX = 10
 
@@ -42,6 +43,10 @@ class Shipping:
     source: str
     env_file: str | None
     _queues: Sequence[str] = field(default=(), init=False)  # that the project's Procfile names
+
+    @property
+    def _model(self) -> App:
+        return self.session.client.apps.of(self.app)
 
     def list_files(self) -> None:
         with self._packed() as project:
@@ -57,7 +62,7 @@ class Shipping:
         if rollout.get("before"):
             check_command("before", rollout["before"])
         try:
-            app = session.get(self.app)
+            app = as_row(session.client.apps.get(self.app))
         except NotFound:
             app = {}
         changes = self._changes(words, app)
@@ -65,15 +70,15 @@ class Shipping:
             if not app.get("bundle"):
                 changes = self._with_application(project, app, changes)
             try:
-                bundles.upload(session.calls, project)
+                self._model.releases.upload(project)
             except NotFound as exc:
                 raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
             bundle = self._bundle(project, {**changes, **choices})
         members = {**changes, **rollout, **bundles.shipment_members(project), "bundle": bundle}
         if app:
-            return releases.start(session, self.app, "releases", members)
+            return releases.start(session, self.app, members)
         actions.create(session, kinds.APPS, self.app, {}, may_exist=True)
-        release: Row = session.calls.value("POST", path_of(self.app, "releases"), members=members)
+        release = as_row(self._model.releases.add_with(members))
         session.info(f"Release {release['number']} of {self.app} begins, with the bundle {bundle}.")
         return release
 
@@ -135,7 +140,7 @@ class Shipping:
         def explain(branch: str) -> None:
             session.info(f"Branch {branch} resolves the dependencies.")
 
-        made = bundles.make_bundle(session.calls, self.app, project, parameters, explain)
+        made = self._model.releases.make_bundle(project, parameters, explain)
         if made["bundle"] is None:
             releases.show_output(session, made["log"])
             raise CommandFailed(bundles.failure_text(made))
@@ -161,19 +166,21 @@ class Shipping:
         return Exit.OK
 
     def _lacks_worker(self) -> bool:
-        instances = self.session.get(self.app, "instances", details=True)
+        instances = as_rows(self._model.instances.all())
         if not all(is_stand_in(each["name"], tuple(each["queues"])) for each in instances):
             return False
-        policies = ("cluster", "scaling"), ("cluster", "scaling", "queues")
-        return not any(self.session.get(*path, app=self.app) for path in policies)
+        client = self.session.client
+        if client.scaling_policies(app=self.app):
+            return False
+        return not client.group_scaling_policies(app=self.app)
 
     def _start_worker(self) -> None:
         session, name = self.session, f"{self.app}-1"
-        application = session.get(self.app, "application")
+        application = self._model.application()
         own = [each["name"] for each in application["queues"]]
         others = [each for each in self._queues if each not in own]
         for queue in others:
-            session.calls.ask("PUT", path_of(self.app, "queues", queue))
+            self._model.queues.add(queue)
         # An instance without queues follows the defaults of later releases.
         is_default = {*own, *others} <= set(application["consumed"])
         members = {} if is_default else {"queues": [*own, *others]}
@@ -182,7 +189,7 @@ class Shipping:
 
     def _offer_schedules(self) -> bool:
         try:
-            entries = self.session.post(self.app, "schedules", "take-over", dry_run=True)
+            entries = self._model.schedules.take_over(dry_run=True)
         except ClientError as exc:
             self.session.warn(f"Cyme cannot read the periodic tasks: {exc.detail}")
             return False
@@ -196,7 +203,7 @@ class Shipping:
         return False
 
     def _take_over(self) -> int:
-        entries = self.session.post(self.app, "schedules", "take-over")
+        entries = self._model.schedules.take_over()
         self.session.info(f"Cyme sends {counted(len(_sent(entries)), 'periodic task')}.")
         for each in entries:
             if each["done"] == "refused":

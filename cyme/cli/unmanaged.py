@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from cyme.cli.rows import as_rows
 from cyme.cli.text.tables import Row
 from cyme.client.errors import ClientError, NotFound, NotSupported
 from cyme.text.words import does
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 def present(session: Session) -> list[Row]:
     """Return the unmanaged workers that have not ended; none if the branch cannot list them."""
     try:
-        rows: list[Row] = session.get("cluster", "unmanaged-workers")
+        rows = as_rows(session.client.unmanaged_workers())
     except (NotFound, NotSupported):
         return []
     return [row for row in rows if row["state"] != "gone"]

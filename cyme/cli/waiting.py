@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cyme.cli.exits import CommandFailed, Exit
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import AWAY, Session
 from cyme.client.errors import NotFound
 from cyme.cluster.codec.sentences import change_in
@@ -197,12 +198,12 @@ def _why_not(name: str, first: Row, last: Row) -> str:
 
 def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Row | None]]:
     if len(names) > _ALONE_MAX:
-        rows = {str(row["name"]): row for row in session.get("instances", details=True)}
+        rows = {str(row["name"]): row for row in as_rows(session.client.instances.all())}
         yield from ((name, rows.get(name)) for name in names)
         return
     for name in names:
         try:
-            yield name, session.get("instances", name)
+            yield name, as_row(session.client.instances.get(name))
         except NotFound:
             yield name, None
 
@@ -216,7 +217,7 @@ def wait_until_empty(session: Session, branch: str) -> None:
 
     def poll(is_last: bool) -> bool:
         nonlocal reported
-        row = session.get("branches", branch)
+        row = as_row(session.client.branch(branch))
         if not row.get("drained"):
             raise CommandFailed(f"The branch {branch} accepts instances again.")
         left = _left(row)

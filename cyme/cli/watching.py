@@ -20,9 +20,7 @@ from cyme.cli.session import AWAY, Session
 from cyme.cli.text.columns import state
 from cyme.cli.text.tables import Row, Table
 from cyme.client.errors import BadReply, InvalidRequest, NotFound, NotSupported
-from cyme.client.events import Event
 from cyme.client.info import plain
-from cyme.client.streams import EventStream
 
 POLL_S = 2.0
 
@@ -71,8 +69,7 @@ def follow_events(session: Session, query: Mapping[str, Any]) -> None:
     """Print events as they happen, until Ctrl-C."""
     print_more = printer(session, kinds.EVENTS)
     reported = 0
-    stream: EventStream[Event] = EventStream(session.calls, query)
-    with stream:
+    with session.client.stream(**query) as stream:
         for event in stream:
             print_more([{**asdict(event), "at": event.at.isoformat(), "data": plain(event.data)}])
             if stream.dropped > reported:
@@ -106,9 +103,7 @@ def _as_they_change(
 def _streamed(session: Session, kind: ResourceKind, wanted: Wanted, rows: _Rows) -> Iterator[_Rows]:
     now = dict(rows)
     app = instances_app(session, wanted) if kind is kinds.INSTANCES else None
-    filters = {"rows": 1, "app": session.app}
-    stream: EventStream[Event | Any] = EventStream(session.calls, filters, with_rows=True)
-    with stream:
+    with session.client.live(app=session.app) as stream:
         for each in stream:
             row = plain(each.data)
             if each.kind in {"hello", "dropped"}:  # earlier changes may have been missed

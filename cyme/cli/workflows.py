@@ -28,7 +28,7 @@ _COLUMNS = (
 def lines_of(session: Session, uuid: str) -> Iterator[str]:
     """Yield the workflow of a task; nothing if it is in none, or if the branch is too old."""
     with suppress(ClientError):
-        workflow = session.client.workflow(uuid)
+        workflow = session.patient_client.workflow(uuid)
         if workflow["progress"]["total"] > 1:
             part = "" if workflow["is_whole"] else " (some tasks are missing)"
             yield f"workflow: {progress_text(workflow['progress'])}{part}"

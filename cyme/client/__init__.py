@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from cyme.client.releases import Code, Release, Releases, SettingChange
     from cyme.client.scaling import GroupScaling, Scaling
     from cyme.client.schedules import NextRun, PastRun, Schedule, Schedules
+    from cyme.client.sections import Written
     from cyme.client.streams import EventStream
     from cyme.client.tasks import Task, TaskResult
 
@@ -54,7 +55,7 @@ __all__ = [
     "App", "Apps", "Instance", "Instances", "Queue", "Queues", "Consumers",
     "Schedule", "Schedules", "NextRun", "PastRun", "Release", "Releases", "SettingChange",
     "Branch", "ClusterTokens", "Move", "Token", "Tokens", "Task", "TaskResult",
-    "Scaling", "GroupScaling", "Code", "Limit", "Limits",
+    "Scaling", "GroupScaling", "Code", "Limit", "Limits", "Written",
     "Event", "EventStream", "Row", "LogStream", "Info", "plain",
     "Reply", "Request", "Transport",
     "ClientError", "BadReply", "BrokerRefused", "Conflict", "ConnectionFailed", "Fault",
@@ -78,6 +79,7 @@ _MODULES = {
     "releases": ("Code", "Release", "Releases", "SettingChange"),
     "scaling": ("GroupScaling", "Scaling"),
     "schedules": ("NextRun", "PastRun", "Schedule", "Schedules"),
+    "sections": ("Written",),
     "streams": ("EventStream",),
     "tasks": ("Task", "TaskResult"),
 }

@@ -29,7 +29,7 @@ class TaskFilters(TypedDict, total=False):
     q: str | None
     arguments: bool | None
     cursor: int | None
-    limit: int
+    limit: int | None
 
 
 class EventFilters(TypedDict, total=False):

@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 
 from cyme.client.calls import Calls
+from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.client.models import Field, Model, mapping, moment, names
 
@@ -103,7 +104,11 @@ class ClusterTokens:
 
     def all(self) -> list[Token]:
         """Return the valid tokens and those that have expired lately, without their secrets."""
-        return [_token(each) for each in self._calls.infos("GET", path_of(*self._path))]
+        return [_token(each) for each in self.infos()]
+
+    def infos(self) -> list[Info]:
+        """Return the same tokens as ``all``, as the branch sends them."""
+        return self._calls.infos("GET", path_of(*self._path))
 
     def add(self, name: str, role: str = "viewer", *, expires_s: float | None = None) -> Token:
         """Create a token with a new name, and return it with its secret."""
@@ -112,7 +117,37 @@ class ClusterTokens:
 
     def delete(self, name: str) -> list[str]:
         """Revoke all tokens of a name; return the branches that have not confirmed that yet."""
-        return list(self._calls.info("DELETE", path_of(*self._path, name))["unconfirmed"])
+        return list(self.revoke(name)["unconfirmed"])
+
+    def create(self, name: str, role: str = "viewer", *, expires_s: float | None = None) -> Info:
+        """Create a token as ``add`` does; the answer also has the ``unconfirmed`` branches."""
+        members = _given(role=role, expires=expires_s)
+        path = path_of(*self._path, name)
+        return self._calls.info("PUT", path, members=members, is_idempotent=False)
+
+    def revoke(self, name: str, *, force: bool = False) -> Info:
+        """Revoke tokens as ``delete`` does; with ``force``, even the one that this client uses."""
+        return self._calls.info(
+            "DELETE", path_of(*self._path, name), query={"force": force or None}
+        )
+
+    def invite(
+        self,
+        name: str | None = None,
+        role: str = "operator",
+        *,
+        machine: bool = False,
+        expires: float | str | None = None,
+    ) -> Info:
+        """Invite a colleague or machines; the answer has the ``command`` for them to run.
+
+        Args:
+            name: The colleague. Machines need none.
+            expires: How long the invitation works: seconds, or a text such as ``1d``.
+        """
+        guest = "machine" if machine else "person"
+        members = _given(guest=guest, name=name, role=role, expires=expires)
+        return self._calls.info("POST", "/cluster/invitations/", members=members)
 
 
 class Tokens:
@@ -124,7 +159,11 @@ class Tokens:
 
     def all(self) -> list[Token]:
         """Return the tokens, without their secrets."""
-        return [_token(each) for each in self._calls.infos("GET", path_of(*self._path))]
+        return [_token(each) for each in self.infos()]
+
+    def infos(self) -> list[Info]:
+        """Return the same tokens as ``all``, as the branch sends them."""
+        return self._calls.infos("GET", path_of(*self._path))
 
     def add(self, name: str, role: str = "viewer") -> Token:
         """Create a token with a new name, and return it with its secret."""
@@ -134,6 +173,22 @@ class Tokens:
     def delete(self, name: str) -> None:
         """Revoke a token."""
         self._calls.ask("DELETE", path_of(*self._path, name))
+
+    def create(self, name: str, role: str = "viewer", *, secret: str | None = None) -> Info:
+        """Create a token as ``add`` does. With ``secret``, copy the token of another branch."""
+        members = _given(role=role, secret=secret)
+        path = path_of(*self._path, name)
+        return self._calls.info("PUT", path, members=members, is_idempotent=secret is not None)
+
+    def revoke(self, name: str, *, force: bool = False) -> Info:
+        """Revoke a token as ``delete`` does; with ``force``, even the one that this client uses."""
+        return self._calls.info(
+            "DELETE", path_of(*self._path, name), query={"force": force or None}
+        )
+
+
+def _given(**parameters: object) -> dict[str, object]:
+    return {name: value for name, value in parameters.items() if value is not None}
 
 
 def _token(found: Mapping[str, Any]) -> Token:

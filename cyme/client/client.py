@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self, Unpack
 
@@ -22,6 +23,7 @@ from cyme.client.messages import Reply, Transport, path_of
 from cyme.client.mutes import Mutes
 from cyme.client.performance import Performance
 from cyme.client.queues import Queue, Queues
+from cyme.client.releases import Release
 from cyme.client.schedules import Schedule
 from cyme.client.streams import HEARTBEAT_S, RECONNECTS_MAX, EventStream
 
@@ -32,6 +34,8 @@ if TYPE_CHECKING:
 CANCEL_S = 100.0
 #: A continue loads the application and reads stored results, which may take this long.
 CONTINUE_S = 110.0
+#: A branch returns at most this many tasks, with a link to the next page.
+TASKS_IN_A_PAGE_MAX = 500
 
 
 class Client(Apps):
@@ -50,6 +54,8 @@ class Client(Apps):
         transport: Carries the requests in place of HTTP; the URLs, tokens and ``ca`` are then
             ignored.
         load_timeout_s: For this long, a call begins anew if its application is still loading.
+        on_loading: Called once when a call waits for that.
+        retry_after_s_max: If a branch asks for a longer wait than this, the call raises its error.
     """
 
     def __init__(
@@ -64,12 +70,19 @@ class Client(Apps):
         retries: int = RETRIES,
         transport: Transport | None = None,
         load_timeout_s: float = LOAD_TIMEOUT_S,
+        on_loading: Callable[[], None] = lambda: None,
+        retry_after_s_max: float = math.inf,
     ) -> None:
         if transport is None:
             others = [urls] if isinstance(urls, str) else urls
             transport = _connections([url, *others], token, ca, server_name)
         calls = Calls(
-            transport, timeout_s=timeout_s, retries=retries, load_timeout_s=load_timeout_s
+            transport,
+            timeout_s=timeout_s,
+            retries=retries,
+            load_timeout_s=load_timeout_s,
+            on_loading=on_loading,
+            retry_after_s_max=retry_after_s_max,
         )
         super().__init__(calls, ())
 
@@ -121,13 +134,39 @@ class Client(Apps):
 
         Without ``runs``, their next and last runs are left out, which is faster for thousands.
         """
-        found = self._calls.infos("GET", "/cluster/schedules/", query={"runs": runs})
+        query = {} if runs else {"runs": False}
+        found = self._calls.infos("GET", "/cluster/schedules/", query=query)
         return [Schedule(self._calls, (each.app, "schedules", each.name), each) for each in found]
 
-    def all_limits(self, *, usage: bool = True) -> list[Limit]:
-        """Return the limits of all apps; without ``usage`` no broker is asked for their figures."""
-        found = self._calls.infos("GET", "/cluster/limits/", query={"usage": usage})
+    def all_limits(self, *, usage: bool = True, wait_s: float | None = None) -> list[Limit]:
+        """Return the limits of all apps; without ``usage`` no broker is asked for their figures.
+
+        The branch waits ``wait_s`` for the brokers. An earlier Cyme refuses that argument.
+        """
+        query = {"usage": None if usage else False, "timeout": wait_s}
+        found = self._calls.infos("GET", "/cluster/limits/", query=query)
         return [Limit(self._calls, (each.app, "limits", each.name), each) for each in found]
+
+    def all_releases(self) -> list[Release]:
+        """Return the releases of all apps."""
+        rows = self._calls.infos("GET", "/cluster/releases/")
+        return [Release(self._calls, (row.app, "releases", str(row.number)), row) for row in rows]
+
+    def scaling_policies(self, *, app: str | None = None) -> list[Info]:
+        """Return the scaling policies of the apps, or that of one app."""
+        return self._calls.infos("GET", "/cluster/scaling/", query={"app": app})
+
+    def group_scaling_policies(self, *, app: str | None = None) -> list[Info]:
+        """Return the scaling policies of the groups of all apps, or of one app."""
+        return self._calls.infos("GET", "/cluster/scaling/queues/", query={"app": app})
+
+    def consumed_queues(self) -> Info:
+        """Return each instance's queues by its name; its application's if it names none."""
+        return self._calls.info("GET", "/cluster/consumers/")
+
+    def earlier_workers(self, *, app: str | None = None) -> list[Info]:
+        """Return the workers that still finish their tasks after a restart or a move."""
+        return self._calls.infos("GET", "/cluster/earlier-workers/", query={"app": app})
 
     # --- branches -------------------------------------------------------------------------------
 
@@ -138,7 +177,15 @@ class Client(Apps):
 
     def branch(self, id: str) -> Branch:  # noqa: A002 - the public name
         """Return a branch."""
-        return Branch(self._calls, ("branches", id), {}, is_partial=True).refresh()
+        return self.branch_of(id).refresh()
+
+    def branch_of(self, id: str) -> Branch:  # noqa: A002 - as above
+        """Return a branch without checking that it exists; it is read when needed."""
+        return Branch(self._calls, ("branches", id), {}, is_partial=True)
+
+    def branch_urls(self) -> list[str]:
+        """Return the URLs at which the cluster's branches serve the API."""
+        return list(self._calls.info("GET", "/cluster/urls/")["urls"])
 
     def branch_info(self, id: str) -> Info:  # noqa: A002 - the public name
         """Return one branch's details."""
@@ -215,6 +262,18 @@ class Client(Apps):
         """
         filters = {each: value for each, value in locals().items() if each != "self"}
         return self._calls.infos("GET", "/cluster/tasks/", query=filters)
+
+    def all_tasks(self, **filters: Unpack[TaskFilters]) -> list[Info]:
+        """Return tasks as ``tasks`` does, and read as many pages as ``limit`` needs."""
+        limit = filters.get("limit") or 0
+        query = {**filters, "limit": min(limit, TASKS_IN_A_PAGE_MAX) or None}
+        reply = self._calls.ask("GET", "/cluster/tasks/", query=query)
+        tasks = list_of(reply)
+        while len(tasks) < limit and "link" in reply.headers:
+            next_page = reply.headers["link"].partition(">")[0].lstrip("<")
+            reply = self._calls.ask("GET", next_page)
+            tasks += list_of(reply)
+        return [Info(each) for each in tasks[: filters.get("limit")]]
 
     def argument_search(self, *, app: str | None = None) -> Info:
         """Return the ``unrecorded_apps``, whose tasks ``q`` cannot find by an argument."""
@@ -358,6 +417,11 @@ class Client(Apps):
         path = path_of("cluster", "unmanaged-workers", node, "control")
         return self._calls.info("POST", path, members={"command": command, **parameters})
 
+    def control_with(self, node: str, parameters: Mapping[str, str]) -> Info:
+        """Do the same as ``control``, with ``command`` and its parameters as a user's texts."""
+        path = path_of("cluster", "unmanaged-workers", node, "control")
+        return self._calls.info("POST", path, query=parameters)
+
     def stack(self, uuid: str) -> Info:
         """Return where in its code a running task is."""
         return self._calls.info("GET", path_of("cluster", "tasks", uuid, "stack"))
@@ -418,8 +482,11 @@ class Client(Apps):
         **filters: Unpack[EventFilters],
     ) -> list[Event]:
         """Return recent events, the oldest first; see ``stream`` for the filters."""
-        query = {"since": since, "limit": limit, "follow": False, **filters}
-        return [Event.of(each) for each in self._calls.infos("GET", "/events/", query=query)]
+        return [Event.of(each) for each in self.event_infos(since=since, limit=limit, **filters)]
+
+    def event_infos(self, **filters: Unpack[StreamFilters]) -> list[Info]:
+        """Return the same events as ``events``, as the branch sends them."""
+        return self._calls.infos("GET", "/events/", query={**filters, "follow": False})
 
     # --- the answering branch -------------------------------------------------------------------
 

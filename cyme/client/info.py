@@ -53,6 +53,8 @@ class Info(Mapping[str, Any]):
 def plain(value: Any) -> Any:
     """Return a value with every ``Info`` in it converted to a dict, for ``json.dumps``."""
     match value:
+        case None | str() | int() | float():  # most values; the tests for abstract classes are slow
+            return value
         case Mapping():
             return {name: plain(each) for name, each in value.items()}
         case list() | tuple():
@@ -75,7 +77,7 @@ def _without_secrets(value: Any, name: str = "") -> Any:
 
 def _wrapped(value: Any) -> Any:
     match value:
-        case Info():
+        case None | str() | int() | float() | Info():
             return value
         case dict():
             return Info(value)

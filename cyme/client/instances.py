@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
@@ -24,12 +23,10 @@ from cyme.client.models import (
     names,
 )
 from cyme.client.queues import Consumers, Queue
-from cyme.client.sections import Section
+from cyme.client.sections import Section, new_idempotency_key
 
 #: The polling interval of ``Instance.wait``, in seconds.
 POLL_S = 0.25
-
-_KEY_BYTES = 16
 
 #: The default timeout for a worker to start, in seconds.
 START_TIMEOUT_S = 60.0
@@ -117,7 +114,11 @@ class Instance(RunsWorkers):
 
     def events(self) -> list[Event]:
         """Return the events of the instance, the oldest first."""
-        return [Event.of(each) for each in self._calls.infos("GET", self._verb("events"))]
+        return [Event.of(each) for each in self.event_infos()]
+
+    def event_infos(self) -> list[Info]:
+        """Return the same events as ``events``, as the branch sends them."""
+        return self._calls.infos("GET", self._verb("events"))
 
     def log(self, lines: int = 100, *, since: float | datetime | str | None = None) -> str:
         """Return the end of its worker's log, up to 10,000 lines.
@@ -272,7 +273,7 @@ class Instances(Section[Instance]):
         headers = {}
         is_idempotent = None
         if not name:
-            headers["Idempotency-Key"] = idempotency_key or os.urandom(_KEY_BYTES).hex()
+            headers["Idempotency-Key"] = idempotency_key or new_idempotency_key()
             is_idempotent = True
         if wait_s is not None:
             headers["Prefer"] = f"wait={as_text(int(wait_s))}"
@@ -287,3 +288,46 @@ class Instances(Section[Instance]):
             timeout_s=timeout_s,
             is_idempotent=is_idempotent,
         )
+
+    # --- actions that return the answer of the branch -------------------------------------------
+
+    def stop(
+        self,
+        name: str,
+        *,
+        stop_timeout: float | None = None,
+        until: float | str | datetime | None = None,
+    ) -> Info:
+        """Stop the worker of an instance; the answer has the ``tasks`` that it still finishes.
+
+        Through ``client.instances``, it also reaches a deleted instance's worker. A branch that
+        is too old for this request raises ``NotFound``.
+
+        Args:
+            stop_timeout: The seconds that its tasks have to finish; None uses the configured limit.
+            until: When it starts again: a moment, or a duration from now.
+        """
+        query = {"stop_timeout": stop_timeout, "until": until}
+        return self._calls.info("POST", path_of(*self._path, name, "stop"), query=query)
+
+    def restart(self, name: str, *, stop_timeout: float | None = None) -> Info:
+        """Restart the worker of an app's instance; the answer may have ``tasks`` and a ``note``."""
+        query = {"stop_timeout": stop_timeout}
+        return self._calls.info("POST", path_of(*self._path, name, "restart"), query=query)
+
+    def move(
+        self,
+        name: str,
+        branch: str | None = None,
+        *,
+        nowait: bool = False,
+        timeout_s: float = MOVE_TIMEOUT_S,
+    ) -> Info:
+        """Move an app's instance as ``Instance.move`` does; the answer has its new ``branch``."""
+        path = written_path(*self._path, name, nowait=nowait) + "move/"
+        return self._calls.info("POST", path, query={"branch": branch}, timeout_s=timeout_s)
+
+    def autoscale(self, name: str, limits: Mapping[str, int], *, nowait: bool = False) -> Info:
+        """Set ``max``, ``min`` or both for an app's instance. Without ``nowait``, return both."""
+        path = written_path(*self._path, name, nowait=nowait) + "autoscale/"
+        return self._calls.info("PUT", path, members=limits)

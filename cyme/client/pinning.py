@@ -17,6 +17,7 @@ from cyme.client.addresses import BranchAddress, address_of
 from cyme.client.calls import Calls
 from cyme.client.connections import Connections
 from cyme.client.errors import ClientError, ConnectionFailed, Timeout
+from cyme.client.info import Info
 from cyme.text.urls import CLUSTER_SERVER_NAME
 
 #: The time that a server has to show the authority, in seconds.
@@ -33,6 +34,10 @@ class Pinned:
     address: BranchAddress
     authority: str  # the certificate, as PEM
     calls: Calls
+
+    def redeem(self, secret: str) -> Info:
+        """Use up an invitation; return its ``name`` and ``role``, a ``token`` and the ``urls``."""
+        return self.calls.info("POST", "/cluster/login/", members={"secret": secret})
 
 
 @contextmanager

@@ -117,6 +117,15 @@ class Queues(Section[Queue]):
         }
         return self._put(name, members, nowait=nowait, must_be_new=must_be_new, if_match=if_match)
 
+    def purge(self, name: str, *, expect: int | None = None) -> Info:
+        """Delete the waiting messages of a queue, and return the answer with the number ``purged``.
+
+        ``limited`` counts the tasks that wait for a limit, which stay. If there are far more
+        messages than ``expect``, delete nothing and raise ``Conflict``.
+        """
+        path = path_of(*self._path, name, "purge")
+        return self._calls.info("POST", path, query={"expect": expect})
+
 
 class Consumers(Section[Queue]):
     """The queues that an instance consumes from, by name."""

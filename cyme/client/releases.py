@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from os import PathLike
@@ -164,6 +164,10 @@ class Releases:
         path, headers = self._path("releases"), conditions(if_match)
         return self._model(self._calls.info("POST", path, members=members, headers=headers))
 
+    def add_with(self, parameters: Mapping[str, Any]) -> Release:
+        """Start a release as ``add`` does, and send only these parameters of the HTTP API."""
+        return self._model(self._calls.info("POST", self._path("releases"), members=parameters))
+
     def ship(
         self,
         source: str | PathLike[str],
@@ -187,11 +191,31 @@ class Releases:
 
         choices = {**options, "requirements": requirements, "upgrade": upgrade}
         with packed(source) as project:
-            upload(self._calls, project)
-            made = make_bundle(self._calls, self._app, project, choices)
+            self.upload(project)
+            made = self.make_bundle(project, choices)
         if made["bundle"] is None:
             raise ReleaseFailed(f"{failure_text(made)}\n{made['log']}".strip())
         return self.add(**options, bundle=made["bundle"], project=project)
+
+    def upload(self, project: Project) -> None:
+        """Send the bytes of a packed project that the branch lacks: the first step of ``ship``."""
+        upload(self._calls, project)
+
+    def make_bundle(
+        self,
+        project: Project,
+        parameters: Mapping[str, Any],
+        on_waiting: Callable[[str], None] = lambda _branch: None,
+    ) -> Info:
+        """Resolve the dependencies of an uploaded project: the second step of ``ship``.
+
+        The answer has the ``bundle`` for ``add``, which is None after a failure, and the ``log``.
+
+        Args:
+            parameters: Those of the deploy, by their names in the HTTP API.
+            on_waiting: Called with the id of the branch if that does not finish at once.
+        """
+        return make_bundle(self._calls, self._app, project, parameters, on_waiting)
 
     def rollback(
         self, release: int | None = None, *, at_a_time: int | str | None = None
@@ -201,8 +225,11 @@ class Releases:
         If the latest release has failed, return it: nothing is left to take back. With ``release``,
         raise ``Conflict`` unless that is the number of the release to undo.
         """
-        members = {"release": release, "at_a_time": at_a_time}
-        return self._model(self._calls.info("POST", self._path("rollback"), members=members))
+        return self.rollback_with({"release": release, "at_a_time": at_a_time})
+
+    def rollback_with(self, parameters: Mapping[str, Any]) -> Release:
+        """Roll back as ``rollback`` does, and send only these parameters of the HTTP API."""
+        return self._model(self._calls.info("POST", self._path("rollback"), members=parameters))
 
     def _path(self, *segments: str) -> str:
         return path_of(self._app, *segments)

@@ -2,14 +2,32 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from cyme.client.calls import Calls, list_of, object_of
-from cyme.client.messages import ASYNC, path_of
-from cyme.client.models import Model, conditions, name_of
+from cyme.client.info import Info
+from cyme.client.messages import ASYNC, path_of, written_path
+from cyme.client.models import STRICT, Model, conditions, name_of
 
 M = TypeVar("M", bound=Model)
+
+_KEY_BYTES = 16
+#: The HTTP status of a write that has created nothing.
+_NOTHING_NEW = 200
+
+
+class Written(NamedTuple):
+    """The answer of a branch to ``write``."""
+
+    info: Info  # the object; with ``nowait``, only its names
+    existed: bool  # whether the object was there before; False with ``nowait``
+
+
+def new_idempotency_key() -> str:
+    """Return a key that lets a retry find the object that the first attempt has created."""
+    return os.urandom(_KEY_BYTES).hex()
 
 
 class Section(Collection[str], Generic[M]):
@@ -107,6 +125,46 @@ class Section(Collection[str], Generic[M]):
 
     def __delitem__(self, name: str) -> None:
         self.delete(name)
+
+    def write(
+        self,
+        name: str | None,
+        parameters: Mapping[str, Any],
+        *,
+        nowait: bool = False,
+        must_be_new: bool = False,
+        if_match: str | None = None,
+        strict: bool = False,
+    ) -> Written:
+        """Create or change an object with parameters of the HTTP API; None resets one.
+
+        Unlike ``add``, it sends the parameters as they are, so they may come from a user's text.
+
+        Args:
+            name: With None, the branch names the new object.
+            if_match: The ``etag`` that the object must still have; with ``*`` it only must exist.
+            strict: Load the application of a new app first, and refuse a broker that cannot work.
+        """
+        if not name and self._path:
+            path = path_of(*self._path, *([ASYNC] if nowait else []))
+            headers = {"Idempotency-Key": new_idempotency_key()}
+            reply = self._calls.ask(
+                "POST", path, members=parameters, headers=headers, is_idempotent=True
+            )
+            return Written(Info(object_of(reply)), existed=False)
+        path = written_path(*self._path, name or "", nowait=nowait)
+        headers = conditions(if_match, must_be_new=must_be_new) | (STRICT if strict else {})
+        reply = self._calls.ask("PUT", path, members=parameters, headers=headers)
+        return Written(Info(object_of(reply)), existed=reply.status == _NOTHING_NEW)
+
+    def remove(self, name: str, *, nowait: bool = False, force: bool = False) -> Info:
+        """Delete an object as ``delete`` does, and return the answer of the branch.
+
+        The answer has the ``tasks`` that a worker still finishes, or the ``ended_policies`` of a
+        queue.
+        """
+        path = written_path(*self._path, name, nowait=nowait)
+        return self._calls.info("DELETE", path, query={"force": force or None})
 
     def _put(
         self,

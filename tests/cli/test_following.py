@@ -127,7 +127,7 @@ def test_goes_on_after_a_break_with_all_that_was_logged_meanwhile(cli, monkeypat
         yield lines()
 
     monkeypatch.setattr(Calls, "open", opened)
-    monkeypatch.setattr(logs_command, "LogStream", stream)
+    monkeypatch.setattr("cyme.client.instances.LogStream", stream)
     monkeypatch.setattr(logs_command, "_PAUSE_S", 0.05)
     assert cli("logs w1 -f --tail 1").lines == ["line 1", "line 2"]
     assert asked[:2] == [(1, None)] * 2

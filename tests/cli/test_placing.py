@@ -1,6 +1,6 @@
 """``cyme drain`` and ``rebalance`` report when they return before the moves have ended."""
 
-from cyme.cli.session import Session
+from cyme.client import Client, Move
 
 
 def test_a_drain_reports_that_it_does_not_wait(cli, url):
@@ -11,7 +11,7 @@ def test_a_drain_reports_that_it_does_not_wait(cli, url):
 
 
 def test_a_rebalance_reports_that_its_moves_have_only_begun(cli, url, monkeypatch):
-    moves = [{"instance": "w1", "source": "branch1", "target": "branch2", "reason": ""}]
-    monkeypatch.setattr(Session, "post", lambda *_, **__: moves)
+    moves = [Move("w1", "branch1", "branch2", "")]
+    monkeypatch.setattr(Client, "rebalance", lambda *_, **__: moves)
     assert "The moves have begun" in cli("rebalance").err
     assert not cli("rebalance --dry-run").err

@@ -8,8 +8,8 @@ import pytest
 from cyme.cli import actions
 from cyme.cli.commands.wait import SEEN_S
 from cyme.cli.exits import Exit
-from cyme.cli.session import Session
 from cyme.cli.waiting import is_running
+from cyme.client import Instances
 from cyme.client.errors import ConnectionFailed, NotFound
 from cyme.client.tasks import Task
 from cyme.errors import Conflict
@@ -84,7 +84,7 @@ def test_gives_up_at_once_on_what_never_will_run(cli, branch):
 
 
 def test_a_branch_may_be_restarted_meanwhile(cli, branch, monkeypatch):
-    get = Session.get
+    get = Instances.get
     away = ConnectionFailed("Nobody answers.")
     answers = [None, away, away]
 
@@ -94,7 +94,7 @@ def test_a_branch_may_be_restarted_meanwhile(cli, branch, monkeypatch):
             raise away
         return get(*words, **query)
 
-    monkeypatch.setattr(Session, "get", asked)
+    monkeypatch.setattr(Instances, "get", asked)
     ran = cli("wait instance w1")
     assert ran.err.splitlines()[1:] == [
         "Nobody answers. Trying again.",
@@ -258,7 +258,7 @@ def test_a_branch_that_knows_no_stop_is_answered_in_older_words(cli, branch, mon
     def is_unknown(*_, **__):
         raise NotFound("There is nothing at that path.")
 
-    monkeypatch.setattr(Session, "post", is_unknown)
+    monkeypatch.setattr(Instances, "stop", is_unknown)
     cli("stop w1 --stop-timeout 0", code=Exit.NOT_FOUND)
     assert cli("stop w1").err == "The instance w1 will stop.\n"
     assert not shown(branch, "/instances/w1/")["is_enabled"]

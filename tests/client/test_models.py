@@ -207,3 +207,15 @@ def test_an_info_is_a_mapping_with_attributes():
     assert asdict(event)["data"] == {"b": [{"c": 1}]}
     with pytest.raises(AttributeError, match="there are a, password"):
         _ = info.nothing
+
+
+def test_a_write_sends_its_parameters_as_they_are_and_reports_what_existed(client):
+    created = client.apps.write("foo", {"pool": "solo", "max_concurrency": "1"})
+    assert (created.existed, created.info.pool, created.info.max_concurrency) == (False, "solo", 1)
+    changed = client.apps.write("foo", {"pool": None}, if_match="*")
+    assert (changed.existed, changed.info.pool == "solo") == (True, False)
+    instances = client.apps.of("foo").instances
+    unnamed = instances.write(None, {}).info.name
+    assert instances.all_names() == [unnamed]
+    assert instances.remove(unnamed).ok == "ok"
+    assert instances.all_names() == []

@@ -15,10 +15,10 @@ from cyme.cli.files import read_variables
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, LISTED, YES, command, option, wait_timeout
 from cyme.cli.printing import print_result, print_rows
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import AWAY, Session, present
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, number
-from cyme.client.adoptions import ADOPT_S, PATH
 
 _POLL_S = 0.5
 
@@ -72,7 +72,7 @@ def adopt(
     dry_run: bool,
 ) -> int:
     if not workers:
-        rows = session.get("cluster", "adoptions", "candidates")
+        rows = as_rows(session.client.adoptions.candidates())
         nothing = "No branch sees a Celery worker that Cyme does not manage."
         print_rows(session, _CANDIDATES, rows, nothing=nothing)
         return Exit.OK
@@ -87,7 +87,7 @@ def adopt(
     # A pid or a short name may match a worker on another machine than the user means.
     is_vague = branch is None and any("@" not in each for each in workers)
     if dry_run or is_vague or not session.given.yes:
-        plans = [_post(session, {**each, "dry_run": True}) for each in requests]
+        plans = [_adopt(session, {**each, "dry_run": True}) for each in requests]
         if dry_run:
             _print(session, plans, [line for each in plans for line in _described(each)])
             _warn_of_other_machines(session, plans)
@@ -117,7 +117,7 @@ def _adopt_all(session: Session, requests: Sequence[Row]) -> int:
     rows: list[Row] = []
     try:
         for request in requests:
-            rows.append(_post(session, request))
+            rows.append(_adopt(session, request))
             for note in rows[-1]["notes"] if session.given.yes else ():
                 session.warn(note)
             rows[-1] = _follow(session, rows[-1], {"starting"}, is_new=True)
@@ -137,9 +137,8 @@ def _adopt_all(session: Session, requests: Sequence[Row]) -> int:
     return Exit.PARTLY if "returned" in states else Exit.OK
 
 
-def _post(session: Session, members: Row) -> Row:
-    row: Row = session.calls.value("POST", PATH, members=members, timeout_s=ADOPT_S)
-    return row
+def _adopt(session: Session, members: Row) -> Row:
+    return as_row(session.client.adoptions.add(**members))
 
 
 def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = False) -> Row:
@@ -150,7 +149,7 @@ def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = Fals
     while row["state"] in states and time.monotonic() < deadline:
         time.sleep(_POLL_S)
         with suppress(*AWAY):
-            rows = session.get("cluster", "adoptions")
+            rows = as_rows(session.client.adoptions.all())
             key = row["instance"], row["pid"]
             now = next((each for each in rows if (each["instance"], each["pid"]) == key), row)
             if now["state"] != row["state"]:

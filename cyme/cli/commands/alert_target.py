@@ -11,6 +11,7 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, command, option
 from cyme.cli.printing import print_result, print_rows
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.columns import column, number
 from cyme.client.info import Info
@@ -59,21 +60,21 @@ def set_target(session: Session, name: str, form: str) -> None:
         url = sys.stdin.read()
     if not (url := url.removeprefix("\N{BYTE ORDER MARK}").strip()):
         raise BadUsage("Standard input has no URL.")
-    target = session.client.alert_targets.set(name, url, format=form)
+    target = session.patient_client.alert_targets.set(name, url, format=form)
     session.info(f"Alerts are sent to {target.origin}. Try it: cyme alert-target test {name}")
 
 
 @command("list", "List the targets, with the deliveries of one branch.", group=alert_target)
 @LISTED
 def list_targets(session: Session) -> None:
-    print_rows(session, _TARGETS, session.get("cluster", "alert-targets"), nothing=_NONE)
+    print_rows(session, _TARGETS, as_rows(session.client.alert_targets.all()), nothing=_NONE)
 
 
 @command("test", "Send a test to targets, or to all, and show the answers.", group=alert_target)
 @click.argument("names", nargs=-1, metavar="[NAME]...")
 @OUTPUT
 def test(session: Session, names: tuple[str, ...]) -> Exit:
-    targets = session.client.alert_targets
+    targets = session.patient_client.alert_targets
     answers = [targets.test(name) for name in names or [each.name for each in targets.all()]]
     if not answers:
         raise CommandFailed(_NONE, Exit.NOT_FOUND)
@@ -86,7 +87,7 @@ def test(session: Session, names: tuple[str, ...]) -> Exit:
 @YES
 def delete(session: Session, name: str) -> None:
     session.confirm(f"Send no more alerts to {name}", 1)
-    session.client.alert_targets.delete(name)
+    session.patient_client.alert_targets.delete(name)
     session.info(f"The alert target {name} is deleted.")
 
 

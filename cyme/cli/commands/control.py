@@ -9,9 +9,9 @@ import click
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, YES, command
 from cyme.cli.printing import print_data, print_result
+from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
-from cyme.client.messages import path_of
 
 _PARTS = ("stats", "queues", "registered", "active", "reserved", "scheduled", "revoked", "conf")
 
@@ -28,7 +28,7 @@ _PARTS = ("stats", "queues", "registered", "active", "reserved", "scheduled", "r
 @click.argument("part", metavar="[PART]", type=click.Choice(_PARTS), required=False)
 @OUTPUT
 def inspect(session: Session, node: str, part: str | None) -> None:
-    details = session.get("cluster", "unmanaged-workers", node)
+    details = as_row(session.client.inspect(node))
     print_data(session, details if part is None else details[part])
 
 
@@ -57,7 +57,6 @@ def control(session: Session, node: str, name: str, words: Sequence[str]) -> Non
         raise BadUsage(f"{bare[0]!r} is not a parameter such as queue=mails.")
     if name == "shutdown":
         session.confirm(f"Shut {node} down, which Cyme cannot start again", 1)
-    query = {**dict(word.split("=", 1) for word in words), "command": name}
-    path = path_of("cluster", "unmanaged-workers", node, "control")
-    done = session.calls.value("POST", path, query=query)
+    parameters = {**dict(word.split("=", 1) for word in words), "command": name}
+    done = as_row(session.client.control_with(node, parameters))
     print_result(session, done, [one_line(f"{node}: {done['answer']}")])

@@ -13,6 +13,7 @@ from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import NOWAIT, OUTPUT, QUEUE, WAIT_TIMEOUT, command, kept, on_branch, option
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
+from cyme.cli.rows import as_row
 from cyme.cli.session import Session, present
 from cyme.cli.type_names import split_types
 from cyme.client.errors import NotFound
@@ -85,7 +86,7 @@ def create(
     if session.given.wait:
         made = [str(each["name"]) for each in written]
         waiting.wait_for(session, made, waiting.is_running, "running")
-        written = [session.get("instances", name) for name in made]
+        written = [as_row(session.client.instances.get(name)) for name in made]
     print_written(session, kind, written[0] if len(things) == len(written) == 1 else written)
     return code
 
@@ -94,5 +95,5 @@ def _app_labels(session: Session, parameters: Sequence[str]) -> Row:
     """Return the labels that a word such as ``labels.gpu=yes`` adds to, as it does in ``set``."""
     if any(word.startswith("labels.") for word in parameters):
         with suppress(NotFound):  # the app is created with its first instance
-            return {"labels": session.get(session.need_app())["labels"]}
+            return {"labels": as_row(session.client.apps.get(session.need_app()))["labels"]}
     return {}

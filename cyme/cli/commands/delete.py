@@ -10,6 +10,7 @@ from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import NOWAIT, STOP_TIMEOUT, YES, command, kept, option, selector
 from cyme.cli.reading import Wanted, rows_of
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.tables import Row
 from cyme.cli.type_names import split_types
@@ -136,7 +137,7 @@ def _chosen(
 
 def _delete_branch(session: Session, name: str, *, force: bool) -> None:
     """Delete a branch, and show where its instances move."""
-    moves = session.delete("branches", name, force=force or None)
+    moves = as_rows(session.client.branch_of(name).delete(force=force))
     session.info(f"The branch {name} is deleted.")
     if moves:
         show_moves(session, moves)

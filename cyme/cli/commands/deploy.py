@@ -14,6 +14,7 @@ from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together
 from cyme.cli.parameters import parameters_with_file, split_words
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session, present
 
 if TYPE_CHECKING:
@@ -108,7 +109,7 @@ def deploy(
         before = row_of(session, kinds.APPS, app)
         changes = with_absolute_paths(session, parameters_with_file(parameters, before, env_file))
         members = {**changes, **rollout, "dry_run": dry_run}
-        release = releases.start(session, app, "releases", members)
+        release = releases.start(session, app, members)
         return _finish(session, release, "done", dry_run=dry_run)
     from cyme.cli.shipping import Shipping  # noqa: PLC0415 - it loads the readers of projects
 
@@ -143,8 +144,8 @@ def rollback(
 ) -> int:
     members = present({"release": release, "at_a_time": part, "dry_run": dry_run})
     app = app_name or session.need_app()
-    latest = session.get(app, "releases")[:1]
-    started = releases.start(session, app, "rollback", members)
+    latest = as_rows(session.client.apps.of(app).releases.all())[:1]
+    started = releases.start_rollback(session, app, members)
     if started["ended_at"] and [started] == latest:
         return _nothing_left(session, started)
     if not releases.is_taken_back(started):
@@ -160,7 +161,8 @@ def _nothing_left(session: Session, failed: Row) -> int:
     session.info(
         f"Nothing is left to take back. Release {failed['number']} has ended: {failed['reason']}"
     )
-    if last := next((each for each in session.get(app, "releases") if each["can_go_back"]), None):
+    history = session.client.apps.of(app).releases.all()
+    if last := next((each for each in as_rows(history) if each["can_go_back"]), None):
         session.info(f"'cyme rollback {app} --release {last['number']}' undoes the one before it.")
     return _finish(session, failed, failed["state"], dry_run=True)
 

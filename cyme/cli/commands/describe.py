@@ -22,6 +22,7 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
 from cyme.cli.printing import form_of, print_rows, table
 from cyme.cli.reading import Wanted, rows_of, vitals
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
@@ -140,7 +141,7 @@ def describe(session: Session, words: Sequence[str], span: str) -> None:
 
 def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool:
     """Print the figures of words that are no ids of tasks; return whether they are names."""
-    figures_of, hours = session.client.performance.task, performance.HOURS[span]
+    figures_of, hours = session.patient_client.performance.task, performance.HOURS[span]
     try:
         rows = [plain(figures_of(name, hours=hours, app=session.app)) for name in names]
     except ClientError:  # no task has that name, or the branch is too old for these figures
@@ -313,7 +314,7 @@ def _figures(session: Session, row: Row) -> Iterator[str]:
 def _running(session: Session, row: Row) -> Iterator[str]:
     """Yield the worker's current tasks, the running ones first."""
     with suppress(ClientError):
-        (worker,) = session.get("cluster", "tasks", "running", instance=row["name"])
+        (worker,) = as_rows(session.client.running_tasks(instance=row["name"]))
         if worker["tasks"]:
             yield "tasks"
             yield from table(session, kinds.HELD_TASKS, worker["tasks"][:_TASKS_MAX], indent="  ")
@@ -324,10 +325,11 @@ def _history(session: Session, row: Row) -> Iterator[str]:
     app, name = str(row["app"]), str(row["name"])
     with suppress(ClientError):
         try:
-            events = session.get(app, "instances", name, "events")
+            events = session.client.apps.of(app).instances.of(name).event_infos()
         except Unavailable:
-            events = session.get("events", follow=0, app=app, instance=name, limit=_EVENTS_MAX)
+            events = session.client.event_infos(app=app, instance=name, limit=_EVENTS_MAX)
         if events:
             yield "events"
             columns = kinds.EVENTS.titled("AT", "KIND", "REASON")
-            yield from table(session, columns, events[-_EVENTS_MAX:], indent="  ", headers=False)
+            latest = as_rows(events[-_EVENTS_MAX:])
+            yield from table(session, columns, latest, indent="  ", headers=False)

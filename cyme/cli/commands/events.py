@@ -10,6 +10,7 @@ from cyme.cli import kinds
 from cyme.cli.moments import since
 from cyme.cli.options import BRANCH, INSTANCE, LISTED, command, option
 from cyme.cli.printing import print_rows
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.watching import EVENTS_FIRST, follow_events
 
@@ -47,10 +48,10 @@ _LIMIT = 100
 @option("--tasks", "Show Celery's task events too.")
 @LISTED
 def events(session: Session, watch: bool, limit: int | None, tasks: bool, **filters: Any) -> None:
-    query = {**filters, "app": session.given.app, "tasks": 1 if tasks else None}
+    query: dict[str, Any] = {**filters, "app": session.given.app, "tasks": 1 if tasks else None}
     if watch:
         usual = EVENTS_FIRST if filters["since"] is None else None
         follow_events(session, {**query, "limit": usual if limit is None else limit})
         return
-    rows = session.get("events", **query, follow=0, limit=_LIMIT if limit is None else limit)
-    print_rows(session, kinds.EVENTS, rows)
+    past = session.client.event_infos(**query, limit=_LIMIT if limit is None else limit)
+    print_rows(session, kinds.EVENTS, as_rows(past))

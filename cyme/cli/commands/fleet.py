@@ -14,6 +14,7 @@ from cyme.cli.files import read_text, read_variables
 from cyme.cli.options import AT_A_TIME, OUTPUT, YES, command, kept, option, together, wait_timeout
 from cyme.cli.printing import print_result
 from cyme.cli.rollout import Rollout, check_rollout
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
@@ -125,7 +126,7 @@ def apply(
     }
     scaler.note_pauses(session, [{"app": each.app} for each in done if each.name in names])
     if session.given.wait and names:
-        rows = session.get("instances", details=True)
+        rows = as_rows(session.client.instances.all())
         wanted = [
             row["name"] for row in rows if row["name"] in names and row.get("is_enabled", True)
         ]
@@ -150,7 +151,7 @@ def export(
     session: Session, apps: Sequence[str], file: str | None, env_file: str | None, procfile: bool
 ) -> None:
     chosen = list(apps) or ([session.app] if session.app else None)
-    exported = fleet.export(session.client, chosen)
+    exported = fleet.export(session.patient_client, chosen)
     if procfile:
         exported = as_procfile(exported)
     if file is None:
@@ -197,9 +198,9 @@ def _plan(
     plan = Plan()
     if wanted is not None:
         try:
-            current = fleet.observe(session.client, wanted)
+            current = fleet.observe(session.patient_client, wanted)
             plan = fleet.plan(current, wanted, Prune(prune or Prune.NOTHING))
-            refused = fleet.refusals(session.client, plan, file=file)
+            refused = fleet.refusals(session.patient_client, plan, file=file)
             faults += [each for each in refused if to_apply or not each.is_forbidden]
         except InvalidFleet as exc:
             faults += exc.faults

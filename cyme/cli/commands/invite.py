@@ -8,7 +8,8 @@ from click.core import ParameterSource
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_data
-from cyme.cli.session import Session, present
+from cyme.cli.rows import as_row
+from cyme.cli.session import Session
 
 
 @command(
@@ -39,9 +40,9 @@ def invite(session: Session, name: str | None, machine: bool, role: str, expires
     source = click.get_current_context().get_parameter_source("role")
     if machine and source is not ParameterSource.DEFAULT:
         raise BadUsage("A machine has no role: it gets the cluster's secret. Leave out --role.")
-    guest = "machine" if machine else "person"
-    members = present({"guest": guest, "name": name, "role": role, "expires": expires})
-    made = session.calls.value("POST", "/cluster/invitations/", members=members)
+    made = as_row(
+        session.client.cluster_tokens.invite(name, role, machine=machine, expires=expires)
+    )
     if session.given.output is not None:
         print_data(session, made)
         return

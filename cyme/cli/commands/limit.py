@@ -10,9 +10,9 @@ from cyme.cli.kinds import LIMITS
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.reading import row_of
+from cyme.cli.rows import as_row
 from cyme.cli.session import Session, present
 from cyme.cli.text.tables import Row
-from cyme.client.messages import path_of
 
 _NONE = "none"
 
@@ -46,7 +46,7 @@ def limit(session: Session, task: str, **options: str | None) -> None:
         if not value.strip():  # probably an unset shell variable
             raise BadUsage(f"--{name.replace('_', '-')} is empty; '{_NONE}' removes it.")
     members = {name: None if value.lower() == _NONE else value for name, value in given.items()}
-    row = session.calls.value("PUT", path_of(app, "limits", task), members=members)
+    row = as_row(session.client.apps.of(app).limits.write(task, members).info)
     print_result(session, row, [], names=[LIMITS.name_of(row)])
     session.info(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
     if row["warning"]:

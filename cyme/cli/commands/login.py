@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from contextlib import closing
 from dataclasses import replace
 
 import click
@@ -16,7 +15,7 @@ from cyme.cli.logins import store_authority
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.client.addresses import LOOPBACK, may_be_token
-from cyme.client.calls import Calls
+from cyme.client.client import Client
 from cyme.client.connections import Connections
 from cyme.client.pinning import pinned
 from cyme.text.invitations import Guest, invitation_in, is_invitation
@@ -71,7 +70,7 @@ def _accept_invitation(session: Session, text: str) -> None:
         ca = store_authority(branch.authority, invitation.fingerprint)
         name = session.given.context or _name_for(config, ca)
         config.with_context(name, Context(), use=True)
-        made = branch.calls.value("POST", "/cluster/login/", members={"secret": invitation.secret})
+        made = branch.redeem(invitation.secret)
     urls = tuple(dict.fromkeys((branch.address.url, *made["urls"])))
     app = config.contexts.get(name, Context()).app
     stored = Context(urls, made["token"], ca, app, CLUSTER_SERVER_NAME)
@@ -114,8 +113,8 @@ def _store_token(
     if is_checked:
         tokens = {address.url: token}
         connections = Connections([address], tokens, ca=after.ca, server_name=after.server_name)
-        with closing(connections):
-            branch = Calls(connections, timeout_s=session.timeout_s).value("GET", "/cluster/")
+        with Client(transport=connections, timeout_s=session.timeout_s) as client:
+            branch = client.cluster()
         session.info(f"The branch {branch['branch']} accepts the token.")
     write_config(config.with_context(name, replace(after, token=token), use=True))
     session.info(f"It is stored in the context {name}, which is now the current context.")

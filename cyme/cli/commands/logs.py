@@ -27,8 +27,7 @@ from cyme.cli.session import AWAY, Session
 from cyme.cli.text.clean import log_line, one_line
 from cyme.cli.text.paint import hue
 from cyme.client.errors import ClientError, NotFound
-from cyme.client.logs import LogStream
-from cyme.client.messages import path_of
+from cyme.client.instances import Instance
 
 #: The most logs that are requested concurrently, and the most that are followed.
 _AT_A_TIME = 8
@@ -47,7 +46,6 @@ _MOMENT = re.compile(
     r"\W{0,3}(?:[\w@.-]{1,20}\"?\s?[:=]\s?\"?)?(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[,.]?\d*)"
 )
 
-_AS_TEXT = {"Accept": "text/plain"}
 TAIL_MAX = 10_000
 _TAIL_OF_ONE, _TAIL_OF_MANY = 100, 20
 
@@ -143,14 +141,12 @@ def _show(
     printer.expect(sources)
 
     def read(source: Source) -> list[str] | ClientError:
-        query = {"lines": tail, "since": since}
         try:
-            reply = session.calls.ask("GET", _path(source), query=query, headers=_AS_TEXT)
+            text = _instance(session, source).log(tail, since=since)
         except ClientError as exc:
             if len(sources) == 1:
                 raise
             return exc
-        text = reply.body.decode("utf-8", "replace")
         return text.removesuffix("\n").split("\n") if text else []
 
     # Unlike an executor, ThreadPool lets Ctrl-C end the program while a request hangs.
@@ -243,17 +239,16 @@ class Followed:
 
     def _read(self, source: Source, since: When) -> None:
         """Follow a log until its instance is deleted, and reconnect after a disconnection."""
-        query = {"lines": self._tail, "since": since, "follow": 1}
+        lines = self._tail
         heard_at: float | None = None
         failures = 0
         pause_s = _PAUSE_S
         while not self._is_over.is_set():
             if heard_at is not None:
                 # Request the missed lines by age, because the clocks may differ.
-                query |= {"lines": TAIL_MAX, "since": time.monotonic() - heard_at}
+                lines, since = TAIL_MAX, time.monotonic() - heard_at
             try:
-                opened = self.session.calls.open(_path(source), query=query, headers=_AS_TEXT)
-                with LogStream(opened) as stream:
+                with _instance(self.session, source).follow_log(lines, since=since) as stream:
                     failures, heard_at = 0, time.monotonic()
                     for line in stream:
                         pause_s = _PAUSE_S
@@ -273,5 +268,5 @@ class Followed:
         self._put(self.sources.discard, source)
 
 
-def _path(source: Source) -> str:
-    return path_of(source.app, "instances", source.name, "log")
+def _instance(session: Session, source: Source) -> Instance:
+    return session.client.apps.of(source.app).instances.of(source.name)

@@ -11,6 +11,7 @@ from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, table
 from cyme.cli.reading import vitals
+from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column
@@ -49,7 +50,9 @@ def mute(session: Session, cause: str | None, subject: str, for_s: float, note: 
         print_result(session, {"items": rows}, table(session, _PROBLEMS, rows) if rows else [])
         session.info("'cyme mute CAUSE SUBJECT' mutes one." if rows else "Nothing needs a mute.")
         return
-    made = session.client.mutes.add(cause, subject, app=session.given.app, for_s=for_s, note=note)
+    made = session.patient_client.mutes.add(
+        cause, subject, app=session.given.app, for_s=for_s, note=note
+    )
     print_result(session, dict(made), [f"{_named(made)} is muted for {duration_text(for_s)}."])
     if too_old := made["ignored_by"]:
         session.warn(f"These branches are too old, and still send alerts: {', '.join(too_old)}.")
@@ -69,7 +72,7 @@ def mute(session: Session, cause: str | None, subject: str, for_s: float, note: 
 @click.argument("cause")
 @click.argument("subject", required=False)
 def unmute(session: Session, cause: str, subject: str | None) -> None:
-    mutes = session.client.mutes
+    mutes = session.patient_client.mutes
     found = [
         each
         for each in mutes.all()
@@ -86,7 +89,7 @@ def unmute(session: Session, cause: str, subject: str | None) -> None:
 
 def _problems(session: Session) -> Sequence[Row]:
     """Return a row for each subject of each finding, and for the other alerts."""
-    found = session.get("cluster", "why")
+    found = as_row(session.client.why())
     rows = [
         {name: each[name] for name in ("cause", "app", "reason")}
         | {"subject": subject, "is_muted": bool(each["mutes"])}

@@ -31,6 +31,7 @@ from cyme.cli.options import (
 from cyme.cli.parameters import json_object
 from cyme.cli.printing import Form, print_data, print_rows, print_written
 from cyme.cli.reading import Wanted, row_of, rows_of
+from cyme.cli.rows import as_row
 from cyme.cli.session import Session, present
 
 
@@ -155,7 +156,8 @@ instances.add_command(autoscale)
 @click.argument("name", type=INSTANCE)
 @OUTPUT
 def _stats(session: Session, name: str) -> None:
-    print_data(session, session.get(actions.app_of(session, name), "instances", name, "stats"))
+    app = actions.app_of(session, name)
+    print_data(session, as_row(session.client.apps.of(app).instances.of(name).stats()))
 
 
 @command("list", "List the queues that an instance consumes from.", group=consumers)

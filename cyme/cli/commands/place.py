@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Sequence
 
 import click
 
@@ -12,8 +12,10 @@ from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, INSTANCE, LISTED, NOWAIT, OUTPUT, YES, command, kept, option
 from cyme.cli.printing import print_rows, print_written
 from cyme.cli.reading import row_of
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.columns import column
+from cyme.cli.text.tables import Row
 from cyme.cli.waiting import wait_until_empty
 from cyme.text.words import counted
 
@@ -58,15 +60,16 @@ def move(session: Session, name: str, branch: str | None) -> None:
 @LISTED
 def drain(session: Session, branch: str, dry_run: bool) -> int:
     found = row_of(session, kinds.BRANCHES, branch)
+    model = session.client.branch_of(branch)
     if dry_run or (found["instances"] and not session.given.yes and may_ask()):
-        code = show_moves(session, session.post("branches", branch, "drain", dry_run=True))
+        code = show_moves(session, as_rows(model.drain(dry_run=True)))
         if dry_run:
             return code
     session.confirm(
         f"Move {counted(found['instances'], 'instance')} off the branch {branch}",
         int(found["instances"]),
     )
-    moves = session.post("branches", branch, "drain")
+    moves = as_rows(model.drain())
     moving = sum(bool(each.get("target")) for each in moves)
     begun = f" Cyme is moving {counted(moving, 'instance')}." if moving else ""
     session.info(f"The branch {branch} accepts no more instances.{begun}")
@@ -81,7 +84,7 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
 @command("undrain", "Let a drained branch accept instances again.")
 @click.argument("branch", type=BRANCH)
 def undrain(session: Session, branch: str) -> None:
-    session.post("branches", branch, "undrain")
+    session.client.branch_of(branch).undrain()
     session.info(f"The branch {branch} accepts instances again.")
 
 
@@ -94,18 +97,18 @@ def undrain(session: Session, branch: str) -> None:
 @YES
 @LISTED
 def rebalance(session: Session, dry_run: bool) -> int:
-    planned = session.post("cluster", "rebalance", dry_run=True)
+    planned = as_rows(session.client.rebalance(dry_run=True))
     if dry_run or not planned:
         return show_moves(session, planned)
     moving = [each for each in planned if each.get("target")]
     session.confirm(f"Move {counted(len(moving), 'instance')}", len(moving))
-    moves = session.post("cluster", "rebalance")
+    moves = as_rows(session.client.rebalance())
     if any(each.get("target") for each in moves):
         session.info("The moves have begun. 'cyme get instances -w' shows their progress.")
     return show_moves(session, moves)
 
 
-def show_moves(session: Session, moves: list[dict[str, Any]]) -> int:
+def show_moves(session: Session, moves: Sequence[Row]) -> int:
     """Print moves, and return 1 if an instance cannot move."""
     print_rows(session, _MOVES, moves, nothing="No instance moves.")
     stuck = [move for move in moves if not move.get("target")]

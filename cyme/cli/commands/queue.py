@@ -28,6 +28,7 @@ from cyme.cli.options import (
     option,
 )
 from cyme.cli.printing import print_data, print_result, print_rows
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import json_safe, one_line
@@ -35,7 +36,7 @@ from cyme.cli.text.columns import age, column, number
 from cyme.cli.type_names import has_type, split_types
 from cyme.client.errors import ClientError, NotFound, TaskPending
 from cyme.client.info import plain
-from cyme.client.tasks import Task, TaskResult, queue_url
+from cyme.client.tasks import Task, TaskResult
 from cyme.text.words import counted
 
 _WAITING = kinds.ResourceKind("tasks", "task", (), "uuid", (
@@ -49,7 +50,7 @@ _WAITING = kinds.ResourceKind("tasks", "task", (), "uuid", (
 ))  # fmt: skip
 
 #: Renew the request for a result after this long, because the branch may restart meanwhile.
-_ASKED_S = 10.0
+_RESULT_REQUEST_S = 10.0
 
 _FORM = "application/x-www-form-urlencoded"
 _JSON = "application/json"
@@ -100,9 +101,7 @@ def queue(
     **options: Any,
 ) -> int:
     body = _body(data)
-    task = queue_url(
-        session.calls,
-        app_name,
+    task = session.client.apps.of(app_name).queue_url(
         queue_name,
         url,
         method=(method or ("GET" if body is None else "POST")).upper(),
@@ -140,7 +139,7 @@ def app_of_task(session: Session, task: str) -> str:
     if session.app is not None:
         return session.app
     try:
-        app = session.get("cluster", "tasks", task).get("app")
+        app = session.client.task(task).get("app")
     except NotFound:
         app = None
     if not app:
@@ -153,11 +152,12 @@ def finish(session: Session, app: str, task: str) -> int:
     timeout_s = session.given.wait_timeout_s
     ends_at = time.monotonic() + timeout_s
     results: list[TaskResult] = []
+    awaited = session.client.apps.of(app).task(task)
 
     def poll(is_last: bool) -> bool:
         left_s = max(0.0, ends_at - time.monotonic())
         try:
-            results.append(Task(session.calls, app, task).wait(min(left_s, _ASKED_S)))
+            results.append(awaited.wait(min(left_s, _RESULT_REQUEST_S)))
         except TaskPending as exc:
             if is_last:
                 raise CommandFailed(
@@ -236,7 +236,7 @@ _SWITCHED = _words("[APP] QUEUE | schedule NAME", kinds.SCHEDULES)
 @_SWITCHED
 def pause(session: Session, words: Sequence[str]) -> None:
     kind, app, name = _named(session, words, kinds.SCHEDULES)
-    session.post(app, kind.plural, name, "pause")
+    reading.section_of(session, kind, app).of(name).pause()
     of_type, again = "", "lets workers consume again"
     if kind is kinds.SCHEDULES:
         of_type, again = "schedule ", "lets it run again"
@@ -256,7 +256,7 @@ def pause(session: Session, words: Sequence[str]) -> None:
 @_SWITCHED
 def resume(session: Session, words: Sequence[str]) -> None:
     kind, app, name = _named(session, words, kinds.SCHEDULES)
-    session.post(app, kind.plural, name, "resume")
+    reading.section_of(session, kind, app).of(name).resume()
     is_queue = kind is kinds.QUEUES
     session.info(
         f"Workers of {app} consume from {name} again." if is_queue else f"{name} runs again."
@@ -278,7 +278,7 @@ def resume(session: Session, words: Sequence[str]) -> None:
 @LISTED
 def peek(session: Session, words: Sequence[str], limit: int | None) -> None:
     _, app, name = _named(session, words)
-    found = session.get(app, "queues", name, "tasks", limit=limit or 20)
+    found = as_rows(session.client.apps.of(app).queues.of(name).waiting(limit or 20))
     limited = actions.for_limits(session, app, name)
     print_rows(session, _WAITING, found, nothing=_nothing_in(app, name, limited))
     if limited:
@@ -302,8 +302,8 @@ def _nothing_in(app: str, queue: str, limited: str) -> str:
 @OUTPUT
 def purge(session: Session, words: Sequence[str]) -> int:
     _, app, name = _named(session, words)
-    stats = session.get(app, "queues", name, "stats")
-    depth = stats.get("depth")
+    stats = as_row(session.client.apps.of(app).queues.of(name).stats())
+    depth: Any = stats.get("depth")  # None if the broker does not know it
     if stats.get("error"):
         session.warn(f"The queue cannot be read: {stats['error']}")
     limited = actions.for_limits(session, app, name)
@@ -325,7 +325,7 @@ def purge(session: Session, words: Sequence[str]) -> int:
     session.confirm(
         f"Delete {many} of the queue {name} of the app {app}", 2 if depth is None else depth
     )
-    done = session.post(app, "queues", name, "purge", expect=depth)
+    done = as_row(session.client.apps.of(app).queues.purge(name, expect=depth))
     session.info(f"Deleted {counted(done['purged'], 'message')}.")
     _warn_of_taken(session, app, name)
     if session.given.output is not None:
@@ -342,7 +342,9 @@ def _limited(session: Session, app: str, queue: str) -> dict[str, int | None]:
 def _warn_of_taken(session: Session, app: str, queue: str) -> None:
     """Warn of the queue's tasks that workers have reserved, because a purge misses them."""
     with suppress(ClientError):  # the purge has succeeded even if this request fails
-        taken = session.client.cancel_tasks(app=app, queue=queue, state="RECEIVED", dry_run=True)
+        taken = session.patient_client.cancel_tasks(
+            app=app, queue=queue, state="RECEIVED", dry_run=True
+        )
         if taken:
             session.warn(
                 f"Workers have reserved {taken} more from the queue, and will run them. 'cyme "

@@ -43,7 +43,7 @@ def rank(session: Session, by: str, span: str, limit: int) -> None:
     session.check_app()
     hours = performance.HOURS[span]
     ranking = plain(
-        session.client.performance.ranking(by=by, hours=hours, app=session.app, limit=limit)
+        session.patient_client.performance.ranking(by=by, hours=hours, app=session.app, limit=limit)
     )
     names = ranking["names"]
     performance.warn_of_missing(session, ranking)

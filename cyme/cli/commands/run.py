@@ -27,6 +27,7 @@ from cyme.cli.options import (
     together,
 )
 from cyme.cli.reading import Wanted, here, rows_of
+from cyme.cli.rows import as_rows
 from cyme.cli.scaling import pause_text
 from cyme.cli.session import Session
 from cyme.client.errors import NotFound, PreconditionFailed
@@ -65,7 +66,7 @@ class _Choice:
         found = scaler.scaled_apps(session, session.app)
         if found and wanted.branch is not None:
             # On other branches, the scaler makes up for the stopped workers.
-            branches = session.get("branches", details=True)
+            branches = as_rows(session.client.all_branches())
             if [each["id"] for each in branches if each["state"] != "left"] != [wanted.branch]:
                 return {}
         return found

@@ -27,6 +27,7 @@ from cyme.cli.options import (
 )
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import Wanted, instance
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.scaling import clock_time
 from cyme.cli.session import Session, present
 from cyme.models.worker_options import own_without_beat, runs_beat
@@ -115,7 +116,7 @@ def scale(
     ]
     _check_policy_options(switches, changes, queues, for_s)
     group = policies.group_in(queues)
-    session.get(app_name)  # raises if there is no such app
+    session.client.apps.get(app_name)  # raises if there is no such app
     if off:
         policies.end(session, app_name, group)
     elif pause or resume:
@@ -148,8 +149,8 @@ def _scale_to(
     queues: str | None,
     for_s: float | None,
 ) -> int:
-    app = session.get(app_name)
-    everything = session.get("instances", details=True)
+    app = as_row(session.client.apps.get(app_name))
+    everything = as_rows(session.client.instances.all())
     if added := [row for row in everything if row["app"] == app_name and scaler.is_added(row)]:
         workers = counted(len(added), "worker")
         session.info(f"This number does not include {workers} that the scaling policy added.")
@@ -264,7 +265,8 @@ def autoscale(session: Session, name: str, most: int | None, least: int | None) 
                 f"The instance {name} runs {limits['min']} to {limits['max']} tasks at a time."
             )
     else:
-        limits = session.get(actions.app_of(session, name), "instances", name, "autoscale")
+        app = actions.app_of(session, name)
+        limits = as_row(session.client.apps.of(app).instances.of(name).autoscale())
         if not wants_data:
             session.out(f"{limits['min']}-{limits['max']}")
     if wants_data:

@@ -54,9 +54,9 @@ def _names(session: Session) -> dict[str, Any]:
     from cyme import client as models  # noqa: PLC0415 - only the shell needs the whole client
 
     names: dict[str, Any] = {name: getattr(models, name) for name in getattr(models, "__all__", ())}
-    names.update(__name__="__main__", client=session.client)
+    names.update(__name__="__main__", client=session.patient_client)
     if session.app is not None:
-        names["app"] = session.client.get(session.app)
+        names["app"] = session.patient_client.get(session.app)
     return names
 
 

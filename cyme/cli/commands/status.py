@@ -15,6 +15,7 @@ from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
 from cyme.cli.printing import print_result, table
 from cyme.cli.reading import Wanted, limited, limits_at_hand, rows_of, vitals
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
@@ -63,8 +64,8 @@ def status(session: Session, names: Sequence[str], quiet: bool) -> int:
 def _cluster(session: Session) -> dict[str, Any]:
     diagnosis = _diagnosis(session)
     instances = rows_of(session, kinds.INSTANCES, Wanted())
-    branches = session.get("branches", details=True)
-    cluster = session.get("cluster")
+    branches = as_rows(session.client.all_branches())
+    cluster = session.client.cluster()
     alerts: Sequence[Row] = []
     unheard: Sequence[str] = [str(cluster.get("branch"))]
     with suppress(ClientError):
@@ -114,7 +115,7 @@ def _cluster(session: Session) -> dict[str, Any]:
 def _diagnosis(session: Session) -> Row:
     """Return the diagnosis, which is empty if the branch does not run."""
     try:
-        found: Row = session.get("cluster", "why")
+        found = as_row(session.client.why())
     except NotSupported:
         return {}
     except Unavailable as exc:

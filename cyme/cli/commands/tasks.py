@@ -30,12 +30,11 @@ from cyme.cli.options import (
 )
 from cyme.cli.parameters import json_or_text
 from cyme.cli.printing import print_data, print_rows
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session, present
 from cyme.cli.text import figures
 from cyme.cli.text.columns import column
 from cyme.client.info import Info, plain
-from cyme.client.schedules import Schedules
-from cyme.client.tasks import AppTasks
 from cyme.text.words import counted
 
 #: A retry reports its progress this often, in seconds.
@@ -101,7 +100,7 @@ def send(
     **options: Any,
 ) -> int:
     arguments = [json_or_text(text) for text in args]
-    task = AppTasks(session.calls, app_name).send(name, arguments, _named(kwarg), **options)
+    task = session.client.apps.of(app_name).tasks.send(name, arguments, _named(kwarg), **options)
     return print_sent(session, task)
 
 
@@ -118,7 +117,7 @@ def send(
 @WAIT_FOR_RESULT
 @OUTPUT
 def run(session: Session, name: str) -> int:
-    task = Schedules(session.calls, (session.need_app(), "schedules")).of(name).run()
+    task = session.client.apps.of(session.need_app()).schedules.of(name).run()
     return print_sent(session, task)
 
 
@@ -138,7 +137,7 @@ stopped. Stop beat first: otherwise each task is sent twice.""",
 @option("--dry-run", "Only show what would be done.")
 @LISTED
 def take_over(session: Session, app_name: str, dry_run: bool) -> int:
-    taken = session.post(app_name, "schedules", "take-over", dry_run=dry_run)
+    taken = as_rows(session.client.apps.of(app_name).schedules.take_over(dry_run=dry_run))
     print_rows(session, _TAKEN, taken, nothing="Its application has no periodic tasks.")
     refused = sum(each["done"] == "refused" for each in taken)
     if refused:
@@ -222,11 +221,11 @@ def retry(
     **filters: Any,
 ) -> int:
     if stop:
-        return _print_retries(session, session.client.stop_task_retries())
+        return _print_retries(session, session.patient_client.stop_task_retries())
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
 
     def again(uuid: str) -> None:
-        retries = session.client.retry(uuid)
+        retries = session.patient_client.retry(uuid)
         is_one = all(each["ended_at"] for each in retries) and _sum(retries, "sent") == 1
         if retries and not is_one:  # a group, or a slow broker
             ended = retries if session.given.nowait else _ended(session, retries)
@@ -239,7 +238,7 @@ def retry(
 
     if uuids:
         return each_of(session, uuids, again)
-    dry = _ended(session, session.client.retry_tasks(dry_run=True, **chosen))
+    dry = _ended(session, session.patient_client.retry_tasks(dry_run=True, **chosen))
     if dry_run:
         return _print_retries(session, dry)
     count = _sum(dry, "kept")
@@ -248,7 +247,7 @@ def retry(
         f"Run {counted(count, 'failed task')} again{chords if _sum(dry, 'in_chord') else ''}",
         count,
     )
-    begun = session.client.retry_tasks(rate=rate, **chosen) if count else dry
+    begun = session.patient_client.retry_tasks(rate=rate, **chosen) if count else dry
     retries = begun if session.given.nowait else _ended(session, begun)
     _print_retries(session, retries)
     _require_some_sent(retries)
@@ -282,7 +281,7 @@ longer allow that, the command reports why and sends nothing.""",
 @NOWAIT
 @OUTPUT
 def continue_(session: Session, uuid: str, dry_run: bool, rate: float | None) -> int:
-    result = session.client.continue_workflow(uuid, rate=rate, dry_run=dry_run)
+    result = session.patient_client.continue_workflow(uuid, rate=rate, dry_run=dry_run)
     sending = Info(result["retry"])
     if not session.given.nowait:
         [sending] = _ended(session, [sending])
@@ -317,7 +316,7 @@ def _ended(session: Session, retries: Sequence[Info]) -> Sequence[Info]:
 
     def poll(_is_last: bool) -> bool:
         nonlocal retries, reported_at
-        retries = [each for each in session.client.task_retries() if each["id"] in ids]
+        retries = [each for each in session.patient_client.task_retries() if each["id"] in ids]
         is_over = all(each["ended_at"] is not None for each in retries)
         sent, matched = _sum(retries, "sent"), _sum(retries, "matched")
         if sent and not is_over and time.monotonic() - reported_at >= PROGRESS_S:
@@ -382,11 +381,13 @@ def cancel(
     results: list[Info] = []
 
     def end(uuid: str) -> None:
-        results.append(session.client.cancel(uuid, terminate=terminate))
+        results.append(session.patient_client.cancel(uuid, terminate=terminate))
         session.info(_cancelled_by_id(uuid, results[-1], terminate=terminate))
 
     def matching(*, dry_run: bool) -> Info:
-        return session.client.cancel_matching(terminate=terminate, dry_run=dry_run, **chosen)
+        return session.patient_client.cancel_matching(
+            terminate=terminate, dry_run=dry_run, **chosen
+        )
 
     code = Exit.OK
     if uuids:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
 
 import click
 
@@ -13,8 +12,9 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, Named, command, on_branch, option
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import Wanted, cluster_tokens, here, rows_of
-from cyme.cli.session import Session, present
-from cyme.client.messages import path_of
+from cyme.cli.rows import as_row
+from cyme.cli.session import Session
+from cyme.cli.text.tables import Row
 from cyme.text.words import listed
 
 _ON_BRANCH = on_branch(
@@ -61,9 +61,7 @@ def create(
         raise BadUsage("Only a token of the cluster can expire. Leave --branch out.")
     _check_scope(branch, all_branches=all_branches)
     if (all_branches or expires is not None) and cluster_tokens(session) is not None:
-        members = present({"role": role, "expires": expires})
-        path = path_of("cluster", "tokens", name)
-        made = session.calls.value("PUT", path, members=members, is_idempotent=False)
+        made = as_row(session.client.cluster_tokens.create(name, role, expires_s=expires))
         _print(session, made, "the cluster")
         if made["unconfirmed"]:
             session.warn(
@@ -77,13 +75,8 @@ def create(
         )
     first, *others = _branches(session, branch, all_branches=all_branches)
 
-    def know(branch: str, secret: str | None = None) -> Any:
-        return session.calls.value(
-            "PUT",
-            path_of("branches", branch, "tokens", name),
-            members=present({"role": role, "secret": secret}),
-            is_idempotent=secret is not None,
-        )
+    def know(branch: str, secret: str | None = None) -> Row:
+        return as_row(session.client.branch_of(branch).tokens.create(name, role, secret=secret))
 
     made = know(first)
     # Print the token first, so that it is not lost if sharing it with another branch fails.
@@ -97,7 +90,7 @@ def create(
     return each_of(session, [first, *others], share)
 
 
-def _print(session: Session, made: Any, whose: str) -> None:
+def _print(session: Session, made: Row, whose: str) -> None:
     session.info(f"This is the token {made['name']!r} of {whose}, with the role {made['role']}.")
     if environment.is_terminal(sys.stdout):
         session.info("Keep it: it is not shown again.")
@@ -133,7 +126,7 @@ def revoke(
     is_shared = any(each["name"] == name for each in shared or ())
     if shared is not None and branch is None and (all_branches or is_shared):
         session.confirm(f"Revoke the token {name} of all branches", 1)
-        done = session.delete("cluster", "tokens", name, force=force or None)
+        done = session.client.cluster_tokens.revoke(name, force=force)
         session.info(f"The token {name} is revoked in the whole cluster.")
         if done["unconfirmed"]:
             session.warn(
@@ -149,7 +142,7 @@ def revoke(
     session.confirm(f"Revoke the token {name} of {whose}", 1)
 
     def forget(branch: str) -> None:
-        session.delete("branches", branch, "tokens", name, force=force or None)
+        session.client.branch_of(branch).tokens.revoke(name, force=force)
         session.info(f"The token {name} of the branch {branch} is revoked.")
 
     return each_of(session, branches, forget)
@@ -165,4 +158,4 @@ def _branches(session: Session, branch: str | None, *, all_branches: bool) -> li
     if not all_branches:
         return [branch or here(session)]
     asked = here(session)
-    return [asked, *(name for name in session.get("branches") if name != asked)]
+    return [asked, *(name for name in session.client.branches if name != asked)]

@@ -8,6 +8,7 @@ from cyme.build import build_version
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
 from cyme.cli.reading import here
+from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 
 
@@ -16,7 +17,7 @@ from cyme.cli.session import Session
 @OUTPUT
 def version(session: Session, client_only: bool) -> None:
     own = {"version": build_version(), "python": platform.python_version()}
-    branch = None if client_only else session.get("branches", here(session))
+    branch = None if client_only else as_row(session.client.branch(here(session)))
     lines = [f"cyme {own['version']} (Python {own['python']})"]
     if branch is not None:
         branch = {name: branch[name] for name in ("id", "version", "url")}

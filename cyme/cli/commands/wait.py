@@ -15,6 +15,7 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import OUTPUT, WAIT_TIMEOUT, command, option
 from cyme.cli.reading import Wanted, rows_of
 from cyme.cli.releases import SEEN_S, check_outcome, open_release
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.figures import parsed
 from cyme.cli.text.tables import Row
@@ -70,7 +71,7 @@ def wait(session: Session, words: Sequence[str], state: str | None) -> int:
         apps = rows_of(session, kinds.APPS, Wanted(names=names))
         awaited = [open_release(session, name) for name in names if state == "running"]
         known = {str(name) for app in apps for name in app.get("instances") or ()}
-        rows = [row for row in session.get("instances", details=True) if row["name"] in known]
+        rows = [row for row in as_rows(session.client.instances.all()) if row["name"] in known]
         time.sleep(max((_unseen_s(app, row) for app in apps for row in rows), default=0.0))
         names = [
             str(row["name"]) for row in rows if row.get("is_enabled", True) or state != "running"
@@ -102,7 +103,7 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
         depths, is_approximate = {}, False
         for row in rows:
             app, name = str(row["app"]), str(row["name"])
-            stats = session.get(app, "queues", name, "stats")
+            stats = as_row(session.client.apps.of(app).queues.of(name).stats())
             depths[name] = _waiting(session, app, name, stats)
             is_approximate |= stats.get("hidden") is not None
         full = [name for name, depth in depths.items() if depth != 0]
@@ -127,7 +128,7 @@ def _waiting(session: Session, app: str, queue: str, stats: Row) -> int | None:
         counts.append(max(0, stats["hidden"] - (stats["reserved"] or 0)))
     # Tasks move from the queue to the lines of limits, so the lines are read last.
     with suppress(NotFound):  # an earlier Cyme has no limits
-        for limit in session.get(app, "limits", details=True):
+        for limit in as_rows(session.client.apps.of(app).limits.all()):
             by_queue = limit["waiting_by_queue"]
             counts.append(None if by_queue is None else by_queue.get(queue, 0))
     return None if None in counts else sum(counts)

@@ -10,6 +10,7 @@ import click
 from cyme.cli.exits import Exit
 from cyme.cli.options import OUTPUT, Named, command, option
 from cyme.cli.printing import print_result
+from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
@@ -35,9 +36,9 @@ _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
 @OUTPUT
 def why(session: Session, subject: str | None) -> int:
     try:
-        found = session.get("cluster", "why", subject=subject, app=session.app if subject else None)
+        found = as_row(session.client.why(subject, app=session.app if subject else None))
     except InvalidRequest:  # a branch of an older release takes no app
-        found = session.get("cluster", "why", subject=subject)
+        found = as_row(session.client.why(subject))
     print_result(session, found, _diagnosis(session, found, is_about_all=not subject))
     if found["stuck"]:
         return Exit.FAILED
@@ -100,7 +101,7 @@ def muted_lines(findings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 @option("--all", "Show all threads of its process.", name="everything")
 @OUTPUT
 def stack(session: Session, uuid: str, everything: bool) -> None:
-    found = session.get("cluster", "tasks", uuid, "stack")
+    found = as_row(session.client.stack(uuid))
     print_result(session, found, _frames(session, found, everything=everything))
 
 

@@ -67,7 +67,7 @@ def run_dev(
         transcript.fact("page", f"{running.url}/admin/")
         client = stack.enter_context(Client(str(running.url), token=running.token))
         DevLoop(
-            calls=client.calls,
+            client=client,
             branch=branch,
             transcript=transcript,
             saves=saves,

@@ -21,7 +21,7 @@ from concurrent import futures
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
 from cyme.cli.dev.branch import DevBranch
@@ -29,10 +29,10 @@ from cyme.cli.dev.project import Found, check_embedded_client
 from cyme.cli.dev.saves import Saves
 from cyme.cli.dev.transcript import Transcript
 from cyme.cli.exits import error_text
+from cyme.cli.rows import as_rows
 from cyme.cli.text.paint import Paint
-from cyme.client.calls import Calls
+from cyme.client import App, Client
 from cyme.client.errors import ClientError, ConnectionFailed
-from cyme.client.messages import path_of
 from cyme.models.command_lines import free_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.store.files import replace_file
@@ -57,6 +57,8 @@ _EMBEDDED: Final = "embedded. Set it in the terminal of your web process:"
 _FULL_OUTPUT: Final = re.compile(r" Cyme loaded .* The full output is in (.*)", re.DOTALL)
 _OUTPUT_LINES_MAX: Final = 100
 
+T = TypeVar("T")
+
 
 class _Saved(Exception):
     """A file was saved; the message names it."""
@@ -72,7 +74,7 @@ class DevLoop:
         shows_password: Whether the output goes to a person, and not into a log.
     """
 
-    calls: Calls
+    client: Client
     branch: DevBranch
     transcript: Transcript
     saves: Saves
@@ -100,14 +102,18 @@ class DevLoop:
         return free_name(self.found.name, [*RESERVED_APP_NAMES])
 
     @property
+    def _model(self) -> App:
+        return self.client.apps.of(self.app)
+
+    @property
     def _instance(self) -> str:
-        return path_of(self.app, "instances", f"dev-{self._count}")
+        return f"dev-{self._count}"
 
     def run(self) -> None:
         """Run until an exception ends it, such as ``KeyboardInterrupt``."""
         self._began = time.monotonic()
         parameters = app_parameters(self.found, self.python, self.terminal)
-        self.calls.ask("PUT", path_of(self.app), members=parameters)
+        self.client.apps.write(self.app, parameters)
         while True:
             try:
                 self._start()
@@ -162,14 +168,14 @@ class DevLoop:
 
     def _next_instance(self) -> None:
         if self._count:  # its worker still finishes its tasks
-            self.calls.ask("DELETE", self._instance, headers={"Prefer": "respond-async"})
+            self._model.instances.delete(self._instance, nowait=True)
         self._count, self._needs_instance = self._count + 1, False
-        self.transcript.add(self.branch.log_of(f"dev-{self._count}"))
+        self.transcript.add(self.branch.log_of(self._instance))
 
     def _load(self) -> Mapping[str, Any]:
         """Return the application's settings. The branch ends a load that takes too long."""
         while True:
-            application: Mapping[str, Any] = self._ask("GET", self.app, "application")
+            application = self._awaited(self._model.application)
             if not application["is_loading"]:
                 return application
             self.transcript.note("The application is still loading.", Paint.BUSY)
@@ -180,15 +186,15 @@ class DevLoop:
         """Run the worker on the application's own queues and on others."""
         queues = list(dict.fromkeys([*own, *others]))
         for name in queues[len(own) :]:
-            self.calls.ask("PUT", path_of(self.app, "queues", name))
+            self._model.queues.add(name)
         self._put_instance({"is_enabled": True, "queues": queues, **limits})
         self._show("queues", ", ".join(queues))
 
     def _send_schedules(self, own: Sequence[str]) -> str:
         """Let the branch send the entries of beat; return why it cannot, or nothing."""
         try:
-            taken = self._ask("POST", self.app, "schedules", "take-over")
-            schedules = self._ask("GET", "cluster", "schedules", runs=False)
+            taken = self._awaited(self._model.schedules.take_over)
+            schedules = as_rows(self._awaited(lambda: self.client.all_schedules(runs=False)))
             known = [*own, *self.found.queues, *self.queues]
             named = {each["queue"] for each in schedules if each["queue"]}
             if more := sorted(named.difference(known)):
@@ -207,17 +213,17 @@ class DevLoop:
         return ""
 
     def _put_instance(self, parameters: Mapping[str, object]) -> None:
-        self.calls.ask("PUT", self._instance, members=parameters)
+        self._model.instances.write(self._instance, parameters)
 
     # --- waiting ----------------------------------------------------------------------------------
 
-    def _ask(self, method: str, *segments: str, **query: object) -> Any:
+    def _awaited(self, call: Callable[[], T]) -> T:
         """Make a request that may wait for a load of the application."""
-        request: futures.Future[Any] = futures.Future()
+        request: futures.Future[T] = futures.Future()
 
         def ask() -> None:
             try:
-                request.set_result(self.calls.value(method, path_of(*segments), query=query))
+                request.set_result(call())
             except Exception as exc:  # noqa: BLE001 - the top of a thread
                 request.set_exception(exc)
 
@@ -238,7 +244,7 @@ class DevLoop:
 
     def _observe(self) -> None:
         """Report that the worker runs, or why it does not."""
-        worker = self.calls.value("GET", self._instance)
+        worker = self._model.instances.get(self._instance).info
         now, state = time.monotonic(), worker["state"]
         pid = next(iter(worker["pids"]), None)
         self._has_process = pid is not None and state in {"starting", "running"}
@@ -268,7 +274,7 @@ class DevLoop:
         if setting["origin"] != "default":
             self._show("broker", f"{setting['value']} (the application's)")
         elif self._show("broker", _EMBEDDED):
-            broker = self.calls.value("GET", path_of(self.app))["broker"]
+            broker = self.client.apps.get(self.app).info["broker"]
             url = with_password(broker["url"], quote(broker["password"] or "", safe=""))
             line, file = f"export CELERY_BROKER_URL={url}", self.branch.home / "broker.env"
             replace_file(file, f"{line}\n")

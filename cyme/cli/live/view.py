@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli.cells import queue_rate
-from cyme.cli.reading import limited, limits_at_hand, queues_in
+from cyme.cli.reading import instances_of, limited, limits_at_hand, queues_in
+from cyme.cli.rows import as_row, as_rows
 from cyme.cli.text import figures
 from cyme.cli.text.clean import cut, one_line
 from cyme.cli.text.columns import column, number, sorted_by, state
@@ -46,11 +47,11 @@ class Snapshot:
 def poll(session: Session) -> Snapshot:
     """Fetch a snapshot of the cluster."""
     app = session.app
-    cluster = session.get("cluster")
-    instances = session.get(*((app,) if app else ()), "instances", details=True)
-    branches = session.get("branches", details=True)
+    cluster = session.client.cluster()
+    instances = as_rows(instances_of(session, app).all())
+    branches = as_rows(session.client.all_branches())
     try:
-        vitals: Mapping[str, Any] = session.get("cluster", "vitals")
+        vitals: Mapping[str, Any] = as_row(session.client.vitals())
     except NotFound:
         vitals = {}
     used, loads = vitals.get("instances", {}), vitals.get("branches", {})
