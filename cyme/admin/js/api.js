@@ -50,8 +50,9 @@ class Api {
     this.onLoggedOut = () => {};
   }
 
+  /** @type {PathOf} */
   path(...segments) {
-    return `/${segments.map((each) => `${encodeURIComponent(each)}/`).join("")}`;
+    return /** @type {any} */ (`/${segments.map((each) => `${encodeURIComponent(String(each))}/`).join("")}`);
   }
 
   url(path, query) {
@@ -63,22 +64,27 @@ class Api {
     return text ? `${path}?${text}` : path;
   }
 
+  /** @type {Send<"get">} */
   async get(path, options) {
-    return (await this.request("GET", path, options)).data;
+    return (await this.request("GET", /** @type {any} */ (path), options)).data;
   }
 
+  /** @type {Send<"put">} */
   async put(path, options) {
-    return (await this.request("PUT", path, options)).data;
+    return (await this.request("PUT", /** @type {any} */ (path), options)).data;
   }
 
+  /** @type {Send<"post">} */
   async post(path, options) {
-    return (await this.request("POST", path, options)).data;
+    return (await this.request("POST", /** @type {any} */ (path), options)).data;
   }
 
+  /** @type {Send<"delete">} */
   async delete(path, options) {
-    return (await this.request("DELETE", path, options)).data;
+    return (await this.request("DELETE", /** @type {any} */ (path), options)).data;
   }
 
+  /** @type {Exchange} */
   async request(method, path, options = {}) {
     const clock = new AbortController();
     const timer = setTimeout(() => clock.abort("timeout"), options.timeoutMs ?? TIMEOUT_MS);

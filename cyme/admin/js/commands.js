@@ -153,7 +153,7 @@ function instanceActions(session) {
   );
 }
 
-function scheduleActions(row) {
+function scheduleActions(/** @type {ScheduleRow} */ row) {
   const perform = (name) => async () => (await import("./schedules/schedule-actions.js"))[name]({ api, live }, row);
   const command = (title, icon, what) => ({
     title: `${title} ${row.name}`,

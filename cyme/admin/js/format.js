@@ -65,7 +65,7 @@ export function rate(value) {
 }
 
 /** A queue's "in" or "out" rate, or else its upper bound. */
-export function queueRate(usage, way) {
+export function queueRate(/** @type {QueueUsage} */ usage, way) {
   const most = usage?.rates_max?.[Number(way === "out")];
   return missing(most) ? rate(usage?.[`${way}_rate`]) : `≤ ${rate(most)}`;
 }
@@ -106,22 +106,22 @@ function rest(value, unit) {
 const FRESH_S = 7;
 
 /** Returns how many tasks wait, in a queue and at its workers. */
-export function waitingText(usage) {
+export function waitingText(/** @type {QueueUsage} */ usage) {
   const age = usage?.age_s > FRESH_S ? ` (${duration(usage.age_s)} ago)` : "";
   return count(usage?.waiting) + age + (usage?.limited ? ` + ${count(usage.limited)} for a limit` : "");
 }
 
 /** Returns a clause about a queue without known consumers. A relayed broker hides workers that Cyme did not start. */
-export function noConsumer(usage) {
+export function noConsumer(/** @type {QueueUsage} */ usage) {
   return usage.is_relayed ? "no instance of the app consumes from the queue" : "the queue has no consumer";
 }
 
 /** Returns the number of waiting tasks of a queue with those that wait for a limit; null if it is unknown. */
-export function allWaiting(usage) {
+export function allWaiting(/** @type {QueueUsage} */ usage) {
   return usage?.limited ? usage.waiting + usage.limited : (usage?.waiting ?? null);
 }
 
-export function oldestWait(usage) {
+export function oldestWait(/** @type {QueueUsage} */ usage) {
   return usage?.depth ? duration(usage.oldest_s) : NOTHING;
 }
 

@@ -48,14 +48,20 @@ const LISTEN_AGAIN_MS = 5_000;
 const UNSEEN_MS_MAX = 60_000;
 
 /** Stores the time of the last contact, because its age would become stale. */
-const heardAt = (row) => ({ ...row, heard_at: Date.now() / 1000 - row.heard_s });
+const heardAt = (/** @type {Schema.BranchReply} */ row) => ({ ...row, heard_at: Date.now() / 1000 - row.heard_s });
 
 class Live {
+  /** @type {Store<Schema.InstanceReply>} */
   instances = new Store((row) => row.name);
+  /** @type {Store<Schema.AppReply>} */
   apps = new Store((row) => row.name);
+  /** @type {Store<QueueRow>} */
   queues = new Store((row) => `${row.app}/${row.name}`);
+  /** @type {Store<ScheduleRow>} */
   schedules = new Store((row) => `${row.app}/${row.name}`);
+  /** @type {Store<BranchRow>} */
   branches = new Store((row) => row.id);
+  /** @type {Value<Schema.ClusterVitalsReply>} */
   vitals = new Value(null);
   status = new Value("connecting");
   events = new Events();
@@ -71,6 +77,7 @@ class Live {
   #again = 0;
   #unseen = 0;
   #watch = 0;
+  /** @type {Map<string, Schema.QueueVitalsReply>} */
   #queueUsage = new Map();
   #indexed = null;
   /** Figures of a queue still arrive for a while after its deletion. */
@@ -135,6 +142,7 @@ class Live {
     return this.#reloading;
   }
 
+  /** @type {<P extends Path<"get">>(name: string, path: P, take: (reply: Reply<"get", P>) => void) => Promise<void>} */
   async #list(name, path, take) {
     this[name].expect?.();
     const before = this.failures[name];
@@ -173,7 +181,7 @@ class Live {
     this.#addOwnQueues();
   }
 
-  #ownQueuesBut(declared) {
+  #ownQueuesBut(/** @type {Schema.ListedQueueReply[]} */ declared) {
     const keys = new Set(declared.map(this.queues.key));
     return this.queues.all().filter((row) => row.is_own && !keys.has(this.queues.key(row)));
   }
@@ -190,6 +198,7 @@ class Live {
   #listen() {
     this.#source?.close();
     clearTimeout(this.#retry);
+    /** @type {Listeners} */
     const listeners = {
       message: (event) => {
         this.events.add([event]);
@@ -201,7 +210,7 @@ class Live {
       "app-gone": ({ name }) => {
         this.apps.drop(name);
         for (const store of [this.queues, this.schedules])
-          for (const row of store.ofApp(name)) store.drop(store.key(row));
+          for (const row of store.ofApp(name)) store.drop(store.key(/** @type {any} */ (row)));
       },
       branch: (row) => this.branches.put(heardAt(row)),
       "branch-gone": ({ name }) => this.branches.drop(name),
@@ -296,14 +305,14 @@ class Live {
   }
 
   /** Keeps the loaded runs of a schedule that has not changed. */
-  #withRuns(row) {
+  #withRuns(/** @type {Schema.ScheduleReply} */ row) {
     const before = this.schedules.get(this.schedules.key(row));
     const isSame =
       before && JSON.stringify({ ...before, next_runs: [], last_runs: [], runs_at: undefined }) === JSON.stringify(row);
     return isSame ? before : row;
   }
 
-  #scheduleChanged({ app, data }) {
+  #scheduleChanged(/** @type {Schema.EventReply} */ { app, data }) {
     const ask = () => {
       for (const name of data.schedules ?? [data.schedule]) this.#changedSchedules.add(`${app}/${name}`);
       this.#askForChanged();

@@ -21,7 +21,10 @@ const things = (name, label, key, words) =>
       import(`./screens/${name}/list.js`),
       import(`./screens/${name}/detail.js`),
     ]);
-    return { mount: (root, context) => (context.params.length < words ? list : detail).mount(root, context) };
+    return {
+      mount: (root, /** @type {Context} */ context) =>
+        (context.params.length < words ? list : detail).mount(root, context),
+    };
   });
 
 export const SCREENS = [

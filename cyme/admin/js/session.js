@@ -46,7 +46,7 @@ class Session {
     this.isLoggedIn = false;
   }
 
-  #take(reply) {
+  #take(/** @type {Schema.SessionReply} */ reply) {
     api.csrf = reply.csrf;
     Object.assign(this, {
       name: reply.name,

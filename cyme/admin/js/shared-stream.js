@@ -35,7 +35,7 @@ export class SharedStream {
 
   /**
    * @param {string} url
-   * @param {Record<string, (data: any) => void>} listeners
+   * @param {Listeners} listeners
    * @param {(state: string) => void} [changed]
    */
   constructor(url, listeners, changed = () => {}) {

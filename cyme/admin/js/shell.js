@@ -372,7 +372,7 @@ export class Shell {
       : null;
   }
 
-  #showAlerts(vitals) {
+  #showAlerts(/** @type {Schema.ClusterVitalsReply} */ vitals) {
     const number = vitals?.alerts?.filter((alert) => alert.holds !== false && !alert.is_muted).length ?? 0;
     this.alerts.hidden = number === 0;
     write(this.alerts, number);

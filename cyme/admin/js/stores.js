@@ -24,10 +24,11 @@ export function notifySoon(part) {
   }
 }
 
+/** @template News */
 class Observable {
   #subscribers = new Set();
 
-  subscribe(subscriber) {
+  subscribe(/** @type {(news: News) => unknown} */ subscriber) {
     this.#subscribers.add(subscriber);
     return () => this.#subscribers.delete(subscriber);
   }
@@ -43,14 +44,19 @@ class Observable {
   }
 }
 
+/**
+ * @template Row
+ * @extends {Observable<{ changed: Set<string>, gone: Set<string> }>}
+ */
 export class Store extends Observable {
+  /** @type {Map<string, Row>} */
   #rows = new Map();
   #changed = new Set();
   #gone = new Set();
   /** The keys that changed while a list is loading; null while none is. */
   #newer = null;
 
-  constructor(keyOf) {
+  constructor(/** @type {(row: Row) => string} */ keyOf) {
     super();
     this.key = keyOf;
     this.loaded = false;
@@ -70,11 +76,11 @@ export class Store extends Observable {
 
   ofApp(app) {
     return this.all()
-      .filter((row) => row.app === app)
-      .sort((a, b) => (a.name < b.name ? -1 : 1));
+      .filter((/** @type {any} */ row) => row.app === app)
+      .sort((/** @type {any} */ a, /** @type {any} */ b) => (a.name < b.name ? -1 : 1));
   }
 
-  put(row) {
+  put(/** @type {Row} */ row) {
     const key = this.key(row);
     this.#newer?.add(key);
     this.#rows.set(key, row);
@@ -97,7 +103,7 @@ export class Store extends Observable {
   }
 
   /** Replaces all rows, except those that changed since expect(). */
-  replace(rows) {
+  replace(/** @type {Row[]} */ rows) {
     const newer = this.#newer ?? new Set();
     this.#newer = null;
     const kept = new Set(newer);
@@ -124,7 +130,12 @@ export class Store extends Observable {
   }
 }
 
+/**
+ * @template T
+ * @extends {Observable<T>}
+ */
 export class Value extends Observable {
+  /** @type {T} */
   #value;
 
   constructor(value) {
@@ -147,7 +158,9 @@ export class Value extends Observable {
   }
 }
 
+/** @extends {Observable<Schema.EventReply[]>} */
 export class Events extends Observable {
+  /** @type {Schema.EventReply[]} */
   #events = [];
   #ids = new Set();
   #fresh = [];
@@ -157,7 +170,7 @@ export class Events extends Observable {
   }
 
   /** Adds events, given oldest first, and skips known ones. */
-  add(events) {
+  add(/** @type {Schema.EventReply[]} */ events) {
     const fresh = events.filter((event) => !this.#ids.has(idOf(event)));
     if (!fresh.length) return;
     for (const event of fresh) this.#ids.add(idOf(event));

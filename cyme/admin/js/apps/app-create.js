@@ -8,7 +8,7 @@ import { toast } from "../toast.js";
 import { nameFault } from "../instances/worker-fields.js";
 import { WorkerForm } from "../instances/worker-form.js";
 
-export function createApp({ api, live, session }) {
+export function createApp(/** @type {Context} */ { api, live, session }) {
   const name = field({
     name: "name",
     label: "Name",

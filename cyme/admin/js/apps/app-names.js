@@ -5,11 +5,11 @@
 
 import { applicationOf } from "../format.js";
 
-export function appNames(live) {
+export function appNames(/** @type {Live} */ live) {
   return live.apps
     .all()
     .toSorted((a, b) => Number(!applicationOf(a)) - Number(!applicationOf(b)) || (a.name < b.name ? -1 : 1))
     .map((row) => row.name);
 }
 
-export const anApp = (live) => appNames(live)[0] ?? "shop";
+export const anApp = (/** @type {Live} */ live) => appNames(live)[0] ?? "shop";

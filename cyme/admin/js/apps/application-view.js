@@ -10,7 +10,7 @@ import { waiting } from "../widgets/waiting.js";
 
 const ORIGINS = { told: "set here", application: "application", default: "default" };
 
-export function applicationView({ api, signal }, name) {
+export function applicationView(/** @type {Context} */ { api, signal }, name) {
   const node = h("div");
   const load = async () => {
     fill(node, waiting());
@@ -25,7 +25,7 @@ export function applicationView({ api, signal }, name) {
   return node;
 }
 
-function view(application, load) {
+function view(/** @type {Schema.ApplicationReply} */ application, load) {
   const again = button("Read again", { icon: "restart", small: true, run: load });
   const isRepeated = application.load_failures.some(({ error }) => error === application.error);
   return [

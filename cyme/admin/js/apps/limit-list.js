@@ -14,7 +14,7 @@ import { waiting } from "../widgets/waiting.js";
 /** The figures have no events, so they are read this often while the app has limits. */
 const LOOK_MS = 2_000;
 
-export function limitList(context, app) {
+export function limitList(/** @type {Context} */ context, app) {
   const { api, live, signal } = context;
   const node = h("div", {}, waiting());
   let timer = 0;
@@ -34,7 +34,7 @@ export function limitList(context, app) {
     }
   };
   // The figures are changed in place, so that a button keeps its focus.
-  const draw = (limits) => {
+  const draw = (/** @type {Schema.LimitReply[]} */ limits) => {
     const shape = limits.map((each) => [each.name, each.at_once, each.rate, each.per, each.total, each.warning]);
     refill(node, shape, () =>
       limits.length
@@ -45,7 +45,7 @@ export function limitList(context, app) {
       cell.textContent = usageText(limits[at]);
     }
   };
-  const row = (limit) =>
+  const row = (/** @type {Schema.LimitReply} */ limit) =>
     h(
       "li",
       {},
@@ -72,10 +72,10 @@ export function limitList(context, app) {
           ],
       ),
     );
-  const edit = async (limit) => {
+  const edit = async (/** @type {Schema.LimitReply} */ limit) => {
     if (await limitDialog(context, app, limit)) await load();
   };
-  const remove = async (limit) => {
+  const remove = async (/** @type {Schema.LimitReply} */ limit) => {
     const isSure = await confirm({
       title: `Delete the limit of ${limit.name}?`,
       body: h("p", {}, "All tasks that wait for it then run as fast as workers become free."),
@@ -103,18 +103,18 @@ export function limitList(context, app) {
   };
 }
 
-function limitText({ at_once: atOnce, rate, per, total }) {
+function limitText(/** @type {Schema.LimitReply} */ { at_once: atOnce, rate, per, total }) {
   const each = [atOnce && `${count(atOnce)} at once`, rate].filter(Boolean).join(" and ");
   return `${each}${per ? ` per ${per}` : ""}${total ? `, ${count(total)} at once in total` : ""}`;
 }
 
-function usageText(limit) {
+function usageText(/** @type {Schema.LimitReply} */ limit) {
   if (limit.in_use === null) return "";
   return `${count(limit.in_use)} in use, ${count(limit.waiting)} waiting`;
 }
 
 /** Asks for a new limit, or for changes of one. Returns whether it was saved. */
-function limitDialog({ api }, app, limit) {
+function limitDialog(/** @type {Context} */ { api }, app, /** @type {Schema.LimitReply} */ limit) {
   const number = (name, label, hint) =>
     field({ name, label, hint, type: "number", value: limit?.[name] ?? "", attributes: { min: 1 } });
   const text = (name, label, hint, placeholder) =>

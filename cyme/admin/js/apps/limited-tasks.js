@@ -4,7 +4,7 @@
    limited.waiting            the number in the cluster
    limited.added(usage)       the vitals of a queue, with its number as "limited" */
 
-export function limitedTasks({ api, live, signal }, changed) {
+export function limitedTasks(/** @type {Context} */ { api, live, signal }, changed) {
   let limits = [];
   let isAsking = false;
   const ask = async () => {
@@ -24,7 +24,7 @@ export function limitedTasks({ api, live, signal }, changed) {
     get waiting() {
       return sum((each) => each.waiting);
     },
-    added: (usage) =>
+    added: (/** @type {Schema.QueueVitalsReply} */ usage) =>
       usage && { ...usage, limited: sum((each) => each.app === usage.app && each.waiting_by_queue?.[usage.name]) },
   };
 }

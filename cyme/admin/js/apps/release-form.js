@@ -8,13 +8,13 @@ import { roleRefusal } from "../instances/instance-actions.js";
 import { button } from "../parts.js";
 import { toast } from "../toast.js";
 
-export function deployButton(context, name, props = {}) {
+export function deployButton(/** @type {Context} */ context, name, props = {}) {
   const refusal = roleRefusal(context.session);
   const run = async () => (await deploy(context, name)) && context.go(context.href("apps", name));
   return button("Deploy", { icon: "move", disabled: Boolean(refusal), title: refusal, run, ...props });
 }
 
-async function deploy({ api, session }, name) {
+async function deploy(/** @type {Context} */ { api, session }, name) {
   const { data: app, tag } = await api.request("GET", api.path(name));
   const isAdmin = session.may("admin");
   const fields = {

@@ -18,7 +18,7 @@ const LOOK_MS = 2_000;
 
 const HIDDEN = "********";
 
-export function releaseList(context, app) {
+export function releaseList(/** @type {Context} */ context, app) {
   const { api, live, signal } = context;
   const node = h("div", {}, waiting());
   let showsAll = false;
@@ -39,7 +39,7 @@ export function releaseList(context, app) {
     showsAll = true;
     return load();
   };
-  const listOf = (releases) => {
+  const listOf = (/** @type {Schema.ReleaseReply[]} */ releases) => {
     if (!releases.length) return noRelease(app);
     const shown = showsAll ? releases : releases.slice(0, SHOWN_MAX);
     return [
@@ -81,7 +81,7 @@ function noRelease(app) {
   );
 }
 
-function releaseRow(release, goBack) {
+function releaseRow(/** @type {Schema.ReleaseReply} */ release, goBack) {
   const progress = release.state === "running" && `${release.updated} of ${plural(release.instances, "instance")}. `;
   return h(
     "li",
@@ -106,9 +106,13 @@ function releaseRow(release, goBack) {
 }
 
 /** The commit of shipped code, each machine's build, and the command before the release. */
-function shipmentParts({ commit, has_changes: hasChanges, builds, before }, hasEnded) {
+function shipmentParts(
+  /** @type {Schema.ShipmentReply} */ { commit, has_changes: hasChanges, builds, before },
+  hasEnded,
+) {
   // A release that has ended follows its builds and its command no further.
-  const isKnown = (step) => !hasEnded || step.state === "done" || step.state === "failed";
+  const isKnown = (/** @type {Schema.BuildReply} */ step) =>
+    !hasEnded || step.state === "done" || step.state === "failed";
   const stateOf = (step) => isKnown(step) && badge(step.state, toneOf(step));
   const line = (...parts) => h("p", { class: "release-reason" }, parts);
   const output = (text) => text && h("div", { class: "release-changes" }, code(text));
@@ -129,12 +133,12 @@ function shipmentParts({ commit, has_changes: hasChanges, builds, before }, hasE
 }
 
 /** Deployed code in words: where it is, and its digest. */
-export function codeText({ branches, workdir, digest }) {
+export function codeText(/** @type {Schema.CodeReply} */ { branches, workdir, digest }) {
   const where = branches.length > SHOWN_MAX ? `${branches.length} branches` : branches.join(", ");
   return `${workdir ?? "The code"} on ${where}${digest ? `, digest ${digest}` : ""}`;
 }
 
-function changeList(changes, { isReversed = false } = {}) {
+function changeList(/** @type {Schema.ChangeReply[]} */ changes, { isReversed = false } = {}) {
   // As in the settings of the app, the page hides the value of a variable from every role.
   const shown = (parameter, value) => {
     if (value === null) return "not set";
@@ -154,7 +158,7 @@ function changeList(changes, { isReversed = false } = {}) {
   return h("div", { class: "diff release-changes" }, rows.length ? rows : "New code in the same place");
 }
 
-function goBackButton(context, release, then) {
+function goBackButton(/** @type {Context} */ context, /** @type {Schema.ReleaseReply} */ release, then) {
   if (!release.can_go_back) return null;
   const refusal = roleRefusal(context.session);
   const run = async () => {

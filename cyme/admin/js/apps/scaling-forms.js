@@ -49,7 +49,7 @@ function form(fields) {
   return h("div", { class: "form" }, nodes);
 }
 
-export function editPolicy({ api }, app, policy) {
+export function editPolicy(/** @type {Context} */ { api }, app, /** @type {Schema.ScalingReply} */ policy) {
   const fields = boundsFields(policy ?? { wait_under: 30, min: 1 });
   const save = async () => {
     const body = valuesOf(fields);
@@ -65,7 +65,7 @@ export function editPolicy({ api }, app, policy) {
   }).done;
 }
 
-export function editGroup({ api }, app, { queues, own, policy }) {
+export function editGroup(/** @type {Context} */ { api }, app, { queues, own, policy }) {
   const given = Object.fromEntries((own?.own ?? []).map((name) => [name, own[name]]));
   const bounds = boundsFields(given, { wait_under: 30, ...policy, min: Math.min(1, policy?.min ?? 1) });
   const hint = "The group is the workers that consume from exactly these queues. Separate them with commas.";
@@ -96,7 +96,7 @@ export function editGroup({ api }, app, { queues, own, policy }) {
   }).done;
 }
 
-export async function switchScaling({ api }, app, isToPause) {
+export async function switchScaling(/** @type {Context} */ { api }, app, isToPause) {
   const body =
     "The workers that Cyme has added finish their tasks and are deleted. Your instances and the policies stay.";
   if (isToPause && !(await confirm({ title: `Pause the scaling of ${app}?`, body, action: "Pause" }))) return false;
@@ -105,7 +105,7 @@ export async function switchScaling({ api }, app, isToPause) {
   return true;
 }
 
-export async function turnOff({ api }, app, groups) {
+export async function turnOff(/** @type {Context} */ { api }, app, /** @type {Schema.GroupScalingReply[]} */ groups) {
   const body =
     "The app keeps its present workers. Cyme adds and removes none from now on." +
     (groups.length ? " The policies of its groups are deleted too." : "");
@@ -116,14 +116,16 @@ export async function turnOff({ api }, app, groups) {
 }
 
 /** After a stop, a deletion or a start of instances, offers to pause or resume the scaling of their apps. */
-export async function offerSwitch(context, rows, isStart) {
+export async function offerSwitch(/** @type {Context} */ context, /** @type {Schema.InstanceReply[]} */ rows, isStart) {
   const { api, live } = context;
-  const lists = ["/cluster/scaling/", "/cluster/scaling/queues/"].map((path) => api.get(path).catch(() => []));
+  const paths = /** @type {const} */ (["/cluster/scaling/", "/cluster/scaling/queues/"]);
+  const lists = paths.map((path) => api.get(path).catch(() => []));
   const policies = (await Promise.all(lists)).flat();
   const names = new Set(rows.map((row) => row.name));
   for (const app of new Set(rows.map((row) => row.app))) {
     const policy = policies.find((each) => each.app === app);
-    const isLeft = (row) => row.is_enabled && !row.scaling?.is_added && !names.has(row.name);
+    const isLeft = (/** @type {Schema.InstanceReply} */ row) =>
+      row.is_enabled && !row.scaling?.is_added && !names.has(row.name);
     if (!policy || policy.is_paused !== isStart || (!isStart && live.instances.ofApp(app).some(isLeft))) continue;
     toast(isStart ? `The scaling of ${app} is still paused` : `The scaler may add other workers to ${app}`, {
       kind: "warn",

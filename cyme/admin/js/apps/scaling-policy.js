@@ -11,7 +11,7 @@ import { waiting } from "../widgets/waiting.js";
 
 const LOOK_MS = 5_000;
 
-export function scalingPanel(context, app) {
+export function scalingPanel(/** @type {Context} */ context, app) {
   const { api, live, signal } = context;
   const refusal = roleRefusal(context.session);
   const guarded = { small: true, disabled: Boolean(refusal), title: refusal };
@@ -30,8 +30,10 @@ export function scalingPanel(context, app) {
   const load = async () => {
     let all = [];
     try {
-      const lists = ["/cluster/scaling/", "/cluster/scaling/queues/"];
-      const [[policy], groups] = await Promise.all(lists.map((path) => api.get(path, { query: { app }, signal })));
+      const [[policy], groups] = await Promise.all([
+        api.get("/cluster/scaling/", { query: { app }, signal }),
+        api.get("/cluster/scaling/queues/", { query: { app }, signal }),
+      ]);
       all = policy ? [policy, ...groups] : groups;
       const isPaused = all[0]?.is_paused;
       refill(actions, [policy, all.length, isPaused], () => [
@@ -85,29 +87,36 @@ function boundsText({ min, max, wait_under, max_concurrency }) {
   return `${from}${plural(max, "worker")}${slots}, for a wait under ${duration(wait_under)}`;
 }
 
-function shown(policy, groups, wanted, editor) {
+function shown(
+  /** @type {Schema.ScalingReply} */ policy,
+  /** @type {Schema.GroupScalingReply[]} */ groups,
+  /** @type {Schema.WantedReply} */ wanted,
+  editor,
+) {
   const [{ is_paused, paused_until }] = policy ? [policy] : groups;
   const loads = new Map(wanted.groups.map((each) => [String(each.queues), each]));
   const policies = new Map(groups.map((each) => [String(each.queues), each]));
-  const rows = [...new Map([...loads, ...policies])].map(([key, { queues }]) => {
-    const [load, own] = [loads.get(key), policies.get(key)];
-    const then = own?.standing ? boundsText(own.standing) : policy ? "the app's policy" : "no scaling";
-    const bounds = own && boundsText(own) + (own.until ? `, until ${shortly(own.until)}; then ${then}` : "");
-    return [
-      `${queues.length === 1 ? "Queue" : "Queues"} ${queues.join(", ")}`,
-      h(
-        "div",
-        { class: "scaling-group" },
+  const rows = [...new Map(/** @type {[string, { queues: string[] }][]} */ ([...loads, ...policies]))].map(
+    ([key, { queues }]) => {
+      const [load, own] = [loads.get(key), policies.get(key)];
+      const then = own?.standing ? boundsText(own.standing) : policy ? "the app's policy" : "no scaling";
+      const bounds = own && boundsText(own) + (own.until ? `, until ${shortly(own.until)}; then ${then}` : "");
+      return [
+        `${queues.length === 1 ? "Queue" : "Queues"} ${queues.join(", ")}`,
         h(
           "div",
-          {},
-          load && h("div", {}, loadText(load)),
-          h("div", { class: "quiet-note" }, bounds || (policy ? "The app's policy" : "Not scaled")),
+          { class: "scaling-group" },
+          h(
+            "div",
+            {},
+            load && h("div", {}, loadText(load)),
+            h("div", { class: "quiet-note" }, bounds || (policy ? "The app's policy" : "Not scaled")),
+          ),
+          editor(queues, own),
         ),
-        editor(queues, own),
-      ),
-    ];
-  });
+      ];
+    },
+  );
   return [
     is_paused &&
       notice({
@@ -126,7 +135,9 @@ function shown(policy, groups, wanted, editor) {
   ];
 }
 
-function loadText({ workers, wanted, waiting: tasks, wait_s, arrival_rate, runtime_s }) {
+function loadText(
+  /** @type {Schema.GroupReply} */ { workers, wanted, waiting: tasks, wait_s, arrival_rate, runtime_s },
+) {
   return [
     plural(workers, "worker") + (wanted === workers ? "" : ` (${count(wanted)} wanted)`),
     `${count(tasks)} waiting` + (tasks && wait_s !== null ? ` for about ${duration(wait_s)}` : ""),

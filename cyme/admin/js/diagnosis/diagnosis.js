@@ -13,7 +13,7 @@ import { waiting } from "../widgets/waiting.js";
 /** A remedy gets this long to take effect before the diagnosis is repeated. */
 const EFFECT_MS = 3_000;
 
-export function diagnosisView(context) {
+export function diagnosisView(/** @type {Context} */ context) {
   const { api, signal } = context;
   const node = h("div", { class: "diagnosis", aria: { live: "polite" } });
   const ask = async (subject) => {
@@ -39,7 +39,7 @@ export function diagnosisView(context) {
   return { node, ask };
 }
 
-export function openDiagnosis(context, subject) {
+export function openDiagnosis(/** @type {Context} */ context, subject) {
   const view = diagnosisView(context);
   const opened = openDialog({
     title: `Why is ${subject} stuck?`,
@@ -54,7 +54,7 @@ export function openDiagnosis(context, subject) {
   return opened.done;
 }
 
-function renderDiagnosis(diagnosis, context, done) {
+function renderDiagnosis(/** @type {Schema.DiagnosisReply} */ diagnosis, /** @type {Context} */ context, done) {
   const { findings, muted = [], is_whole: isWhole, summary, ruled_out: ruledOut, unknown } = diagnosis;
   return [
     findings.length ? findingList(findings, context, done) : notice({ kind: isWhole ? "ok" : "warn", title: summary }),

@@ -9,7 +9,7 @@ import { badge, failed } from "../parts.js";
 /** A task's id would fill the line. The opened finding has it. */
 const TASK_ID = /\b([\da-f]{8})(?:-[\da-f]{4}){3}-[\da-f]{12}\b/gi;
 
-export function findingLines(context, done) {
+export function findingLines(/** @type {Context} */ context, done) {
   const node = h("ol", { class: "finding-lines" });
   let lines = new Map();
   // A finding keeps its element while its figures change, so it stays open and keeps the focus.
@@ -27,7 +27,7 @@ export function findingLines(context, done) {
   return { node, show };
 }
 
-function line(context, done) {
+function line(/** @type {Context} */ context, done) {
   const head = h("summary");
   const body = h("div", { class: "finding-body" });
   const details = h("details", { ontoggle: () => draw() }, head, body);

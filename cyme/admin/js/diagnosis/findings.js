@@ -14,8 +14,8 @@ const UUID = "[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}";
 const TASK_ID = new RegExp(` \\((${UUID})\\)|(${UUID})`, "gi");
 
 /** `done(delayMs?)` is called when a remedy has been applied, or a mute has changed. */
-export function findingList(findings, context, done) {
-  const reason = (finding) =>
+export function findingList(/** @type {Schema.FindingReply[]} */ findings, /** @type {Context} */ context, done) {
+  const reason = (/** @type {Schema.FindingReply} */ finding) =>
     h("p", { class: "finding-reason" }, finding.reason, finding.is_certain ? null : [" ", likely()]);
   return h(
     "ol",
@@ -25,7 +25,7 @@ export function findingList(findings, context, done) {
 }
 
 /** Returns all of a finding but its reason. */
-export function findingBody(finding, context, done) {
+export function findingBody(/** @type {Schema.FindingReply} */ finding, /** @type {Context} */ context, done) {
   const { command, evidence, advice, mutes = [], subjects } = finding;
   const once = withoutRepeatedIds(command);
   const changed = () => done(0);
@@ -62,11 +62,11 @@ export function withoutRepeatedIds(command) {
     });
 }
 
-function age({ age_s: seconds }) {
+function age(/** @type {Schema.EvidenceReply} */ { age_s: seconds }) {
   return seconds > FRESH_S ? h("span", { class: "quiet" }, ` ${duration(seconds)} ago`) : null;
 }
 
-function linksOf({ app, queue, instances, tasks }, href) {
+function linksOf(/** @type {Schema.FindingReply} */ { app, queue, instances, tasks }, href) {
   const links = [
     // A watched worker has a node name, and opens from the list.
     ...instances

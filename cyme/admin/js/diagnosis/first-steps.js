@@ -6,7 +6,7 @@ import { appNames } from "../apps/app-names.js";
 import { h, icon, refill } from "../dom.js";
 import { badge, code, link, panel } from "../parts.js";
 
-export function firstSteps({ live, href, session }, container) {
+export function firstSteps(/** @type {Context} */ { live, href, session }, container) {
   const list = h("ol", { class: "steps" });
   container.append(panel({ title: "First steps", note: "Take them on this page or in a terminal." }, list));
   return {
@@ -18,7 +18,7 @@ export function firstSteps({ live, href, session }, container) {
   };
 }
 
-function stepsOf(live, href) {
+function stepsOf(/** @type {Live} */ live, href) {
   const app = appNames(live)[0] ?? "shop";
   return [
     {

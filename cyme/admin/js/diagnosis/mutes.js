@@ -21,12 +21,12 @@ const TIMES = [
 ];
 const NOTE_CHARS_MAX = 200;
 
-export function muteButton(context, problem, done) {
+export function muteButton(/** @type {Context} */ context, problem, done) {
   const run = async () => (await ask(context, problem)) && done();
   return button("Mute", { small: true, run, ...guarded(context.session) });
 }
 
-export function unmuteButton({ api, session }, mutes, done) {
+export function unmuteButton(/** @type {Context} */ { api, session }, /** @type {Schema.MuteReply[]} */ mutes, done) {
   const run = async () => {
     for (const { id } of mutes) await api.delete(api.path("cluster", "mutes", id));
     toast("The mute has ended");
@@ -35,11 +35,11 @@ export function unmuteButton({ api, session }, mutes, done) {
   return button("Unmute", { small: true, run, ...guarded(session) });
 }
 
-export function muteNote({ by, until, note }) {
+export function muteNote(/** @type {Schema.MuteReply} */ { by, until, note }) {
   return h("p", { class: "quiet" }, `Muted by ${by} until ${shortly(until)}`, note ? `: ${note}` : ".");
 }
 
-async function ask({ api }, { cause, subjects, app }) {
+async function ask(/** @type {Context} */ { api }, { cause, subjects, app }) {
   const { field, openDialog } = await import("../widgets/dialog.js");
   const fields = {
     until: field({ name: "until", label: "Mute for", type: "select", options: TIMES }),

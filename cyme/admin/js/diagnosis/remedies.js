@@ -12,52 +12,59 @@ import { toast } from "../toast.js";
 // A finding must open quickly, so the code behind a button loads when it is pressed.
 const doTo = async (...given) => (await import("../instances/action-dialogs.js")).doTo.apply(null, given);
 const confirm = async (question) => (await import("../widgets/dialog.js")).confirm(question);
-const copyInstance = async (context, model) => (await import("../instances/scaling.js")).copyInstance(context, model);
+const copyInstance = async (/** @type {Context} */ context, model) =>
+  (await import("../instances/scaling.js")).copyInstance(context, model);
 const taskActions = () => import("../tasks/task-actions.js");
 
 const named = ({ instances }) => (instances.length === 1 ? instances[0] : plural(instances.length, "instance"));
-const rowsOf = ({ live }, { instances }) => instances.map((name) => live.instances.get(name)).filter(Boolean);
-const taskOf = ({ api }, { task }) => api.get(api.path("cluster", "tasks", task)).catch(() => ({ uuid: task }));
+const rowsOf = (/** @type {Context} */ { live }, { instances }) =>
+  instances.map((name) => live.instances.get(name)).filter(Boolean);
+const taskOf = (/** @type {Context} */ { api }, { task }) =>
+  api.get(api.path("cluster", "tasks", task)).catch(() => ({ uuid: task }));
 
 /**
  * By action: the label and the click handler, whose result is truthy if it changed something. An empty label omits the
  * button, because the remedy lacks an argument that the user must choose.
- * @type {Record<string, (remedy: any) => [string, (context: any) => Promise<any>]>}
+ * @type {Record<string, (remedy: Schema.RemedyReply) => [string, (context: Context) => Promise<any>]>}
  */
 const CHANGES = {
   start: (remedy) => [
     remedy.instances.length && `Start ${named(remedy)}`,
-    (context) => doTo(context, "start", rowsOf(context, remedy)),
+    (/** @type {Context} */ context) => doTo(context, "start", rowsOf(context, remedy)),
   ],
   restart: (remedy) => [
     remedy.instances.length && `Restart ${named(remedy)}`,
-    (context) => doTo(context, "restart", rowsOf(context, remedy), { isSure: false }),
+    (/** @type {Context} */ context) => doTo(context, "restart", rowsOf(context, remedy), { isSure: false }),
   ],
   "restart-now": (remedy) => [
     remedy.instances.length && `Restart ${named(remedy)} at once`,
-    (context) => restartNow(context, remedy),
+    (/** @type {Context} */ context) => restartNow(context, remedy),
   ],
   "restart-app": ({ app }) => [
     app && `Restart the workers of ${app}`,
-    (context) => doTo(context, "restart", context.live.instances.ofApp(app), { isSure: false }),
+    (/** @type {Context} */ context) => doTo(context, "restart", context.live.instances.ofApp(app), { isSure: false }),
   ],
   scale: (remedy) => [
     remedy.instances.length && `Scale ${remedy.app} to ${plural(remedy.size, "worker")}`,
-    (context) => scale(context, remedy),
+    (/** @type {Context} */ context) => scale(context, remedy),
   ],
   resume: ({ app, queue }) => [
     app && `Resume ${queue}`,
-    ({ api }) => api.post(api.path(app, "queues", queue, "resume")).then(() => toast(`${queue} is resumed`)),
+    (/** @type {Context} */ { api }) =>
+      api.post(api.path(app, "queues", queue, "resume")).then(() => toast(`${queue} is resumed`)),
   ],
-  consume: (remedy) => [consumeLabel(remedy), (context) => consume(context, remedy, false)],
-  "declare-and-consume": (remedy) => [consumeLabel(remedy), (context) => consume(context, remedy, true)],
+  consume: (remedy) => [consumeLabel(remedy), (/** @type {Context} */ context) => consume(context, remedy, false)],
+  "declare-and-consume": (remedy) => [
+    consumeLabel(remedy),
+    (/** @type {Context} */ context) => consume(context, remedy, true),
+  ],
   cancel: (remedy) => [
     "Cancel the task",
-    async (context) => (await taskActions()).cancelTask(context, await taskOf(context, remedy)),
+    async (/** @type {Context} */ context) => (await taskActions()).cancelTask(context, await taskOf(context, remedy)),
   ],
   terminate: ({ tasks = [] }) => [
     `End ${plural(tasks.length, "task")}`,
-    async (context) => {
+    async (/** @type {Context} */ context) => {
       const { cancelTask } = await taskActions();
       for (const task of tasks) if (!(await cancelTask(context, await taskOf(context, { task })))) return false;
       return true;
@@ -65,7 +72,7 @@ const CHANGES = {
   ],
   retry: (remedy) => [
     remedy.task ? "Run the task again" : "Run the failed tasks again",
-    async (context) => {
+    async (/** @type {Context} */ context) => {
       if (remedy.task) return (await taskActions()).retryTask(context, await taskOf(context, remedy));
       const { retryMany } = await import("../tasks/task-retries.js");
       return retryMany(context, { app: remedy.app, name: remedy.name });
@@ -73,7 +80,7 @@ const CHANGES = {
   ],
   stack: (remedy) => [
     "Show the stack",
-    async (context) => {
+    async (/** @type {Context} */ context) => {
       const { showStack } = await taskActions();
       await showStack(context, remedy.task ? await taskOf(context, remedy) : { instance: remedy.instances[0] });
       return false;
@@ -102,7 +109,11 @@ const LINKS = {
   "describe-schedule": ({ app, name }) => ["Open the schedule", "schedules", app, name],
 };
 
-export function remedyButton(remedy, context, done = () => {}) {
+export function remedyButton(
+  /** @type {Schema.RemedyReply} */ remedy,
+  /** @type {Context} */ context,
+  done = () => {},
+) {
   if (LINKS[remedy?.action]) {
     const [label, ...address] = LINKS[remedy.action](remedy);
     return link(label, context.href(...address), { class: "button small primary" });
@@ -113,7 +124,7 @@ export function remedyButton(remedy, context, done = () => {}) {
   return button(label, { kind: "primary", small: true, run, ...guarded(context.session) });
 }
 
-async function restartNow(context, remedy) {
+async function restartNow(/** @type {Context} */ context, remedy) {
   const { api } = context;
   const body = "Running tasks are interrupted. Celery delivers a task again only if it acknowledges late.";
   if (!(await confirm({ title: `Restart ${named(remedy)} at once?`, body, action: "Restart", danger: true })))
@@ -124,7 +135,7 @@ async function restartNow(context, remedy) {
   return toast(`Restarting ${named(remedy)}`);
 }
 
-async function scale(context, remedy) {
+async function scale(/** @type {Context} */ context, remedy) {
   const [model] = rowsOf(context, remedy);
   const missing = remedy.size - context.live.instances.ofApp(remedy.app).filter((row) => !row.scaling?.is_added).length;
   if (!model || missing < 1) return toast(`${remedy.app} has changed since the diagnosis`, { kind: "info" });
@@ -140,7 +151,11 @@ function consumeLabel({ app, instances, queue }) {
   return app && `Start a worker for ${queue}`;
 }
 
-async function consume(context, { app, instances: [instance], queue }, isUndeclared) {
+async function consume(
+  /** @type {Context} */ context,
+  /** @type {Schema.RemedyReply} */ { app, instances: [instance], queue },
+  isUndeclared,
+) {
   const { api, live } = context;
   if (isUndeclared) await api.put(api.path(app, "queues", queue));
   if (!instance) return toast(`${(await copyInstance(context, { app, own: [], queues: [queue] })).name} starts`);

@@ -9,7 +9,7 @@ import { notice, panel } from "../parts.js";
 const PERIOD_MS = 20_000;
 const SOON_MS = 3_000;
 
-export function verdictPanel(context) {
+export function verdictPanel(/** @type {Context} */ context) {
   const { api, live, signal } = context;
   const findings = h("div");
   const attention = panel({ title: "Needs attention", flush: true }, findings);
@@ -70,7 +70,7 @@ export function verdictPanel(context) {
 }
 
 /** Returns a text that changes when the stream reports something that may change the diagnosis. */
-function changes(live) {
+function changes(/** @type {Live} */ live) {
   const notWell = (rows, well) =>
     rows.filter((row) => row.state !== well).map((row) => [row.name ?? row.id, row.state]);
   const vitals = live.vitals.get();

@@ -17,7 +17,7 @@ import { toast } from "../toast.js";
 const TYPED_FROM = 2;
 const FAILURES_SHOWN_MAX = 20;
 
-export function actionButton(context, name, rows, props = {}) {
+export function actionButton(/** @type {Context} */ context, name, rows, props = {}) {
   const action = ACTIONS[name];
   const node = button(action.title, {
     icon: action.icon,
@@ -40,14 +40,19 @@ export function actionButton(context, name, rows, props = {}) {
   return node;
 }
 
-function actionRefusal({ session }, name, rows) {
+function actionRefusal(/** @type {Context} */ { session }, name, rows) {
   const refusal = roleRefusal(session);
   if (refusal || !rows.length) return refusal;
   const refusals = rows.map((row) => ACTIONS[name].refusal(row));
   return refusals.every(Boolean) ? refusals[0] : "";
 }
 
-export async function doTo(context, name, rows, { isSure = rows.length === 1 } = {}) {
+export async function doTo(
+  /** @type {Context} */ context,
+  name,
+  /** @type {Schema.InstanceReply[]} */ rows,
+  { isSure = rows.length === 1 } = {},
+) {
   const action = ACTIONS[name];
   const fit = rows.filter((row) => !action.refusal(row));
   const options = await asked(context, name, fit, isSure);
@@ -60,7 +65,7 @@ export async function doTo(context, name, rows, { isSure = rows.length === 1 } =
 }
 
 /** Asks for options or a confirmation. Returns null if the user cancels. */
-async function asked(context, name, rows, isSure) {
+async function asked(/** @type {Context} */ context, name, /** @type {Schema.InstanceReply[]} */ rows, isSure) {
   if (name === "move") return askWhere(context, rows);
   if (name === "remove") return (await confirmRemoval(rows)) ? {} : null;
   if (name === "start" || isSure) return {};
@@ -91,7 +96,7 @@ const WARNINGS = {
   ],
 };
 
-function confirmRemoval(rows) {
+function confirmRemoval(/** @type {Schema.InstanceReply[]} */ rows) {
   const isOne = rows.length === 1;
   return confirm({
     title: isOne ? `Delete ${rows[0].name}?` : `Delete ${rows.length} instances?`,
@@ -115,7 +120,7 @@ function confirmRemoval(rows) {
   });
 }
 
-async function askWhere({ live }, rows) {
+async function askWhere(/** @type {Context} */ { live }, /** @type {Schema.InstanceReply[]} */ rows) {
   const here = rows.length === 1 ? rows[0].branch : null;
   const branches = live.branches.all().filter((row) => row.state === "alive" && !row.drained && row.id !== here);
   const where = field({
@@ -147,7 +152,7 @@ async function askWhere({ live }, rows) {
   return (await opened.done) ?? null;
 }
 
-async function one({ api, live }, action, row, options) {
+async function one(/** @type {Context} */ { api, live }, action, /** @type {Schema.InstanceReply} */ row, options) {
   try {
     const reply = await action.run(api, row, options);
     keep(live, action, row, reply);
@@ -161,13 +166,13 @@ async function one({ api, live }, action, row, options) {
 
 const PAST = { Start: "started", Stop: "stopped", Restart: "restarted", Move: "moved", Delete: "deleted" };
 
-function keep(live, action, row, reply) {
+function keep(/** @type {Live} */ live, action, /** @type {Schema.InstanceReply} */ row, reply) {
   if (action === ACTIONS.remove) live.instances.drop(row.name);
   else if (reply?.name === row.name && reply.state) live.instances.put(reply);
 }
 
 /** Runs the action on a few instances at a time, and shows the progress and the failures. */
-async function many({ api, live }, action, rows, options) {
+async function many(/** @type {Context} */ { api, live }, action, /** @type {Schema.InstanceReply[]} */ rows, options) {
   const stop = new AbortController();
   const bar = meter(0, rows.length, "Progress");
   const words = h("p", { role: "status" }, `${action.doing} ${plural(rows.length, "instance")}…`);

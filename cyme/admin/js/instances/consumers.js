@@ -6,7 +6,7 @@ import { mayCancel } from "./last-queue.js";
 import { toast } from "../toast.js";
 
 /** `verb` is "put" to make the instance consume from the queue, or "delete" to end that. */
-export async function changeConsumer({ api, live }, verb, { app, name }, queue) {
+export async function changeConsumer(/** @type {Context} */ { api, live }, verb, { app, name }, queue) {
   if (verb === "delete" && !(await mayCancel(api, live.instances.get(name), queue))) return;
   await api[verb](api.path(app, "instances", name, "queues", queue));
   live.instances.put(await api.get(api.path(app, "instances", name)));

@@ -24,14 +24,16 @@ export function guarded(session, title = "") {
   return { disabled: Boolean(refusal), title: refusal || title };
 }
 
-const put = (row, body) => (api) => api.put(pathOf(api, row), { body });
+const put = (/** @type {Schema.InstanceReply} */ row, body) => (/** @type {Api} */ api) =>
+  api.put(pathOf(api, row), { body });
 
-function pathOf(api, row, ...more) {
-  return api.path(row.app, "instances", row.name, ...more);
+/** @type {<const S extends string[]>(api: Api, row: any, ...more: S) => `/{}/instances/{}/${Joined<S>}`} */
+function pathOf(api, /** @type {Schema.InstanceReply} */ row, ...more) {
+  return /** @type {any} */ (api.path(row.app, "instances", row.name, ...more));
 }
 
 /** Waits until an instance runs with another worker than `before` shows; throws if it does not come back. */
-async function runsAnew(api, before, signal) {
+async function runsAnew(/** @type {Api} */ api, before, signal) {
   const deadline = Date.now() + RESTART_MS_MAX;
   while (!signal.aborted) {
     await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
@@ -48,25 +50,28 @@ export const ACTIONS = {
     icon: "play",
     doing: "Starting",
     done: "asked to start",
-    refusal: (row) => (row.is_enabled && row.state !== "disabled" ? "The instance is already started." : ""),
+    refusal: (/** @type {Schema.InstanceReply} */ row) =>
+      row.is_enabled && row.state !== "disabled" ? "The instance is already started." : "",
     // A restart gives a disabled instance a new restart budget.
-    run: (api, row) => (row.is_enabled ? api.post(pathOf(api, row, "restart")) : put(row, { is_enabled: true })(api)),
+    run: (/** @type {Api} */ api, row) =>
+      row.is_enabled ? api.post(pathOf(api, row, "restart")) : put(row, { is_enabled: true })(api),
   },
   stop: {
     title: "Stop",
     icon: "stop",
     doing: "Stopping",
     done: "asked to stop",
-    refusal: (row) => (row.is_enabled ? "" : "The instance is already stopped."),
-    run: (api, row) => put(row, { is_enabled: false })(api),
+    refusal: (/** @type {Schema.InstanceReply} */ row) => (row.is_enabled ? "" : "The instance is already stopped."),
+    run: (/** @type {Api} */ api, row) => put(row, { is_enabled: false })(api),
   },
   restart: {
     title: "Restart",
     icon: "restart",
     doing: "Restarting",
     done: "asked to restart",
-    refusal: (row) => (row.is_enabled ? "" : "The instance is stopped. Start it instead."),
-    run: async (api, row) => {
+    refusal: (/** @type {Schema.InstanceReply} */ row) =>
+      row.is_enabled ? "" : "The instance is stopped. Start it instead.",
+    run: async (/** @type {Api} */ api, row) => {
       const { note } = await api.post(pathOf(api, row, "restart"));
       if (note) toast(`${row.name}: ${note}`);
     },
@@ -78,7 +83,7 @@ export const ACTIONS = {
     doing: "Moving",
     done: "moved",
     refusal: () => "",
-    run: (api, row, { branch = undefined } = {}) =>
+    run: (/** @type {Api} */ api, row, { branch = undefined } = {}) =>
       api.post(pathOf(api, row, "move"), { query: { branch }, timeoutMs: MOVE_TIMEOUT_MS }),
   },
   remove: {
@@ -87,6 +92,6 @@ export const ACTIONS = {
     doing: "Deleting",
     done: "deleted",
     refusal: () => "",
-    run: (api, row) => api.delete(pathOf(api, row)),
+    run: (/** @type {Api} */ api, row) => api.delete(pathOf(api, row)),
   },
 };

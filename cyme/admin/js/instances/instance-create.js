@@ -9,7 +9,7 @@ import { toast } from "../toast.js";
 import { nameFault } from "./worker-fields.js";
 import { WorkerForm } from "./worker-form.js";
 
-export async function createInstance({ api, live, session }, { app = "" } = {}) {
+export async function createInstance(/** @type {Context} */ { api, live, session }, { app = "" } = {}) {
   await live.ready;
   const apps = appNames(live);
   const lead = leadFields(live, session, apps, app);
@@ -54,7 +54,7 @@ export async function createInstance({ api, live, session }, { app = "" } = {}) 
   }).done;
 }
 
-function leadFields(live, session, apps, app) {
+function leadFields(/** @type {Live} */ live, session, apps, app) {
   const home = field({
     name: "app",
     label: "App",

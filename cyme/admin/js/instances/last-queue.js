@@ -7,7 +7,7 @@ import { applicationOf } from "../format.js";
 import { confirm } from "../widgets/dialog.js";
 import { formatNames } from "../widgets/diff-view.js";
 
-export async function fallbackText(api, rows, queue) {
+export async function fallbackText(/** @type {Api} */ api, /** @type {Schema.InstanceReply[]} */ rows, queue) {
   const left = rows.filter((row) => applicationOf(row) && row.queues.length === 1 && row.queues[0] === queue);
   if (!left.length) return "";
   const { consumed } = await api.get(api.path(left[0].app, "application")).catch(() => ({ consumed: [] }));
@@ -18,7 +18,7 @@ export async function fallbackText(api, rows, queue) {
   );
 }
 
-export async function mayCancel(api, row, queue) {
+export async function mayCancel(/** @type {Api} */ api, /** @type {Schema.InstanceReply} */ row, queue) {
   const body = await fallbackText(api, row ? [row] : [], queue);
   return !body || confirm({ title: `Stop consuming from ${queue}?`, body, action: "Stop consuming" });
 }

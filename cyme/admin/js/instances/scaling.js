@@ -34,7 +34,7 @@ const KEPT_MS = 30_000;
 const asked = new Map();
 
 /** Returns the queues of an instance that has none of its own: those that its application names. */
-function usualQueues(api, app) {
+function usualQueues(/** @type {Api} */ api, app) {
   if (!(Date.now() - asked.get(app)?.at < KEPT_MS)) {
     const queues = api.get(api.path(app, "application")).then((application) => application.consumed);
     queues.catch(() => asked.delete(app));
@@ -43,9 +43,9 @@ function usualQueues(api, app) {
   return asked.get(app).queues;
 }
 
-export async function consumersOf({ api, live }, { app, name }) {
+export async function consumersOf(/** @type {Context} */ { api, live }, { app, name }) {
   const enabled = () => live.instances.ofApp(app).filter((row) => row.is_enabled && !row.scaling?.is_retiring);
-  const follows = (row) =>
+  const follows = (/** @type {Schema.InstanceReply} */ row) =>
     !row.queues.length && applicationOf(row) && applicationOf(row) === applicationOf(live.apps.get(app));
   const usual = enabled().some(follows) ? await usualQueues(api, app) : [];
   return enabled()
@@ -54,7 +54,7 @@ export async function consumersOf({ api, live }, { app, name }) {
     .sort(byAge);
 }
 
-export async function addWorker(context, queue, until = "") {
+export async function addWorker(/** @type {Context} */ context, queue, until = "") {
   const consumers = await consumersOf(context, queue);
   const model = consumers.find((row) => row.consumed.length === 1) ?? consumers[0];
   const row = await copyInstance(context, model ?? { app: queue.app, own: [], queues: [queue.name] }, until);
@@ -66,7 +66,7 @@ export async function addWorker(context, queue, until = "") {
   return row;
 }
 
-export async function copyInstance(context, row, until = "") {
+export async function copyInstance(/** @type {Context} */ context, row, until = "") {
   const { api } = context;
   // The secrets in live rows are masked.
   const [app, model] = await Promise.all([
@@ -98,7 +98,7 @@ export function withoutBeat(text) {
   return others.every((word, at) => word === words[at]) ? text : others.filter(Boolean).join(" ");
 }
 
-async function create({ api, live }, app, settings) {
+async function create(/** @type {Context} */ { api, live }, app, settings) {
   let number = 1;
   while (live.instances.get(`${app}-${number}`)) number += 1;
   const path = api.path(app, "instances", `${app}-${number}`);
@@ -107,7 +107,7 @@ async function create({ api, live }, app, settings) {
   return row;
 }
 
-export async function removeWorker({ api, live }, queue, until = "") {
+export async function removeWorker(/** @type {Context} */ { api, live }, queue, until = "") {
   const consumers = await consumersOf({ api, live }, queue);
   const youngest = consumers.toReversed();
   const row =
@@ -135,7 +135,7 @@ export async function removeWorker({ api, live }, queue, until = "") {
   return true;
 }
 
-export function scalingBadge({ scaling }) {
+export function scalingBadge(/** @type {Schema.InstanceReply} */ { scaling }) {
   if (scaling?.is_retiring) return badge("retiring", "info", "It finishes its tasks, and is then deleted.");
   if (scaling?.stopped_until) return badge(`until ${shortly(scaling.stopped_until)}`, "info", "It starts again then.");
   if (scaling?.until)
@@ -143,7 +143,7 @@ export function scalingBadge({ scaling }) {
   return scaling?.is_added ? badge("scaled", "info", "The scaling policy added it, and will remove it.") : null;
 }
 
-export function workerStepper(context, queue, { isTimed = false } = {}) {
+export function workerStepper(/** @type {Context} */ context, queue, { isTimed = false } = {}) {
   const refusal = roleRefusal(context.session);
   const guarded = refusal ? { disabled: true, title: refusal } : {};
   const forAnHour = h("input", { type: "checkbox", ...guarded });

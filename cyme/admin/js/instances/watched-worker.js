@@ -34,7 +34,7 @@ const PARAMETERS = [
   { name: "hard", label: "Hard limit in seconds", type: "number", hint: "Empty removes the limit." },
 ];
 
-export function openWorker(context, node) {
+export function openWorker(/** @type {Context} */ context, node) {
   const { api, href, session, signal } = context;
   const content = h("div", { class: "stack" }, waiting());
   let details = null;
@@ -140,7 +140,7 @@ function table(title, titles, rows) {
 }
 
 /** Resolves to the command that the worker has accepted, or to undefined. */
-function askCommand(api, node) {
+function askCommand(/** @type {Api} */ api, node) {
   const options = Object.entries(COMMANDS).map(([name, [label]]) => [name, label]);
   const hint = "The change lasts until the worker restarts.";
   const choice = field({ name: "command", label: "Command", type: "select", options, value: "pool_grow", hint });

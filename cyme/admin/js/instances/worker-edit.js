@@ -15,7 +15,7 @@ import { WorkerForm } from "./worker-form.js";
 
 const CONFLICT = 412;
 
-export async function editWorker({ noun, path, name, api, live, session }) {
+export async function editWorker(/** @type {Context} */ { noun, path, name, api, live, session }) {
   const read = await api.request("GET", path);
   const before = withoutInheritedBroker(read.data);
   // The review compares the values of both, and the row of the app has masks.

@@ -78,7 +78,7 @@ export class LogStream {
 }
 
 /** Returns the next lines of a log, and the cursor after them. */
-export async function readChunk(api, instance, query, signal) {
+export async function readChunk(/** @type {Api} */ api, instance, query, signal) {
   const chunk = await api.get(api.path("instances", instance, "log", "chunk"), { query, signal });
   const cutter = new LineCutter();
   return { lines: [...cutter.take(chunk.text), ...cutter.end()], cursor: chunk.cursor, hasMore: chunk.has_more };

@@ -17,20 +17,23 @@ const KINDS = [
   ["run_s", "slower"],
 ];
 
-export function regressionBadge({ changes, summary }) {
+export function regressionBadge(/** @type {Schema.RegressionReply} */ { changes, summary }) {
   const [, word] = KINDS.find(([measure]) => changes.some((each) => each.measure === measure)) ?? ["", "changed"];
   return badge(word, "warn", summary);
 }
 
 /** The name stands out. It follows the first comma, and could also be a word before it. */
-function sentenceOf({ name, summary }) {
+function sentenceOf(/** @type {Schema.RegressionReply} */ { name, summary }) {
   const at = summary.indexOf(name, summary.indexOf(","));
   return at < 0 ? summary : [summary.slice(0, at), h("strong", {}, name), summary.slice(at + name.length)];
 }
 
-export function regressionPanel(regressions, { shownMax, hours = null, actions = [] }) {
+export function regressionPanel(
+  /** @type {Schema.RegressionReply[]} */ regressions,
+  { shownMax, hours = null, actions = [] },
+) {
   if (!regressions.length) return null;
-  const row = (each) =>
+  const row = (/** @type {Schema.RegressionReply} */ each) =>
     h(
       "li",
       {},

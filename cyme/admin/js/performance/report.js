@@ -16,7 +16,7 @@ const SPANS = new Map([
   ["168", { label: "Week", words: "the last 7 days" }],
 ]);
 
-export function spanTabs({ query, setQuery }, changed) {
+export function spanTabs(/** @type {Context} */ { query, setQuery }, changed) {
   let hours = SPANS.has(query.get("hours")) ? query.get("hours") : USUAL_HOURS;
   const run = (chosen) => {
     hours = chosen;
@@ -38,7 +38,7 @@ export function spanTabs({ query, setQuery }, changed) {
   return span;
 }
 
-export function polledReport(context, { load, show }) {
+export function polledReport(/** @type {Context} */ context, { load, show }) {
   const node = h("div", { class: "trouble" });
   let asking = null;
   const look = async () => {

@@ -11,13 +11,14 @@ import { h } from "../dom.js";
 import { go, href } from "../router.js";
 import { toast } from "../toast.js";
 
-const pathOf = (api, { app, name }, ...more) => api.path(app, "schedules", name, ...more);
+/** @type {<const S extends string[]>(api: Api, row: any, ...more: S) => `/{}/schedules/{}/${Joined<S>}`} */
+const pathOf = (api, { app, name }, ...more) => /** @type {any} */ (api.path(app, "schedules", name, ...more));
 
-export async function sendRun({ api }, row) {
+export async function sendRun(/** @type {Context} */ { api }, row) {
   return (await api.post(pathOf(api, row, "run"))).uuid;
 }
 
-export async function runNow(context, row) {
+export async function runNow(/** @type {Context} */ context, /** @type {ScheduleRow} */ row) {
   const uuid = await sendRun(context, row);
   toast(`${row.name} was sent`, { action: { label: "Follow it", run: () => go(href("tasks", row.app, uuid)) } });
 }
@@ -25,25 +26,25 @@ export async function runNow(context, row) {
 // A schedule from Django's tables is paused there.
 export const isPausedHere = (row) => row.source !== "django";
 
-export async function setPaused({ api, live }, row, isPaused) {
+export async function setPaused(/** @type {Context} */ { api, live }, row, isPaused) {
   await api.post(pathOf(api, row, isPaused ? "pause" : "resume"));
   await live.askForRuns([live.schedules.key(row)]);
   toast(`${row.name} ${isPaused ? "is paused" : "runs again when it is due"}`);
 }
 
-export async function confirmRun(context, row) {
+export async function confirmRun(/** @type {Context} */ context, row) {
   const body = `Cyme sends ${row.task} once, outside of its schedule.`;
   if (await confirm({ title: `Run ${row.name} now?`, body, action: "Run now" })) await runNow(context, row);
 }
 
-export async function confirmPause(context, row) {
+export async function confirmPause(/** @type {Context} */ context, row) {
   const body = "A paused schedule sends no tasks, and does not catch up on missed runs.";
   if (await confirm({ title: `Pause ${row.name}?`, body, action: "Pause" })) await setPaused(context, row, true);
 }
 
-export const resume = (context, row) => setPaused(context, row, false);
+export const resume = (/** @type {Context} */ context, row) => setPaused(context, row, false);
 
-export async function removeSchedule({ api, live }, row) {
+export async function removeSchedule(/** @type {Context} */ { api, live }, row) {
   const isSure = await confirm({
     title: `Delete the schedule ${row.name}?`,
     body: h(

@@ -39,7 +39,7 @@ const OVERLAP = [
   ["skip", "Skip the new run"],
 ];
 
-export async function editSchedule(context, { app = "", before = null, tag = null } = {}) {
+export async function editSchedule(/** @type {Context} */ context, { app = "", before = null, tag = null } = {}) {
   const { api, live } = context;
   await live.ready;
   /** @type {{ node: any, fields: Record<string, any>, read: Function }} */
@@ -72,7 +72,7 @@ export async function editSchedule(context, { app = "", before = null, tag = nul
   }).done;
 }
 
-function scheduleForm({ api, live }, wantedApp, before) {
+function scheduleForm(/** @type {Context} */ { api, live }, wantedApp, before) {
   const apps = appNames(live);
   const queues = h("datalist", { id: uniqueId("queues") });
   const when = whenFields(before);

@@ -29,20 +29,20 @@ const UNSENT = { SKIPPED: "idle", REFUSED: "bad" };
 const seconds = (at) => millis(at) / 1000;
 const present = () => Date.now() / 1000;
 
-export const isSent = (run) => !(run.state in UNSENT);
+export const isSent = (/** @type {Schema.PastRunReply} */ run) => !(run.state in UNSENT);
 
-export function runBadge(run) {
+export function runBadge(/** @type {Schema.PastRunReply} */ run) {
   if (!isSent(run)) return badge(run.state.toLowerCase(), UNSENT[run.state], run.exception);
   return run.state
     ? taskBadge(run.state)
     : badge("unknown", "idle", "The task is not in the history: it was not sent, or it is too old.");
 }
 
-export function delayOf(run, now = present()) {
+export function delayOf(/** @type {Schema.PastRunReply} */ run, now = present()) {
   return run.delay_s ?? (run.state === "PENDING" ? now - seconds(run.due) : null);
 }
 
-export function troubleOf(row, now = present()) {
+export function troubleOf(/** @type {ScheduleRow} */ row, now = present()) {
   const last = row.last_runs[0];
   if (!last) return "";
   if (FAILED.has(last.state)) return "failed";
@@ -51,7 +51,7 @@ export function troubleOf(row, now = present()) {
   return delayOf(last, now) > LATE_S ? "late" : "";
 }
 
-export function isStale(row, now = present()) {
+export function isStale(/** @type {ScheduleRow} */ row, now = present()) {
   if (!row.runs_at) return true;
   const [next] = row.next_runs;
   if (next && seconds(next.at) < now) return true;
@@ -66,7 +66,7 @@ export function isStale(row, now = present()) {
 export class UnsentRuns {
   #reasons = new Map();
 
-  constructor({ api, live, signal }, changed) {
+  constructor(/** @type {Context} */ { api, live, signal }, changed) {
     const hear = (events) => this.#hear(events) && changed();
     this.close = live.events.subscribe(hear);
     const query = { follow: 0, kind: "schedule.skipped,schedule.refused" };
@@ -74,7 +74,7 @@ export class UnsentRuns {
     api.get("/events/", { query, signal }).then(hear, () => {});
   }
 
-  annotated(row) {
+  annotated(/** @type {ScheduleRow} */ row) {
     if (!this.#reasons.size) return row;
     const runs = row.last_runs.map((run) => ({
       ...run,

@@ -24,7 +24,7 @@ const DONE = {
 };
 const TAKEN = ["created", "changed", "kept"];
 
-export async function takeOver({ api, live }, { app = "" } = {}) {
+export async function takeOver(/** @type {Context} */ { api, live }, { app = "" } = {}) {
   await live.ready;
   const apps = appNames(live);
   const choice = field({ name: "app", label: "App", type: "select", options: apps, value: app || apps[0] || "" });

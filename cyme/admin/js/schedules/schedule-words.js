@@ -46,11 +46,11 @@ const SHORT_FORMS = {
 const TIMES_MAX = 4;
 
 /** Whether a schedule that runs once has done so. */
-export function isOver(row) {
+export function isOver(/** @type {ScheduleRow} */ row) {
   return Boolean(row.at && row.last_runs.length);
 }
 
-export function describeTiming(row) {
+export function describeTiming(/** @type {ScheduleRow} */ row) {
   if (row.at) {
     const text = `once at ${row.at.replace("T", " ")}`;
     return { text, hint: row.timezone, phrase: `${text}, in ${row.timezone}` };

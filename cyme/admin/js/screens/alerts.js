@@ -8,7 +8,7 @@ import { guarded } from "../instances/instance-actions.js";
 import { badge, button, empty, failed, link, notice, panel, screenHead, time } from "../parts.js";
 import { toast } from "../toast.js";
 
-const PATH = ["cluster", "alert-targets"];
+const PATH = /** @type {const} */ (["cluster", "alert-targets"]);
 
 const FORMATS = [
   ["auto", "Recognize it by the URL"],
@@ -18,19 +18,20 @@ const FORMATS = [
   ["text", "Google Chat"],
 ];
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   const screen = new AlertsScreen(root, context);
   return context.live.vitals.subscribe(() => screen.update());
 }
 
 class AlertsScreen {
+  /** @type {Context} */
   #context;
   #firing = h("div");
   #mutes = h("div");
   #targets = h("div");
   #answers = h("div", { class: "target-answers", role: "status" });
 
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     this.#context = context;
     const { session, href } = context;
     const add = session.may("admin")
@@ -65,14 +66,14 @@ class AlertsScreen {
     if (!document.hidden) void Promise.all([this.#load(), this.#loadMutes()]);
   }
 
-  #muteButton({ kind, subject, app, is_muted: isMuted }) {
+  #muteButton(/** @type {Schema.AlertReply} */ { kind, subject, app, is_muted: isMuted }) {
     return !isMuted && muteButton(this.#context, { cause: kind, subjects: [subject], app }, () => this.#loadMutes());
   }
 
   async #loadMutes() {
     const { api, signal } = this.#context;
     const again = () => this.#loadMutes();
-    const row = (mute) => muteRow(mute, unmuteButton(this.#context, [mute], again));
+    const row = (/** @type {Schema.MuteReply} */ mute) => muteRow(mute, unmuteButton(this.#context, [mute], again));
     try {
       const mutes = await api.get(MUTES, { signal });
       refill(this.#mutes, mutes, () =>
@@ -108,14 +109,14 @@ class AlertsScreen {
   }
 
   /** Another branch may fail to reach a target that this one has not tried. */
-  #isFailing({ name, error }) {
+  #isFailing(/** @type {Schema.AlertTargetReply} */ { name, error }) {
     const alerts = this.#context.live.vitals.get()?.alerts ?? [];
     return (
       Boolean(error) || alerts.some((each) => each.kind === "alert-undelivered" && each.subject === name && each.holds)
     );
   }
 
-  #row(target) {
+  #row(/** @type {Schema.AlertTargetReply} */ target) {
     const { session } = this.#context;
     const sent = `${plural(target.delivered, "alert")} delivered by ${session.branch} since its start`;
     return h(
@@ -157,7 +158,7 @@ class AlertsScreen {
     await this.#load();
   }
 
-  async #edit(before = null) {
+  async #edit(/** @type {Schema.AlertTargetReply} */ before = null) {
     const { api } = this.#context;
     const fields = {
       url: field({
@@ -198,7 +199,7 @@ class AlertsScreen {
     return name;
   }
 
-  async #delete({ name }) {
+  async #delete(/** @type {Schema.AlertTargetReply} */ { name }) {
     const { api } = this.#context;
     const body = "The cluster sends no more alerts to this target.";
     if (!(await confirm({ title: `Delete ${name}?`, body, action: "Delete", danger: true }))) return;
@@ -209,13 +210,16 @@ class AlertsScreen {
   }
 }
 
-function muteRow(mute, unmute) {
+function muteRow(/** @type {Schema.MuteReply} */ mute, unmute) {
   const { cause, subject, app } = mute;
   const name = h("p", {}, badge(cause), " ", h("strong", {}, subject || "every subject"), app && ` of ${app}`);
   return h("li", {}, h("div", { class: "split-text" }, name, muteNote(mute)), unmute);
 }
 
-function alertRow({ kind, subject, app, reason, since, holds, is_muted: isMuted }, mute) {
+function alertRow(
+  /** @type {Schema.AlertReply} */ { kind, subject, app, reason, since, holds, is_muted: isMuted },
+  mute,
+) {
   return h(
     "li",
     {},

@@ -27,21 +27,21 @@ import { toast } from "../toast.js";
 import { figureColumn } from "../table/columns.js";
 import { staticTable } from "../table/table-static.js";
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   return context.params.length ? mountOne(root, context, context.params[0]) : mountAll(root, context);
 }
 
 // --- all ----------------------------------------------------------------------------------------
 
-function mountAll(root, { api, live, go, href, query, setQuery, session }) {
-  const vitals = (row) => live.vitals.get()?.branches?.[row.id];
-  const load = (row) => vitals(row)?.load ?? row.load;
-  const lag = (row) => vitals(row)?.hub_lag_s ?? row.hub_lag_s;
-  const memory = (row) => vitals(row)?.memory_bytes ?? null;
-  const instances = (row) => vitals(row)?.instances ?? row.instances;
+function mountAll(root, /** @type {Context} */ { api, live, go, href, query, setQuery, session }) {
+  const vitals = (/** @type {BranchRow} */ row) => live.vitals.get()?.branches?.[row.id];
+  const load = (/** @type {BranchRow} */ row) => vitals(row)?.load ?? row.load;
+  const lag = (/** @type {BranchRow} */ row) => vitals(row)?.hub_lag_s ?? row.hub_lag_s;
+  const memory = (/** @type {BranchRow} */ row) => vitals(row)?.memory_bytes ?? null;
+  const instances = (/** @type {BranchRow} */ row) => vitals(row)?.instances ?? row.instances;
   const table = createTable({
     label: "Branches",
-    key: (row) => row.id,
+    key: (/** @type {BranchRow} */ row) => row.id,
     columns: [
       {
         id: "id",
@@ -144,18 +144,19 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
 }
 
 /** Whether to link to a branch's page: not for this branch, or for one that is gone. */
-const hasPage = (row, session) => row.url && row.id !== session.branch && ["alive", "suspect"].includes(row.state);
+const hasPage = (/** @type {BranchRow} */ row, session) =>
+  row.url && row.id !== session.branch && ["alive", "suspect"].includes(row.state);
 
 /** A live branch sorts as the most recently seen. */
-const heardValue = (row) => (row.state === "alive" ? Number.MAX_SAFE_INTEGER : row.heard_at);
+const heardValue = (/** @type {BranchRow} */ row) => (row.state === "alive" ? Number.MAX_SAFE_INTEGER : row.heard_at);
 
-function heardCell(row) {
+function heardCell(/** @type {BranchRow} */ row) {
   return row.state === "alive" ? "just now" : time(row.heard_at, "ago");
 }
 
-const stateWatch = (row) => `${row.state} ${row.drained} ${row.accused_by}`;
+const stateWatch = (/** @type {BranchRow} */ row) => `${row.state} ${row.drained} ${row.accused_by}`;
 
-function stateCell(row) {
+function stateCell(/** @type {BranchRow} */ row) {
   return [
     stateBadge(row.state, row.accused_by ? `No answer to ${row.accused_by}` : ""),
     row.drained && badge("drained", "warn", "The branch accepts no instances"),
@@ -167,14 +168,14 @@ function lagCell(lag) {
   return h("span", { class: lag > 0.5 ? "bad" : lag > 0.1 ? "warn" : "" }, duration(lag));
 }
 
-function textOf(row) {
+function textOf(/** @type {BranchRow} */ row) {
   const labels = Object.entries(row.labels ?? {}).map(([name, value]) => `${name}=${value}`);
   return [row.id, row.state, row.version, row.drained ? "drained" : "", ...labels].join(" ").toLowerCase();
 }
 
 // --- one ----------------------------------------------------------------------------------------
 
-async function mountOne(root, { api, live, href, session, setTitle, signal }, id) {
+async function mountOne(root, /** @type {Context} */ { api, live, href, session, setTitle, signal }, id) {
   setTitle(id);
   const container = h("div", { class: "stack" });
   const buttons = h("div", { class: "button-row" });
@@ -208,7 +209,7 @@ async function mountOne(root, { api, live, href, session, setTitle, signal }, id
   return () => ends.forEach((end) => end());
 }
 
-function absent(id, { href, live }) {
+function absent(id, /** @type {Context} */ { href, live }) {
   const error = live.failures.branches;
   return error
     ? failed(error, () => live.reload())
@@ -220,7 +221,7 @@ function absent(id, { href, live }) {
       });
 }
 
-function actions(branch, { api, session, live }) {
+function actions(/** @type {BranchRow} */ branch, /** @type {Context} */ { api, session, live }) {
   if (!session.may("operator")) return [];
   if (isGone(branch)) {
     return [
@@ -235,9 +236,9 @@ function actions(branch, { api, session, live }) {
   ];
 }
 
-const isGone = (branch) => ["failed", "left"].includes(branch.state);
+const isGone = (/** @type {BranchRow} */ branch) => ["failed", "left"].includes(branch.state);
 
-function story(branch) {
+function story(/** @type {BranchRow} */ branch) {
   if (branch.state === "failed") {
     return notice({
       kind: "error",
@@ -269,7 +270,7 @@ function story(branch) {
 }
 
 /** Returns the two panels of facts, each with its update function. */
-function detailsOf(row, { live, href, session }) {
+function detailsOf(/** @type {() => BranchRow} */ row, /** @type {Context} */ { live, href, session }) {
   const vitals = () => live.vitals.get()?.branches?.[row().id];
   const instances = () => vitals()?.instances ?? row().instances;
   const lag = () => vitals()?.hub_lag_s ?? row().hub_lag_s;
@@ -307,7 +308,7 @@ function detailsOf(row, { live, href, session }) {
   ];
 }
 
-function workersMemory(live, id) {
+function workersMemory(/** @type {Live} */ live, id) {
   const all = live.instances.all().filter((each) => each.branch === id && each.pids.length);
   const known = all
     .map((each) => live.usage(each.name)?.memory_bytes)
@@ -328,7 +329,7 @@ function labelsOf(branch) {
 
 const MOVE_ORDER = "Each new worker starts before the old one stops, unless the restart order is stop-first.";
 
-async function drain(branch, api, live) {
+async function drain(/** @type {BranchRow} */ branch, /** @type {Api} */ api, /** @type {Live} */ live) {
   const path = api.path("branches", branch.id, "drain");
   const planned = await api.put(path, { query: { dry_run: "true" } });
   const staying = planned.filter((move) => !move.target).length;
@@ -365,7 +366,7 @@ async function drain(branch, api, live) {
   reportMoves(moves, `${branch.id} drains`);
 }
 
-async function remove(branch, api, live) {
+async function remove(/** @type {BranchRow} */ branch, /** @type {Api} */ api, /** @type {Live} */ live) {
   const sure = await confirm({
     title: `Delete ${branch.id}?`,
     body: h(
@@ -388,7 +389,7 @@ async function remove(branch, api, live) {
   reportMoves(moves, `${branch.id} is deleted`);
 }
 
-async function undrain(branch, api, live) {
+async function undrain(/** @type {BranchRow} */ branch, /** @type {Api} */ api, /** @type {Live} */ live) {
   await api.put(api.path("branches", branch.id, "undrain"));
   live.branches.put({ ...branch, drained: false });
   toast(`${branch.id} accepts instances again`, {
@@ -396,7 +397,7 @@ async function undrain(branch, api, live) {
   });
 }
 
-async function rebalance(api) {
+async function rebalance(/** @type {Api} */ api) {
   const moves = await api.put("/cluster/rebalance/", { query: { dry_run: "true" } });
   if (!moves.some((move) => move.target)) {
     toast("The branches are about equally full", { kind: "info", detail: "No instance needs to move." });
@@ -417,7 +418,7 @@ async function rebalance(api) {
   });
 }
 
-function moveTable(moves) {
+function moveTable(/** @type {Schema.MoveReply[]} */ moves) {
   const hasReasons = moves.some((move) => move.reason);
   const rows = moves.map((move) => [
     move.instance,
@@ -429,7 +430,7 @@ function moveTable(moves) {
   return h("div", { class: "scroll-box", tabindex: "0", role: "region", aria: { label: "Moves" } }, table);
 }
 
-function reportMoves(moves, what) {
+function reportMoves(/** @type {Schema.MoveReply[]} */ moves, what) {
   const staying = moves.filter((move) => !move.target);
   const moving = moves.length - staying.length;
   if (!staying.length) {

@@ -37,13 +37,14 @@ const SINCE = [
   ["604800", "The last week"],
 ];
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   const screen = new EventsScreen(root, context);
   screen.start();
   return () => screen.stop();
 }
 
 class EventsScreen {
+  /** @type {Context} */
   #context;
   #root;
   #events = new Map();
@@ -54,7 +55,7 @@ class EventsScreen {
   #filters;
   #loading = null;
 
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     this.#root = root;
     this.#context = context;
     const { query } = context;
@@ -264,7 +265,7 @@ class EventsScreen {
     this.table.retell();
   }
 
-  #take(fresh) {
+  #take(/** @type {Schema.EventReply[]} */ fresh) {
     if (this.#isPaused) {
       this.#waiting.push(...fresh);
       this.#waiting.splice(0, this.#waiting.length - KEPT_MAX);

@@ -31,7 +31,7 @@ const SINCE = [
   ["86400", "the last day"],
 ];
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   fill(
     root,
     h(
@@ -49,11 +49,11 @@ export async function mount(root, context) {
 }
 
 /** The instances that the address names, directly or by their app; otherwise the first, with those in trouble. */
-function wanted({ query, live }) {
+function wanted(/** @type {Context} */ { query, live }) {
   const named = (query.get("instance") ?? "").split(",").filter(Boolean);
   const chosen = [...new Set([...named, ...live.instances.ofApp(query.get("app")).map((row) => row.name)])];
   if (chosen.length) return chosen;
-  const rank = (row) => ["running", "stopped"].indexOf(row.state);
+  const rank = (/** @type {Schema.InstanceReply} */ row) => ["running", "stopped"].indexOf(row.state);
   const all = live.instances
     .all()
     .toSorted((one, other) => rank(one) - rank(other) || (one.name < other.name ? -1 : 1));
@@ -65,7 +65,7 @@ class Logs {
   #states = new Map();
   #keys = [];
 
-  constructor(root, context, names) {
+  constructor(root, /** @type {Context} */ context, names) {
     this.root = root;
     this.context = context;
     this.names = names;
@@ -375,7 +375,7 @@ class Logs {
 const CHOICES_MAX = 100;
 
 /** Asks for instances, and opens their logs. */
-function chooseInstances({ live, go, href }, chosen) {
+function chooseInstances(/** @type {Context} */ { live, go, href }, chosen) {
   const picked = new Set(chosen.filter((name) => live.instances.get(name)));
   const list = h("ul", { class: "choice-list" });
   const note = h("p", { class: "quiet-note", role: "status" });
@@ -387,7 +387,7 @@ function chooseInstances({ live, go, href }, chosen) {
     fill(list, rows.slice(0, CHOICES_MAX).map(choice));
     showCount(rows.length);
   };
-  const choice = (row) =>
+  const choice = (/** @type {Schema.InstanceReply} */ row) =>
     h(
       "li",
       {},

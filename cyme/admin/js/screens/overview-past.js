@@ -21,7 +21,7 @@ const KINDS = [
 ];
 const LATE_ALERTS = ["schedule-late", "schedule-not-sent"];
 
-export async function pastOverview(context, period) {
+export async function pastOverview(/** @type {Context} */ context, period) {
   const { api, href, signal } = context;
   const query = periodQuery(period);
   const [figures, events, releases] = await Promise.all([
@@ -51,7 +51,10 @@ export async function pastOverview(context, period) {
 }
 
 /** Warns of missing data, so that a gap is not mistaken for a calm period. */
-function gaps({ missing, points, since, until, step_s: step }, events) {
+function gaps(
+  /** @type {Schema.PeriodReply} */ { missing, points, since, until, step_s: step },
+  /** @type {Schema.EventReply[]} */ events,
+) {
   const watched = points.filter((point) => point.depth !== null).length;
   const steps = (millis(until) - millis(since)) / 1000 / step;
   const words = [
@@ -62,11 +65,16 @@ function gaps({ missing, points, since, until, step_s: step }, events) {
   return words.length > 0 && notice({ kind: "warn", title: "The figures are incomplete", body: words.join(" ") });
 }
 
-function tiles({ points, queues: [deepest] }, events, releases, tasks) {
+function tiles(
+  /** @type {Schema.PeriodReply} */ { points, queues: [deepest] },
+  /** @type {Schema.EventReply[]} */ events,
+  releases,
+  tasks,
+) {
   const sum = (member) => points.reduce((all, point) => all + point[member], 0);
   const restarts = events.filter((event) => event.kind === "instance.restarting");
   const crashes = events.filter((event) => ["instance.failed", "instance.disabled"].includes(event.kind)).length;
-  const isLate = ({ kind, data }) =>
+  const isLate = (/** @type {Schema.EventReply} */ { kind, data }) =>
     kind === "schedule.skipped" || (kind === "alert.firing" && LATE_ALERTS.includes(data.alert));
   const tile = (name, value, note, address = null, isBad = false) =>
     h(
@@ -96,7 +104,13 @@ function tiles({ points, queues: [deepest] }, events, releases, tasks) {
   );
 }
 
-function chart({ points, since, until, step_s: step }, annotations, title, note, series) {
+function chart(
+  /** @type {Schema.PeriodReply} */ { points, since, until, step_s: step },
+  annotations,
+  title,
+  note,
+  series,
+) {
   const known = new Map(points.map((point) => [millis(point.at) / 1000, point]));
   const rows = [];
   for (let at = Math.floor(millis(since) / 1000 / step) * step; at < millis(until) / 1000; at += step) {
@@ -114,7 +128,7 @@ function rowsPanel(title, rows, nothing) {
   return panel({ title, flush: rows.length > 0 }, rows.length ? list : h("p", { class: "quiet" }, nothing));
 }
 
-function failures(names, tasks) {
+function failures(/** @type {Schema.NameFiguresReply[]} */ names, tasks) {
   const rows = names
     .filter((row) => row.failed)
     .map(({ app, name, failed, ended }) => [
@@ -124,7 +138,7 @@ function failures(names, tasks) {
   return rowsPanel("Tasks that failed", rows, "No task failed.");
 }
 
-function queues(peaks, href) {
+function queues(/** @type {Schema.QueuePeakReply[]} */ peaks, href) {
   const rows = peaks.map(({ app, name, depth, at }) => [
     link(name, href("queues", app, name), { class: "strong wrap-anywhere" }),
     `${count(depth)} at ${shortly(at)}`,
@@ -132,7 +146,7 @@ function queues(peaks, href) {
   return rowsPanel("Deepest queues", rows, "No message waited.");
 }
 
-function happenings(events, href) {
+function happenings(/** @type {Schema.EventReply[]} */ events, href) {
   const rows = events
     .toReversed()
     .slice(0, EVENTS_SHOWN)

@@ -41,7 +41,7 @@ const STATES = [
   "stopped",
 ];
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   const { live, signal } = context;
   const lead = h("p", { class: "lead" });
   const container = h("div", { class: "stack" });
@@ -93,7 +93,7 @@ export async function mount(root, context) {
   };
 }
 
-async function showPast(context, period, lead, container) {
+async function showPast(/** @type {Context} */ context, period, lead, container) {
   write(lead, `Cluster ${context.session.cluster}, ${periodText(period)}.`);
   const [{ pastOverview }, { waiting }] = await Promise.all([
     import("./overview-past.js"),
@@ -105,7 +105,7 @@ async function showPast(context, period, lead, container) {
   return undefined;
 }
 
-function summary({ live, session }) {
+function summary(/** @type {Context} */ { live, session }) {
   const alive = live.branches.all().filter((branch) => branch.state === "alive").length;
   const counts = [
     `${plural(alive, "branch", "branches")} alive`,
@@ -117,7 +117,7 @@ function summary({ live, session }) {
 }
 
 /** Only a new cluster loads the guide. */
-function steps(context) {
+function steps(/** @type {Context} */ context) {
   const { live } = context;
   const node = h("div", { hidden: true });
   let guide = null;
@@ -133,14 +133,14 @@ function steps(context) {
 }
 
 /** Returns whether the cluster is past its first steps: it has run a task, or has had an instance for a while. */
-function isAtWork(live) {
+function isAtWork(/** @type {Live} */ live) {
   const { succeeded = 0, failed = 0 } = live.vitals.get()?.tasks ?? {};
-  const isOld = (row) => Date.now() - Date.parse(row.created_at) > NEW_FOR_MS;
+  const isOld = (/** @type {Schema.InstanceReply} */ row) => Date.now() - Date.parse(row.created_at) > NEW_FOR_MS;
   return live.instances.size > 0 && (succeeded + failed > 0 || live.instances.all().some(isOld));
 }
 
 /** Names the branches that sent no figures, because the sums below leave them out. */
-function silent({ live }) {
+function silent(/** @type {Context} */ { live }) {
   const node = h("div", { role: "status" });
   return {
     node,
@@ -165,7 +165,7 @@ function silent({ live }) {
 }
 
 /** Shows what the present releases have made slower or larger. Only then is its code loaded. */
-function regressions({ api, href, live, signal }) {
+function regressions(/** @type {Context} */ { api, href, live, signal }) {
   const node = h("div", { class: "stack" });
   const ask = debounce(async () => {
     if (document.hidden) return;
@@ -187,7 +187,7 @@ function regressions({ api, href, live, signal }) {
 
 // --- figures ------------------------------------------------------------------------------------
 
-function tiles(context, limited, watched) {
+function tiles(/** @type {Context} */ context, limited, watched) {
   const { live, href } = context;
   const tasks = () => live.vitals.get()?.tasks;
   const running = () => live.instances.all().filter((row) => row.state === "running").length;
@@ -265,7 +265,7 @@ function tile(name, address, value, note, tone = () => "") {
   };
 }
 
-function throughput(context) {
+function throughput(/** @type {Context} */ context) {
   const { live } = context;
   const chart = seriesChart({
     label: "Tasks a second in the last ten minutes",
@@ -304,7 +304,7 @@ function throughput(context) {
   };
 }
 
-function states({ live, href }) {
+function states(/** @type {Context} */ { live, href }) {
   const bar = shareBar({ label: "Instances by state" });
   const none = h("p", { class: "quiet" }, "There are no instances yet.");
   const node = panel(
@@ -333,7 +333,7 @@ function states({ live, href }) {
 
 // --- queues and events --------------------------------------------------------------------------
 
-function queues({ live, href, go }, limited) {
+function queues(/** @type {Context} */ { live, href, go }, limited) {
   let deepest = 1;
   const table = shortTable({
     label: "Deepest queues",
@@ -421,7 +421,7 @@ function meterOf(row, most) {
   return bar;
 }
 
-function events({ live, href }) {
+function events(/** @type {Context} */ { live, href }) {
   const list = h("ol", { class: "feed" });
   const node = panel({ title: "Latest events", flush: true, actions: [link("All events", href("events"))] }, list);
   let newest = null;

@@ -15,7 +15,9 @@ const ROLES = [
 const RANK = { viewer: 1, operator: 2, admin: 3 };
 const TONES = { viewer: "idle", operator: "info", admin: "warn" };
 
-export async function mount(root, context) {
+/** @typedef {"/branches/{}/tokens/{}/"} TokenPath */
+
+export async function mount(root, /** @type {Context} */ context) {
   const { live, session, signal } = context;
   if (!session.may("admin")) {
     root.append(
@@ -44,13 +46,14 @@ export async function mount(root, context) {
 }
 
 class TokensScreen {
+  /** @type {Context} */
   #context;
   #root;
   #branch;
   #problem = null;
   #generation = 0;
 
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     this.#root = root;
     this.#context = context;
     this.#branch = context.query.get("branch") || context.session.branch;
@@ -162,7 +165,7 @@ class TokensScreen {
   async #load() {
     const generation = ++this.#generation;
     try {
-      const rows = await this.#context.api.get(this.#path(""));
+      const rows = await this.#context.api.get(/** @type {"/branches/{}/tokens/"} */ (this.#path("")));
       if (generation !== this.#generation) return;
       this.#problem = null;
       this.#show(rows);
@@ -173,7 +176,7 @@ class TokensScreen {
     }
   }
 
-  #show(rows) {
+  #show(/** @type {Schema.TokenReply[]} */ rows) {
     this.table.setRows(rows);
     this.table.retell();
     this.many.update(this.table);
@@ -199,7 +202,9 @@ class TokensScreen {
     };
     const make = () => {
       const name = fields.name.value().trim() || this.#freeName(fields.role.value());
-      return this.#context.api.put(this.#path(name), { query: { role: fields.role.value() } });
+      return this.#context.api.put(/** @type {TokenPath} */ (this.#path(name)), {
+        query: { role: fields.role.value() },
+      });
     };
     const made = await openDialog({
       title: `New token for ${branch}`,
@@ -223,7 +228,7 @@ class TokensScreen {
     return `${role}-${number}`;
   }
 
-  async #revoke(row) {
+  async #revoke(/** @type {Schema.TokenReply} */ row) {
     const { api, session } = this.#context;
     const isMine = session.isLoggedIn && row.name === session.name && this.#branch === session.branch;
     const sure = await confirm({
@@ -244,7 +249,7 @@ class TokensScreen {
       typed: row.role === "admin" ? row.name : "",
     });
     if (!sure) return;
-    await api.delete(this.#path(row.name));
+    await api.delete(/** @type {TokenPath} */ (this.#path(row.name)));
     toast(`${row.name} is revoked`);
     if (!isMine) await this.#load();
   }

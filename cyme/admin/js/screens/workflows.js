@@ -25,7 +25,7 @@ const STATES = [
   ["done", "Done"],
 ];
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   if (context.params.length) return (await import("./tasks/workflow.js")).mount(root, context);
   const { api, live, signal } = context;
   const head = screenHead({ title: "Workflows", lead: "Chains, groups, chords, and tasks that have sent others." });
@@ -60,7 +60,7 @@ export async function mount(root, context) {
       if (!own.signal.aborted) refill(trouble, error.message, () => failed(error, () => look(cursor)));
     }
   };
-  const show = (found, reply) => {
+  const show = (found, /** @type {Schema.WorkflowListReply} */ reply) => {
     [rows, page] = [found, reply];
     const missing = page.missing_branches.join(", ");
     refill(trouble, missing, () => [
@@ -127,14 +127,16 @@ export async function mount(root, context) {
   };
 }
 
-function workflowTable({ href, go }, whenEmpty) {
-  const address = (row) => href("workflows", row.uuid);
-  const steps = (row) => `${row.is_exact ? "" : "about "}${progressText(row.progress)}`;
-  const took = (row) => ((row.ended_at ? millis(row.ended_at) : Date.now()) - millis(row.began_at)) / 1000;
-  const note = (row) => row.exception ?? row.names.slice(1).join(", ");
+function workflowTable(/** @type {Context} */ { href, go }, whenEmpty) {
+  const address = (/** @type {Schema.ListedWorkflowReply} */ row) => href("workflows", row.uuid);
+  const steps = (/** @type {Schema.ListedWorkflowReply} */ row) =>
+    `${row.is_exact ? "" : "about "}${progressText(row.progress)}`;
+  const took = (/** @type {Schema.ListedWorkflowReply} */ row) =>
+    ((row.ended_at ? millis(row.ended_at) : Date.now()) - millis(row.began_at)) / 1000;
+  const note = (/** @type {Schema.ListedWorkflowReply} */ row) => row.exception ?? row.names.slice(1).join(", ");
   return createTable({
     label: "Workflows",
-    key: (row) => row.uuid,
+    key: (/** @type {Schema.ListedWorkflowReply} */ row) => row.uuid,
     columns: [
       { id: "at", label: "Began", value: (row) => row.began_at, first: "down", render: (row) => time(row.began_at) },
       { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },

@@ -54,6 +54,7 @@ import { waiting } from "../widgets/waiting.js";
 const PAGE_ROWS = 12;
 const QUIET = "a, button, input, select, textarea, label, summary";
 
+/** @type {<Row = any>(options: TableOptions<Row>) => Table} */
 export function createTable(options) {
   return new Table(options);
 }

@@ -18,7 +18,7 @@ export const IN_CHORD =
 
 const nameOf = (task) => task.url || task.name || task.uuid || task.instance;
 
-export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
+export async function sendTask(/** @type {Context} */ { api, live }, { app: wantedApp = "" } = {}) {
   await live.ready;
   const apps = appNames(live);
   const fields = {
@@ -42,7 +42,7 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
       countdown: !(Number(countdown) >= 0) && "Enter a number of seconds, 0 or more.",
     });
     const body = { name, ...values, queue: queue || undefined, countdown: countdown ? Number(countdown) : undefined };
-    const { uuid } = await api.post(api.path(app, "tasks"), { body });
+    const { uuid } = await api.post(api.path(/** @type {string} */ (app), "tasks"), { body });
     return { app, uuid };
   };
   return openDialog({
@@ -59,14 +59,14 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
   }).done;
 }
 
-export async function retryTask({ api }, task) {
+export async function retryTask(/** @type {Context} */ { api }, task) {
   const { retries = [] } = await api.post(api.path("cluster", "tasks", task.uuid, "retry"));
   const isInChord = retries.some((each) => each.in_chord);
   toast(`${nameOf(task)} runs again`, isInChord ? { kind: "warn", detail: IN_CHORD } : {});
   return true;
 }
 
-export async function cancelTask({ api }, task) {
+export async function cancelTask(/** @type {Context} */ { api }, task) {
   const isRunning = task.state === "STARTED";
   const isSure = await confirm({
     title: `Cancel ${nameOf(task)}?`,
@@ -80,7 +80,7 @@ export async function cancelTask({ api }, task) {
   return isSure && cancel(api, task);
 }
 
-async function cancel(api, task) {
+async function cancel(/** @type {Api} */ api, task) {
   const path = api.path("cluster", "tasks", task.uuid, "cancel");
   const { count, warnings = [] } = await api.post(path, { query: { terminate: task.state === "STARTED" || "" } });
   const outcome = `${nameOf(task)} was ${count || !warnings.length ? "" : "not "}cancelled`;
@@ -88,7 +88,7 @@ async function cancel(api, task) {
   return true;
 }
 
-export function showStack({ api }, task) {
+export function showStack(/** @type {Context} */ { api }, task) {
   const container = h("div", {}, waiting());
   const ask = async () => {
     fill(container, waiting());
@@ -112,8 +112,9 @@ export function showStack({ api }, task) {
 }
 
 /** The threads that run tasks come first, and the others are seldom of interest. */
-function stackView({ threads }) {
-  const text = ({ frames }) => frames.map((frame) => `${frame.function}  ${frame.file}:${frame.line}`).join("\n");
+function stackView(/** @type {Schema.StackReply} */ { threads }) {
+  const text = (/** @type {Schema.ThreadReply} */ { frames }) =>
+    frames.map((frame) => `${frame.function}  ${frame.file}:${frame.line}`).join("\n");
   return threads.map((thread, index) =>
     h("details", { open: index === 0 }, h("summary", {}, thread.name || "Thread"), code(text(thread), { copy: true })),
   );

@@ -28,7 +28,7 @@ export function taskField({ name, value = "" }) {
     attributes: { list: names.id },
   });
   made.node.append(names);
-  made.suggest = async (api, app) => {
+  made.suggest = async (/** @type {Api} */ api, app) => {
     const known = app ? await api.get(api.path(app, "tasks")).catch(() => []) : [];
     fill(names, optionNodes(known.map((each) => each.name)));
   };

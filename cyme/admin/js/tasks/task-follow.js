@@ -26,7 +26,7 @@ export class TaskFollow {
   #abort = new AbortController();
   #refusal = null;
 
-  constructor({ api, app, uuid, changed = (_state) => {} }) {
+  constructor(/** @type {Context} */ { api, app, uuid, changed = (_state) => {} }) {
     this.api = api;
     this.app = app;
     this.uuid = uuid;
@@ -189,7 +189,7 @@ export class TaskFollow {
     return link(name || uuid.slice(0, 8), href("tasks", this.app || "-", uuid), { class: "mono", title: uuid });
   }
 
-  async #end(result) {
+  async #end(/** @type {Schema.TaskResultReply} */ result) {
     this.state = result.state;
     this.hasResult = true;
     try {

@@ -15,7 +15,7 @@ const POLLS_PER_OUTCOME = 3;
 const RATE = 100;
 const RATE_MAX = 10_000;
 
-export async function retryMany({ api }, filters, period = "") {
+export async function retryMany(/** @type {Context} */ { api }, filters, period = "") {
   const path = api.path("cluster", "tasks", "retry");
   const trial = await api.post(path, { query: { ...filters, dry_run: true } });
   const found = await counted(api, path, trial);
@@ -73,7 +73,11 @@ function selection({ q, app, queue, name, instance, failure }, period) {
 }
 
 /** Waits until each broker has been searched, and returns the sums. */
-async function counted(api, path, begun) {
+async function counted(
+  /** @type {Api} */ api,
+  /** @type {"/cluster/tasks/retry/"} */ path,
+  /** @type {Schema.TaskRetryReply[]} */ begun,
+) {
   let retries = begun;
   while (retries.some((each) => each.state === "running")) {
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
@@ -83,12 +87,16 @@ async function counted(api, path, begun) {
 }
 
 /** Returns the progress of this page's retries. Other users may have started more. */
-async function latest(api, path, begun) {
+async function latest(
+  /** @type {Api} */ api,
+  /** @type {"/cluster/tasks/retry/"} */ path,
+  /** @type {Schema.TaskRetryReply[]} */ begun,
+) {
   const now = new Map((await api.get(path)).map((each) => [each.id, each]));
   return begun.map((each) => now.get(each.id) ?? { ...each, state: "stopped" });
 }
 
-function sumOf(retries) {
+function sumOf(/** @type {Schema.TaskRetryReply[]} */ retries) {
   const sum = (member) => retries.reduce((all, each) => all + (each[member] ?? 0), 0);
   return {
     kept: sum("kept"),
@@ -115,7 +123,7 @@ function notes({ succeeded, cancelled, notKept, inChord }) {
     .join(" ");
 }
 
-function followRetries(api, path, begun, { filters, total }) {
+function followRetries(/** @type {Api} */ api, /** @type {"/cluster/tasks/retry/"} */ path, begun, { filters, total }) {
   const bar = meter(0, 1, "Progress");
   const words = h("p", { role: "status" });
   const outcome = h("p", { role: "status" });
@@ -166,7 +174,7 @@ function followRetries(api, path, begun, { filters, total }) {
   }).done;
 }
 
-async function failuresSince(api, { failure, until: _, ...filters }, since) {
+async function failuresSince(/** @type {Api} */ api, { failure, until: _, ...filters }, since) {
   const { groups } = await api.get("/cluster/failures/", { query: { ...filters, since } });
   const number = groups.filter(({ id }) => !failure || id === failure).reduce((sum, each) => sum + each.count, 0);
   const how = failure ? "failed in this way" : "failed";

@@ -24,7 +24,7 @@ export function taskTimeline() {
   };
 }
 
-function partsOf(task) {
+function partsOf(/** @type {Schema.TaskDetailsReply} */ task) {
   const isOver = Boolean(task.ended_at);
   return PARTS.flatMap(([name, from, to, tone = taskTone(task.state)]) => {
     const began = millis(task[from]);

@@ -28,7 +28,9 @@ const STATES = {
 
 export const taskTone = (state) => STATES[state]?.[1] ?? "idle";
 
-export function progressText({ total, succeeded, failed, not_sent: notSent }) {
+export function progressText(
+  /** @type {Schema.WorkflowProgressReply} */ { total, succeeded, failed, not_sent: notSent },
+) {
   const parts = [`${count(succeeded)} of ${count(total)} done`, failed && `${count(failed)} failed`];
   return [...parts, notSent && `${count(notSent)} not sent`].filter(Boolean).join(", ");
 }
@@ -47,7 +49,7 @@ export function isFinal(state) {
 }
 
 /** Shows a result: the HTTP response of a URL task, or the value of any other task. */
-export function resultView({ state, result, traceback }) {
+export function resultView(/** @type {Schema.TaskResultReply} */ { state, result, traceback }) {
   if (state === "FAILURE" || traceback) return failureView(result, traceback);
   if (isResponse(result)) return responseView(result);
   return h("div", { class: "task-result" }, codeBlock("Value", pretty(result)));

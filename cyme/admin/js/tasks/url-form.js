@@ -19,7 +19,10 @@ const OPTIONS = [
   ["X-Cyme-Timeout", "Timeout, in seconds", "Up to 3600."],
 ];
 
-export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue: wantedQueue = "" } = {}) {
+export async function queueUrl(
+  /** @type {Context} */ { api, live, href },
+  { app: wantedApp = "", queue: wantedQueue = "" } = {},
+) {
   await live.ready;
   const apps = appNames(live);
   const first =
@@ -65,7 +68,10 @@ export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue
     const content = bodyPart.hidden || body.value() === "" ? undefined : body.value();
     if (content) given.push(["Content-Type", type.value().trim() || "text/plain"]);
     const path = `${api.path(app.value(), "queue", queue.value())}${url.value().trim()}`;
-    const reply = await api.request(method.value(), path, { headers: Object.fromEntries(given), body: content });
+    const reply = await api.request(method.value(), /** @type {any} */ (path), {
+      headers: Object.fromEntries(given),
+      body: content,
+    });
     return { app: app.value(), uuid: reply.headers.get("X-Cyme-Task") };
   };
   const opened = openDialog({

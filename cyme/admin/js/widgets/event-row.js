@@ -25,15 +25,15 @@ export function toneOfKind(kind) {
   return GOOD.test(kind) ? "ok" : "info";
 }
 
-export function kindBadge(event) {
+export function kindBadge(/** @type {Schema.EventReply} */ event) {
   return badge(event.kind, toneOfKind(event.kind));
 }
 
-export function whoDid(event) {
+export function whoDid(/** @type {Schema.EventReply} */ event) {
   return event.data?.by ?? event.data?.caller ?? "";
 }
 
-export function subjectOf(event, href) {
+export function subjectOf(/** @type {Schema.EventReply} */ event, href) {
   const { app, instance, data = {} } = event;
   const queue = named(data, "queue");
   const schedule = named(data, "schedule");
@@ -55,7 +55,7 @@ function named(data, noun) {
   return typeof name === "string" ? name : "";
 }
 
-export function eventRow(event, href) {
+export function eventRow(/** @type {Schema.EventReply} */ event, href) {
   return h(
     "div",
     { class: "feed-row" },

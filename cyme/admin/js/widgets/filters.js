@@ -53,14 +53,14 @@ function hasLabel(labels, wanted) {
 }
 
 /** How often each value of a member occurs, the most frequent first. */
-export function tally(rows, member) {
+export function tally(/** @type {Schema.InstanceReply[]} */ rows, member) {
   const counts = new Map();
   for (const row of rows) counts.set(row[member], (counts.get(row[member]) ?? 0) + 1);
   return [...counts].sort((a, b) => b[1] - a[1] || (a[0] < b[0] ? -1 : 1));
 }
 
 /** The options of a filter by app. The chosen app stays among them, even if it is gone. */
-export function appOptions(live, chosen) {
+export function appOptions(/** @type {Live} */ live, chosen) {
   const names = new Set([chosen, ...live.apps.all().map((row) => row.name)]);
   return [["", "All apps"], ...[...names].filter(Boolean).sort()];
 }

@@ -37,7 +37,7 @@ export const periodText = ({ since, until }) => `${shortly(since)} to ${shortly(
 
 export const periodQuery = ({ since, until }) => ({ since: since.toISOString(), until: until.toISOString() });
 
-export function periodSelect({ go, href, query }) {
+export function periodSelect(/** @type {Context} */ { go, href, query }) {
   const period = periodOf(query);
   const value = period ? (query.get("time") ?? "chosen") : "";
   const chosen = value === "chosen" ? [["chosen", periodText(period)]] : [];

@@ -17,7 +17,7 @@ export function waiting() {
   );
 }
 
-export async function loaded(live, ...names) {
+export async function loaded(/** @type {Live} */ live, ...names) {
   const each = names.map(
     (name) =>
       new Promise((resolve) => {

@@ -35,7 +35,7 @@ import { fieldsOf, shownValue } from "../../instances/worker-fields.js";
 const INSTANCES_SHOWN_MAX = 50;
 const SCHEDULES_SHOWN_MAX = 10;
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   const name = context.params[0];
   context.setTitle(name);
   fill(root, screenHead({ title: name, back: back(context) }), waiting());
@@ -45,10 +45,10 @@ export async function mount(root, context) {
   return () => screen.close();
 }
 
-const back = ({ href }) => ({ href: href("apps"), label: "Apps" });
+const back = (/** @type {Context} */ { href }) => ({ href: href("apps"), label: "Apps" });
 
 class AppScreen {
-  constructor(root, context, name) {
+  constructor(root, /** @type {Context} */ context, name) {
     this.root = root;
     this.context = context;
     this.name = name;
@@ -118,7 +118,7 @@ class AppScreen {
     );
   }
 
-  #build(row) {
+  #build(/** @type {Schema.AppReply} */ row) {
     const { context, name } = this;
     const refusal = roleRefusal(context.session);
     const guarded = { disabled: Boolean(refusal), title: refusal };
@@ -210,7 +210,7 @@ class AppScreen {
     refill(this.panels.instances, signature, () => this.#renderInstances(rows));
   }
 
-  #renderInstances(rows) {
+  #renderInstances(/** @type {Schema.InstanceReply[]} */ rows) {
     const { href } = this.context;
     if (!rows.length) {
       return empty({
@@ -334,8 +334,8 @@ class AppScreen {
 
   async #remove() {
     const { api, live, go } = this.context;
-    const [instances, queues, schedules] = [live.instances, live.queues, live.schedules].map((store) =>
-      store.ofApp(this.name).filter((row) => !row.is_own),
+    const [instances, queues, schedules] = [live.instances, live.queues, live.schedules].map(
+      (/** @type {any} */ store) => store.ofApp(this.name).filter((row) => !row.is_own),
     );
     const isEmpty = !instances.length && !queues.length && !schedules.length;
     const isSure = await confirm({

@@ -11,7 +11,7 @@ import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
 import { actionsColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   const { live, href, go, query, session } = context;
   const counts = new Map();
   const refusal = roleRefusal(session);
@@ -19,7 +19,7 @@ export function mount(root, context) {
     const name = await createApp(context);
     if (name) go(href("apps", name));
   };
-  const queues = (row) => counts.get(row.name)?.queues ?? 0;
+  const queues = (/** @type {Schema.AppReply} */ row) => counts.get(row.name)?.queues ?? 0;
   const table = createTable({
     label: "Apps",
     columns: [
@@ -79,7 +79,8 @@ export function mount(root, context) {
     },
   });
   const filter = (text) => {
-    const words = (row) => `${row.name} ${applicationOf(row) ?? ""} ${row.broker?.url ?? ""}`;
+    const words = (/** @type {Schema.AppReply} */ row) =>
+      `${row.name} ${applicationOf(row) ?? ""} ${row.broker?.url ?? ""}`;
     table.filter(text ? wordTest(text, words) : null);
     counter.update(table);
   };
@@ -113,7 +114,7 @@ export function mount(root, context) {
   };
 }
 
-function countUp(counts, live) {
+function countUp(counts, /** @type {Live} */ live) {
   counts.clear();
   const of = (app) => {
     if (!counts.has(app)) counts.set(app, { running: 0, all: 0, bad: 0, queues: 0 });

@@ -33,7 +33,7 @@ import { adderForm, changeConsumer } from "../../instances/consumers.js";
 const EVENTS_SHOWN_MAX = 100;
 const NOT_FOUND = 404;
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   const name = context.params[0];
   context.setTitle(name);
   fill(root, screenHead({ title: name, back: back(context) }), waiting());
@@ -43,10 +43,10 @@ export async function mount(root, context) {
   return () => screen.close();
 }
 
-const back = ({ href }) => ({ href: href("instances"), label: "Instances" });
+const back = (/** @type {Context} */ { href }) => ({ href: href("instances"), label: "Instances" });
 
 class InstanceScreen {
-  constructor(root, context, name) {
+  constructor(root, /** @type {Context} */ context, name) {
     this.root = root;
     this.context = context;
     this.name = name;
@@ -110,7 +110,7 @@ class InstanceScreen {
     if (isLeft) this.root.querySelector("h1").focus({ preventScroll: true });
   }
 
-  #build(row) {
+  #build(/** @type {Schema.InstanceReply} */ row) {
     const { context } = this;
     this.path = context.api.path(row.app, "instances", row.name);
     this.badges = h("span", { class: "instance-state", role: "status" });
@@ -165,7 +165,7 @@ class InstanceScreen {
     void this.#loadEvents();
   }
 
-  #drawFacts(row) {
+  #drawFacts(/** @type {Schema.InstanceReply} */ row) {
     const { href } = this.context;
     write(this.pinButton.querySelector(".button-label"), row.pinned ? "Unpin" : "Pin");
     if (!this.pinButton.disabled)
@@ -204,7 +204,7 @@ class InstanceScreen {
   }
 
   /** The state of an instance is unknown since its branch went away. */
-  #since(row) {
+  #since(/** @type {Schema.InstanceReply} */ row) {
     if (row.state !== "unknown") return row.since;
     const branch = this.context.live.branches.get(row.branch);
     return branch && branch.state !== "alive" ? branch.since : null;
@@ -236,7 +236,7 @@ class InstanceScreen {
     this.#drawWaiting();
   }
 
-  #drawProcesses(row, vitals) {
+  #drawProcesses(/** @type {Schema.InstanceReply} */ row, /** @type {Schema.InstanceVitalsReply} */ vitals) {
     const sizes = new Map((vitals?.by_process ?? []).map((each) => [each.pid, `, ${bytes(each.proportional_bytes)}`]));
     const total = vitals?.proportional_bytes
       ? `The worker uses ${bytes(vitals.proportional_bytes)} with shared pages counted once (PSS). `
@@ -300,7 +300,7 @@ class InstanceScreen {
     }
   }
 
-  #queueChip(row, name, refusal) {
+  #queueChip(/** @type {Schema.InstanceReply} */ row, name, refusal) {
     const { href } = this.context;
     const cancel = () => changeConsumer(this.context, "delete", this.row, name);
     return h(
@@ -312,7 +312,7 @@ class InstanceScreen {
     );
   }
 
-  #queueAdder(row, free) {
+  #queueAdder(/** @type {Schema.InstanceReply} */ row, free) {
     if (!free.length) {
       return h(
         "p",
@@ -328,12 +328,12 @@ class InstanceScreen {
 
   // --- limits ------------------------------------------------------------------------------------
 
-  #drawLimits(row) {
+  #drawLimits(/** @type {Schema.InstanceReply} */ row) {
     if (this.panels.limits.contains(document.activeElement)) return;
     refill(this.panels.limits, [row.pool, row.min_concurrency, row.max_concurrency], () => this.#limits(row));
   }
 
-  #limits(row) {
+  #limits(/** @type {Schema.InstanceReply} */ row) {
     const guard = guarded(this.context.session);
     if (!canGrow(row.pool)) {
       return [
@@ -390,7 +390,7 @@ class InstanceScreen {
 
   // --- settings ----------------------------------------------------------------------------------
 
-  #drawSettings(row) {
+  #drawSettings(/** @type {Schema.InstanceReply} */ row) {
     const settings = fieldsOf("instance")
       .filter((each) => !["queues", "min_concurrency", "max_concurrency"].includes(each.name))
       .map((each) => [each.label, shownValue(each, row[each.name])]);
@@ -424,7 +424,7 @@ class InstanceScreen {
     }
   }
 
-  #addEvents(fresh) {
+  #addEvents(/** @type {Schema.EventReply[]} */ fresh) {
     if (!this.events || !this.panels) return;
     const mine = fresh.filter((event) => event.instance === this.name);
     const known = new Set(this.events.map((event) => `${event.at} ${event.kind}`));

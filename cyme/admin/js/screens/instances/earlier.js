@@ -16,7 +16,7 @@ const TASKS_SHOWN_MAX = 10;
 /** Events after which there may be a new earlier worker. */
 const NEWS = new Set(["instance.finishing", "instance.moved-away", "instance.stopping"]);
 
-export function earlierWorkers(context, instance = undefined) {
+export function earlierWorkers(/** @type {Context} */ context, instance = undefined) {
   const { api, live } = context;
   const node = h("div", { class: "earlier-workers", hidden: true });
   let known = [];
@@ -44,7 +44,8 @@ export function earlierWorkers(context, instance = undefined) {
     lookIn(isQuiet ? QUIET_POLL_MS : POLL_MS);
   };
   const unsubscribe = live.events.subscribe((fresh) => {
-    const isNews = (event) => NEWS.has(event.kind) && [undefined, event.instance].includes(instance);
+    const isNews = (/** @type {Schema.EventReply} */ event) =>
+      NEWS.has(event.kind) && [undefined, event.instance].includes(instance);
     if (!fresh.some(isNews)) return;
     newsAt = Date.now();
     if (node.hidden) lookIn(500);
@@ -61,7 +62,7 @@ export function earlierWorkers(context, instance = undefined) {
   };
 }
 
-function view(context, workers, reload) {
+function view(/** @type {Context} */ context, workers, reload) {
   if (!workers.length) return [];
   const note = "These workers take no new tasks, and stop when their tasks have finished.";
   return panel(
@@ -70,7 +71,7 @@ function view(context, workers, reload) {
   );
 }
 
-function row(context, worker, reload) {
+function row(/** @type {Context} */ context, /** @type {Schema.EarlierWorkerReply} */ worker, reload) {
   const refusal = worker.is_ending ? "The worker is already ending." : roleRefusal(context.session);
   const end = button(worker.is_ending ? "Ending" : "End now", {
     small: true,
@@ -92,16 +93,20 @@ function row(context, worker, reload) {
   });
 }
 
-function taskItem({ href, live }, { instance }, { uuid, name, began_at }) {
+function taskItem(
+  /** @type {Context} */ { href, live },
+  /** @type {Schema.EarlierWorkerReply} */ { instance },
+  /** @type {Schema.FinishingTaskReply} */ { uuid, name, began_at },
+) {
   const address = href("tasks", live.instances.get(instance)?.app ?? "-", uuid);
   return h("li", {}, link(name, address), began_at ? [", began ", time(began_at)] : ", waits for a slot");
 }
 
-function tasksOf({ task_count }) {
+function tasksOf(/** @type {Schema.EarlierWorkerReply} */ { task_count }) {
   return task_count === null ? "its tasks" : plural(task_count, "task");
 }
 
-async function endWorker({ api }, worker, reload) {
+async function endWorker(/** @type {Context} */ { api }, /** @type {Schema.EarlierWorkerReply} */ worker, reload) {
   const isSure = await confirm({
     title: `End process ${worker.pid}?`,
     body:

@@ -32,14 +32,14 @@ const STATES = [
 ];
 const HIGHLIGHTED = new Set(["bad", "warn"]);
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   if (context.session.watches) return mountWatching(root, context);
   const screen = new InstanceList(root, context);
   return () => screen.close();
 }
 
 /** Watched workers come first. The list of instances follows only if there are any, or one is to be created. */
-async function mountWatching(root, context) {
+async function mountWatching(root, /** @type {Context} */ context) {
   const { live, query, signal } = context;
   await live.ready;
   if (signal.aborted) return undefined;
@@ -50,7 +50,7 @@ async function mountWatching(root, context) {
 }
 
 class InstanceList {
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     this.root = root;
     this.context = context;
     this.filters = readFilters(context.query, FILTERS);
@@ -122,7 +122,7 @@ class InstanceList {
 
   #table() {
     const { live, href, go, query } = this.context;
-    const usage = (row) => (row.pids.length ? live.usage(row.name) : undefined);
+    const usage = (/** @type {Schema.InstanceReply} */ row) => (row.pids.length ? live.usage(row.name) : undefined);
     const figureOf = (member) => (row) => usage(row)?.[member] ?? null;
     return createTable({
       label: "Instances",
@@ -318,7 +318,7 @@ class InstanceList {
   }
 }
 
-function renderSlots(vitals) {
+function renderSlots(/** @type {Schema.InstanceVitalsReply} */ vitals) {
   if (vitals?.slots === null || vitals?.slots === undefined) return NOTHING;
   return h(
     "span",

@@ -9,7 +9,7 @@ import { cancelTask, showStack } from "../../tasks/task-actions.js";
 
 const SHOWN_MAX = 100;
 
-export function runningTasks(context, instance) {
+export function runningTasks(/** @type {Context} */ context, instance) {
   const { api, href, session, signal } = context;
   const container = h("div");
   const all = link("All tasks", href("tasks", { instance }), { class: "button small" });

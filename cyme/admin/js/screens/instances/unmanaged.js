@@ -14,7 +14,7 @@ const ADOPTING_POLL_MS = 2000;
 const SHOWN_MS = 3_600_000;
 const UNDER_WAY = ["starting", "stopping", "stopped"];
 
-export function unmanagedWorkers(context) {
+export function unmanagedWorkers(/** @type {Context} */ context) {
   const { api } = context;
   const node = h("div", { class: "unmanaged-workers", hidden: true });
   let timer = 0;
@@ -22,18 +22,20 @@ export function unmanagedWorkers(context) {
   let shown = "";
   const look = async () => {
     // On an error, keep the last list. The shell reports an unreachable branch.
-    const lists = ["unmanaged-workers", "adoptions"];
-    const [workers, adoptions] = await Promise.all(
-      lists.map((name) => (document.hidden ? null : api.get(api.path("cluster", name)).catch(() => null))),
-    );
+    const [workers, adoptions] = await Promise.all([
+      document.hidden ? null : api.get("/cluster/unmanaged-workers/").catch(() => null),
+      document.hidden ? null : api.get("/cluster/adoptions/").catch(() => null),
+    ]);
     if (isClosed) return;
     if (workers && adoptions) show(workers, adoptions.filter(isCurrent));
     clearTimeout(timer);
     timer = setTimeout(look, adoptions?.some(isUnderWay) ? ADOPTING_POLL_MS : POLL_MS);
   };
   const show = (workers, adoptions) => {
-    const onAdopt = async (worker) => (await adopt(context, worker)) && look();
-    const isAdopted = (worker) => adoptions.some((each) => isUnderWay(each) && each.pid === worker.pid);
+    const onAdopt = async (/** @type {Schema.UnmanagedWorkerReply} */ worker) =>
+      (await adopt(context, worker)) && look();
+    const isAdopted = (/** @type {Schema.UnmanagedWorkerReply} */ worker) =>
+      adoptions.some((each) => isUnderWay(each) && each.pid === worker.pid);
     const rows = [
       ...adoptions.map(adoptionNotice),
       ...workers.filter((worker) => !worker.is_watched && !isAdopted(worker)).map((worker) => row(worker, onAdopt)),
@@ -65,7 +67,7 @@ function isCurrent(adoption) {
   return isUnderWay(adoption) || adoption.state === "returned" || Date.now() - Date.parse(adoption.since) < SHOWN_MS;
 }
 
-function row(worker, onAdopt) {
+function row(/** @type {Schema.UnmanagedWorkerReply} */ worker, onAdopt) {
   const mayAdopt = session.may("admin") && worker.state !== "gone";
   return notice({
     kind: worker.problems.length ? "warn" : "info",
@@ -75,7 +77,7 @@ function row(worker, onAdopt) {
   });
 }
 
-function summary({ state, queues, apps, taken }) {
+function summary(/** @type {Schema.UnmanagedWorkerReply} */ { state, queues, apps, taken }) {
   if (state === "gone") return "It has ended.";
   if (state === "silent") return "";
   const sharing = apps.length ? `, like the app ${apps.join(" and ")}` : "";

@@ -12,12 +12,13 @@ import { shortTable } from "../../table/table-short.js";
 /** Each request asks every worker, so a hidden tab sends none. */
 const POLL_MS = 5000;
 
-export function watchedWorkers(context, { changed = () => {}, test = (_worker) => true } = {}) {
+export function watchedWorkers(/** @type {Context} */ context, { changed = () => {}, test = (_worker) => true } = {}) {
   const { api, href, live, signal } = context;
-  const open = (row) => import("../../instances/watched-worker.js").then((its) => its.openWorker(context, row.node));
+  const open = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
+    import("../../instances/watched-worker.js").then((its) => its.openWorker(context, row.node));
   const table = shortTable({
     label: "Workers",
-    key: (row) => row.node,
+    key: (/** @type {Schema.UnmanagedWorkerReply} */ row) => row.node,
     columns: columns(href),
     open,
     tone: (row) => (row.problems.length ? "warn" : ""),
@@ -71,10 +72,13 @@ export function watchedWorkers(context, { changed = () => {}, test = (_worker) =
 
 function columns(href) {
   // The row handles the click. The button lets a keyboard reach it.
-  const name = (row) => h("button", { type: "button", class: "button small" }, row.node);
-  const failed = (row) => Object.values(row.failures).reduce((sum, each) => sum + each, 0);
-  const slots = (row) => (row.slots === null ? NOTHING : `${count(row.busy)} / ${row.slots}`);
-  const running = (row) =>
+  const name = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
+    h("button", { type: "button", class: "button small" }, row.node);
+  const failed = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
+    Object.values(row.failures).reduce((sum, each) => sum + each, 0);
+  const slots = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
+    row.slots === null ? NOTHING : `${count(row.busy)} / ${row.slots}`;
+  const running = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
     row.running.flatMap((task, at) => [at > 0 && ", ", link(task.name, href("tasks", "-", task.uuid))]);
   return [
     { id: "name", label: "Name", head: true, value: (row) => row.node, render: name },

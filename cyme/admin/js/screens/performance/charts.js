@@ -33,7 +33,7 @@ const SIZE_UNITS = Object.entries({ " GB": 1024 ** 3, " MB": 1024 ** 2, " KB": 1
 export function measureCharts() {
   const runs = chartPanel("Runs");
   const measures = Object.entries(MEASURES).map(([measure, { label }]) => ({ measure, ...chartPanel(label) }));
-  const update = (reply, why) => {
+  const update = (/** @type {NamePerformance} */ reply, why) => {
     const steps = stepsOf(reply);
     const frame = { stepS: reply.step_s, annotations: reply.releases.map(annotationOf) };
     runs.draw({
@@ -61,16 +61,16 @@ export function measureCharts() {
 }
 
 /** Returns the end of each step of the span with its figures, which a step without runs lacks. */
-function stepsOf({ since, step_s: stepS, steps, hours }) {
+function stepsOf(/** @type {NamePerformance} */ { since, step_s: stepS, steps, hours }) {
   const known = new Map(steps.map((step) => [millis(step.at) / 1000, step]));
   const first = millis(since) / 1000;
   // The browser's clock may differ from the branch's, so it does not decide where the span ends.
   const last = Math.max(first + hours * 3600, ...known.keys());
   const starts = Array.from({ length: (last - first) / stepS + 1 }, (_, index) => first + index * stepS);
-  return starts.map((at) => [at + stepS, known.get(at)]);
+  return starts.map((at) => /** @type {const} */ ([at + stepS, known.get(at)]));
 }
 
-function annotationOf(release) {
+function annotationOf(/** @type {Schema.ReleaseMarkReply} */ release) {
   const { number, at, state } = release;
   return { at: millis(at) / 1000, label: `#${number}`, text: `Release ${number}: ${state}`, tone: toneOf(release) };
 }

@@ -9,7 +9,7 @@ import { noFigure } from "./no-figure.js";
 
 const TITLE = "The last two releases";
 
-export function releaseComparison({ app, compared, regression }) {
+export function releaseComparison(/** @type {NamePerformance} */ { app, compared, regression }) {
   if (!compared.length) {
     const reason = app
       ? "The app's last two releases must both have run this task within the week."

@@ -19,7 +19,7 @@ const NOT_FOUND = 404;
 /** The task list has no choice of a week. */
 const LIST_HOURS = { 168: "all" };
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   const { api, href, live, query, signal } = context;
   const name = query.get("name");
   if (!name) return (await import("./list.js")).mount(root, context);
@@ -41,7 +41,7 @@ export async function mount(root, context) {
       throw error;
     }
   };
-  const show = (reply) => {
+  const show = (/** @type {NamePerformance} */ reply) => {
     head.querySelector("a.back").setAttribute("href", href("performance", span.query));
     if (reply.absence) {
       const actions = [link("Look in the task list", href("tasks", { name, hours: "all" }), { class: "button" })];
@@ -61,7 +61,11 @@ export async function mount(root, context) {
   return undefined;
 }
 
-function leadOf({ href }, { app, name, other_apps: others }, span) {
+function leadOf(
+  /** @type {Context} */ { href },
+  /** @type {NamePerformance} */ { app, name, other_apps: others },
+  span,
+) {
   const other = (each, index) => [
     index > 0 && ", ",
     link(each ?? "workers of no app", performanceOf({ app: each, name }, span.query)),
@@ -74,7 +78,11 @@ function leadOf({ href }, { app, name, other_apps: others }, span) {
   ];
 }
 
-function linksOf({ href }, { app, name, schedules, has_limit: hasLimit }, span) {
+function linksOf(
+  /** @type {Context} */ { href },
+  /** @type {NamePerformance} */ { app, name, schedules, has_limit: hasLimit },
+  span,
+) {
   const tasks = { app, name, hours: LIST_HOURS[span.hours] ?? span.hours };
   const [schedule, ...more] = schedules;
   const places = [
@@ -93,14 +101,14 @@ function idle(span) {
 }
 
 /** The charts are kept between updates, so that they keep their zoom. */
-function figuresView(context) {
+function figuresView(/** @type {Context} */ context) {
   const regression = h("div", { class: "trouble" });
   const tiles = h("ul", { class: "tiles measure-tiles", aria: { label: "Figures" } });
   const comparison = h("div", { class: "stack" });
   const extremes = h("div", { class: "columns measure-pair" });
   const charts = measureCharts();
   const histogram = histogramPanel(context);
-  const update = (reply) => {
+  const update = (/** @type {NamePerformance} */ reply) => {
     const why = (measure) => whyUnknown(measure, { app: reply.app, hasCpu: Boolean(reply.cpu_s) });
     const summary = reply.regression?.summary;
     refill(regression, summary ?? null, () => summary && notice({ kind: "warn", title: summary }));
@@ -131,12 +139,12 @@ function tile(name, value, notes, tone = "") {
   );
 }
 
-function runsTile({ runs, failed, retried }) {
+function runsTile(/** @type {NamePerformance} */ { runs, failed, retried }) {
   const failures = h("span", { class: "bad" }, `${count(failed)} failed (${percent(failed / runs)})`);
   return tile("Runs", count(runs), [failed ? failures : "none failed", retried > 0 && `${count(retried)} retried`]);
 }
 
-function measureTile(reply, measure) {
+function measureTile(/** @type {NamePerformance} */ reply, measure) {
   const { label, words } = MEASURES[measure];
   const figures = reply[measure];
   if (!figures) return tile(label, "unknown", ["not measured"], "unknown");
@@ -149,7 +157,11 @@ function measureTile(reply, measure) {
     : tile(label, words(figures.median), ["median", `95 % within ${words(figures.p95)}`, lately, coverage]);
 }
 
-function extremePanel({ href }, reply, { title, runs, measure, why }) {
+function extremePanel(
+  /** @type {Context} */ { href },
+  /** @type {NamePerformance} */ reply,
+  { title, runs, measure, why },
+) {
   const row = ({ uuid, at, value }) =>
     h(
       "li",

@@ -11,7 +11,7 @@ import { noFigure } from "./no-figure.js";
 const CHOICES = { run_s: "Running", wait_s: "Waiting", cpu_s: "Processor", peak_bytes: "Peak" };
 const TICKS = 4;
 
-export function histogramPanel({ query, setQuery }) {
+export function histogramPanel(/** @type {Context} */ { query, setQuery }) {
   const body = h("div");
   let chosen = Object.hasOwn(CHOICES, query.get("histogram")) ? query.get("histogram") : null;
   let draw = () => {};
@@ -21,7 +21,7 @@ export function histogramPanel({ query, setQuery }) {
     draw();
   };
   const choice = tabs({ label: "Measure of the histogram", value: chosen, options: Object.entries(CHOICES), run });
-  const update = (reply, why) => {
+  const update = (/** @type {NamePerformance} */ reply, why) => {
     draw = () => {
       const risen = reply.regression?.changes.findLast((each) => Object.hasOwn(CHOICES, each.measure));
       const measure = chosen ?? risen?.measure ?? "run_s";

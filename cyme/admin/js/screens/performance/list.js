@@ -15,6 +15,8 @@ import { appOptions, wordTest } from "../../widgets/filters.js";
 import { styled } from "../../widgets/styles.js";
 import { loaded } from "../../widgets/waiting.js";
 
+/** @typedef {Schema.RankedNameReply & { rank?: number, part?: number }} RankedRow */
+
 const NAMES_SHOWN = 100;
 /** The API ranks at most this many. */
 const NAMES_MAX = 2_500;
@@ -22,17 +24,22 @@ const REGRESSIONS_SHOWN = 8;
 
 /** `amount` is the length of a row's bar. The order by change mixes time and memory, so it has no bars. */
 const CRITERIA = {
-  time: { label: "Time", order: "by their share of the workers' time", amount: (row) => row.time_share },
-  cpu: { label: "Processor", order: "by processor time", amount: (row) => row.cpu_s?.total },
+  time: {
+    label: "Time",
+    order: "by their share of the workers' time",
+    amount: (/** @type {RankedRow} */ row) => row.time_share,
+  },
+  cpu: { label: "Processor", order: "by processor time", amount: (/** @type {RankedRow} */ row) => row.cpu_s?.total },
   memory: {
     label: "Memory",
     order: "by peak or kept memory",
-    amount: (row) => row.peak_bytes && Math.max(row.peak_bytes.largest, row.kept_bytes?.total ?? 0),
+    amount: (/** @type {RankedRow} */ row) =>
+      row.peak_bytes && Math.max(row.peak_bytes.largest, row.kept_bytes?.total ?? 0),
   },
   change: { label: "Change", order: "with the largest change first", amount: () => null },
 };
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   await Promise.all([styled("performance"), loaded(context.live, "apps", "instances")]);
   if (context.signal.aborted) return () => {};
   const screen = new Ranking(root, context);
@@ -40,7 +47,7 @@ export async function mount(root, context) {
 }
 
 class Ranking {
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     const { query, live } = context;
     this.context = context;
     this.state = {
@@ -140,7 +147,7 @@ class Ranking {
     const { amount, order } = CRITERIA[by];
     const isWanted = wordTest(q, (row) => `${row.name} ${row.app ?? ""}`);
     const most = Math.max(0, ...names.map((row) => amount(row) ?? 0));
-    const partOf = (row) => (most && amount(row) ? amount(row) / most : null);
+    const partOf = (/** @type {RankedRow} */ row) => (most && amount(row) ? amount(row) / most : null);
     this.ranking.dataset.by = by;
     this.table.setRows(names.map((row, index) => ({ ...row, rank: index + 1, part: partOf(row) })));
     this.table.filter(isWanted);
@@ -162,14 +169,15 @@ class Ranking {
   }
 }
 
-function rankingTable({ go }, span, nothing) {
-  const address = (row) => performanceOf(row, span.query);
+function rankingTable(/** @type {Context} */ { go }, span, nothing) {
+  const address = (/** @type {RankedRow} */ row) => performanceOf(row, span.query);
   const measured = (id, label, measure, part, words, more = {}) => {
-    const why = (row) => whyUnknown(measure, { app: row.app, hasCpu: Boolean(row.cpu_s) });
-    const render = (row) =>
+    const why = (/** @type {RankedRow} */ row) => whyUnknown(measure, { app: row.app, hasCpu: Boolean(row.cpu_s) });
+    const render = (/** @type {RankedRow} */ row) =>
       row[measure] ? words(row[measure][part]) : h("span", { class: "unknown", title: why(row) }, "unknown");
     return figureColumn(id, label, (row) => row[measure]?.[part] ?? null, words, { render, ...more });
   };
+  /** @type {TableColumn<RankedRow>[]} */
   const columns = [
     { id: "rank", label: "", name: "Rank", value: (row) => row.rank, align: "end", card: "none" },
     {
@@ -195,7 +203,7 @@ function rankingTable({ go }, span, nothing) {
   ];
   return createTable({
     label: "Task names by rank",
-    key: (row) => `${row.app ?? ""}/${row.name}`,
+    key: (/** @type {RankedRow} */ row) => `${row.app ?? ""}/${row.name}`,
     // The branch chooses the first names by a criterion, so another order of them would mislead.
     columns: columns.map((column) => ({ ...column, sortable: false })),
     open: (row) => go(address(row)),
@@ -206,7 +214,7 @@ function rankingTable({ go }, span, nothing) {
 
 const shareText = (share) => (share > 0 && share < 0.001 ? "<0.1 %" : percent(Number(share.toFixed(3))));
 
-function barOf({ part, name }) {
+function barOf(/** @type {RankedRow} */ { part, name }) {
   if (part === null) return null;
   const bar = meter(part, 1, `${name}, compared with the first name`).node;
   delete bar.dataset.tone;

@@ -10,7 +10,7 @@ import { failed, panel } from "../../parts.js";
 const MINUTES = 60;
 const LOOK_MS = 20_000;
 
-export function queueCharts({ api, signal }, app, queue) {
+export function queueCharts(/** @type {Context} */ { api, signal }, app, queue) {
   const depth = seriesChart({
     label: "Messages in the queue",
     height: 130,

@@ -31,7 +31,7 @@ import { watchedWorkers } from "../instances/watched.js";
 
 const LOOK_MS = 5_000;
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   const [app, name] = context.params;
   context.setTitle(name);
   fill(root, screenHead({ title: name, back: back(context) }), waiting());
@@ -42,7 +42,7 @@ export async function mount(root, context) {
   return () => screen.close();
 }
 
-const back = ({ href }) => ({ href: href("queues"), label: "Queues" });
+const back = (/** @type {Context} */ { href }) => ({ href: href("queues"), label: "Queues" });
 
 /** @type {[label: string, words: (usage: any) => string][]} */
 const FIGURES = [
@@ -55,7 +55,7 @@ const FIGURES = [
 ];
 
 class QueueScreen {
-  constructor(root, context, app, name) {
+  constructor(root, /** @type {Context} */ context, app, name) {
     this.root = root;
     this.context = context;
     this.app = app;
@@ -133,7 +133,7 @@ class QueueScreen {
     );
   }
 
-  async #setPause(verb) {
+  async #setPause(/** @type {"pause" | "resume"} */ verb) {
     const { api } = this.context;
     await api.post(`${this.path}${verb}/`);
     toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`);
@@ -251,7 +251,7 @@ class QueueScreen {
     }
   }
 
-  #drawFigures(usage) {
+  #drawFigures(/** @type {Schema.QueueVitalsReply} */ usage) {
     if (!usage || !this.panels) return;
     this.usage = usage;
     void this.#findOthers();
@@ -291,7 +291,7 @@ class QueueScreen {
     void this.stepper.refresh();
     void this.#findOthers();
     const rows = live.instances.ofApp(this.app);
-    const isOwn = (row) => row.app === this.app && row.queues.includes(this.name);
+    const isOwn = (/** @type {Schema.InstanceReply} */ row) => row.app === this.app && row.queues.includes(this.name);
     const { instances, nodes, unknown } = this.others;
     const listed = [
       ...rows.filter(isOwn),
@@ -303,10 +303,11 @@ class QueueScreen {
       [rest.map((row) => row.name), nodes, unknown],
     ];
     const note = (text) => h("span", { class: "row-note" }, text);
-    const origin = (row) => (row.app === this.app ? "by its application's settings" : `of the app ${row.app}`);
-    const remove = ({ name }) =>
+    const origin = (/** @type {Schema.InstanceReply} */ row) =>
+      row.app === this.app ? "by its application's settings" : `of the app ${row.app}`;
+    const remove = (/** @type {Schema.InstanceReply} */ { name }) =>
       iconButton(`Remove ${name} from the consumers`, "close", () => this.#consumer("delete", name));
-    const instanceRow = (row) => [
+    const instanceRow = (/** @type {Schema.InstanceReply} */ row) => [
       link(row.name, href("instances", row.name)),
       stateBadge(row.state, row.reason),
       scalingBadge(row),
@@ -335,7 +336,7 @@ class QueueScreen {
     });
   }
 
-  #adder(others, refusal) {
+  #adder(/** @type {Schema.InstanceReply[]} */ others, refusal) {
     if (refusal) return h("p", { class: "quiet-note" }, refusal);
     if (!others.length) {
       return h(

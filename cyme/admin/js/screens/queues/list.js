@@ -18,13 +18,13 @@ import { boundsNotice } from "./rate-bounds.js";
 /** A queue is highlighted if a message has waited longer than this many seconds. */
 const LONG_S = 300;
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   const screen = new QueueList(root, context);
   return () => screen.close();
 }
 
 class QueueList {
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     this.root = root;
     this.context = context;
     this.refusal = roleRefusal(context.session);
@@ -99,7 +99,7 @@ class QueueList {
     this.#filter();
   }
 
-  #usage(row) {
+  #usage(/** @type {QueueRow} */ row) {
     return this.limited.added(this.context.live.queueUsage(row.app, row.name));
   }
 

@@ -4,7 +4,12 @@
 
 import { consumersOf } from "../../instances/scaling.js";
 
-export async function otherConsumers(context, app, name, usage) {
+export async function otherConsumers(
+  /** @type {Context} */ context,
+  app,
+  name,
+  /** @type {Schema.QueueVitalsReply} */ usage,
+) {
   const { api, live, signal } = context;
   // Apps on one broker share the queues that have the same name, unless the broker is relayed.
   const rows = usage?.is_relayed ? [] : (live.vitals.get()?.queues ?? []);

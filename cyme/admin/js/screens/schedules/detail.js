@@ -20,7 +20,7 @@ const LINE_CHARS_MAX = 40;
 const MISSED = { once: "the latest one runs", skip: "skipped" };
 const OVERLAP = { allow: "allowed", skip: "skipped" };
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   const [app, name] = context.params;
   context.setTitle(name);
   fill(root, screenHead({ title: name, back: back(context) }), waiting());
@@ -30,10 +30,10 @@ export async function mount(root, context) {
   return () => screen.close();
 }
 
-const back = ({ href }) => ({ href: href("schedules"), label: "Schedules" });
+const back = (/** @type {Context} */ { href }) => ({ href: href("schedules"), label: "Schedules" });
 
 class ScheduleScreen {
-  constructor(root, context, app, name) {
+  constructor(root, /** @type {Context} */ context, app, name) {
     this.root = root;
     this.context = context;
     this.app = app;
@@ -43,7 +43,7 @@ class ScheduleScreen {
     this.mayChange = session.may("operator");
     this.row = null;
     this.unsent = new UnsentRuns(context, () => this.row && this.#draw());
-    const key = live.schedules.key({ app, name });
+    const key = live.schedules.key(/** @type {ScheduleRow} */ ({ app, name }));
     this.unsubscribe = [
       live.schedules.subscribe(({ changed, gone }) => (changed.has(key) || gone.has(key)) && void this.#ask()),
       () => this.unsent.close(),

@@ -27,13 +27,13 @@ const STATES = {
   paused: ["Paused", (row) => !row.is_enabled && !isOver(row)],
 };
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   const screen = new ScheduleList(root, context);
   return () => screen.close();
 }
 
 class ScheduleList {
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     this.root = root;
     this.context = context;
     const { live, query, session } = context;
@@ -107,11 +107,11 @@ class ScheduleList {
 
   #table() {
     const { href, go, setQuery, query } = this.context;
-    const address = (row) => href("schedules", row.app, row.name);
-    const last = (row) => row.last_runs[0];
-    const delay = (row) => (last(row) ? delayOf(last(row)) : null);
+    const address = (/** @type {ScheduleRow} */ row) => href("schedules", row.app, row.name);
+    const last = (/** @type {ScheduleRow} */ row) => row.last_runs[0];
+    const delay = (/** @type {ScheduleRow} */ row) => (last(row) ? delayOf(last(row)) : null);
     const moment = (at) => (at ? millis(at) : null);
-    const runButton = (row) =>
+    const runButton = (/** @type {ScheduleRow} */ row) =>
       button("Run now", {
         small: true,
         kind: "quiet",
@@ -250,7 +250,7 @@ class ScheduleList {
   }
 }
 
-function whenCell(row) {
+function whenCell(/** @type {ScheduleRow} */ row) {
   const { text, hint } = describeTiming(row);
   return [
     h("span", { class: row.cron ? "mono" : "", title: text }, text),
@@ -258,7 +258,7 @@ function whenCell(row) {
   ];
 }
 
-function nextCell(row) {
+function nextCell(/** @type {ScheduleRow} */ row) {
   if (isOver(row)) return badge("done", "idle");
   if (!row.is_enabled) return badge("paused", "idle");
   const [next] = row.next_runs;
@@ -272,7 +272,7 @@ function nextCell(row) {
   ];
 }
 
-function lastCell(row) {
+function lastCell(/** @type {ScheduleRow} */ row) {
   const [run] = row.last_runs;
   if (!run) return NOTHING;
   return [

@@ -10,7 +10,7 @@ import { taskLog } from "./log.js";
 
 const FAILED = new Set(["FAILURE", "FAILED", "LOST", "REJECTED"]);
 
-export function mount(root, context) {
+export function mount(root, /** @type {Context} */ context) {
   const [app, uuid, view] = context.params;
   if (view === "workflow") return import("./workflow.js").then((screen) => screen.mount(root, context));
   const { api, href, session } = context;

@@ -10,7 +10,7 @@ import { button, failed, link, panel, time } from "../../parts.js";
 
 const SHOWN_FIRST = 5;
 
-export function failureGroups({ api, href, session }, { chosen, retry }) {
+export function failureGroups(/** @type {Context} */ { api, href, session }, { chosen, retry }) {
   const container = h("div");
   const note = h("span");
   const node = panel({ title: "Failures", note }, container);
@@ -18,7 +18,7 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
   let asking = new AbortController();
   let showsAll = false;
 
-  const row = (group, isChosen) =>
+  const row = (/** @type {Schema.FailureGroupReply} */ group, isChosen) =>
     h(
       "li",
       {},
@@ -41,7 +41,7 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
         }),
       ),
     );
-  const draw = (groups, id) => {
+  const draw = (/** @type {Schema.FailureGroupReply[]} */ groups, id) => {
     const shown = groups.filter((group) => !id || group.id === id).slice(0, showsAll ? undefined : SHOWN_FIRST);
     const more = () => ((showsAll = true), draw(groups, id));
     refill(container, [shown, id, groups.length], () => [

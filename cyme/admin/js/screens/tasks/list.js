@@ -50,7 +50,7 @@ const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
 const hoursText = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   fill(root, screenHead({ title: "Tasks" }), waiting());
   await loaded(context.live, "apps", "queues");
   if (context.signal.aborted) return () => {};
@@ -59,7 +59,7 @@ export async function mount(root, context) {
 }
 
 class TaskList {
-  constructor(root, context) {
+  constructor(root, /** @type {Context} */ context) {
     this.root = root;
     this.context = context;
     this.filters = Object.fromEntries(FILTERS.map((name) => [name, context.query.get(name) ?? ""]));
@@ -344,7 +344,12 @@ class TaskList {
     if (!this.isPaused) this.#toggle();
     this.looking?.abort();
     this.looking = new AbortController();
-    this.#show(this.rows, await this.context.api.request("GET", this.next, { signal: this.looking.signal }));
+    this.#show(
+      this.rows,
+      await this.context.api.request("GET", /** @type {"/cluster/tasks/"} */ (this.next), {
+        signal: this.looking.signal,
+      }),
+    );
   }
 
   async #lookAtHours() {
@@ -375,7 +380,7 @@ class TaskList {
 }
 
 /** Fills in the steps without tasks. The unfinished step is left out: it would be drawn as a fall. */
-function perMinute(points, hours) {
+function perMinute(/** @type {Schema.ChartPointReply[]} */ points, hours) {
   const minutes = STEPS_MIN[hours];
   const step = minutes * 60;
   const known = new Map(points.map((point) => [Date.parse(point.at) / 1000, point]));

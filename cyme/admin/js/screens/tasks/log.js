@@ -15,14 +15,14 @@ const LINES_MAX = 500;
 /** A log has whole seconds, and its last line may follow the event of the task. */
 const MARGIN_MS = 2_000;
 
-export function taskLog({ api, href, live, signal }) {
+export function taskLog(/** @type {Context} */ { api, href, live, signal }) {
   const container = h("div");
   const whole = h("span");
   const node = panel({ title: "Log lines", actions: [whole] }, container);
   node.hidden = true;
   let reading = null;
 
-  const read = async (task) => {
+  const read = async (/** @type {Schema.TaskDetailsReply} */ task) => {
     await live.ready;
     if (!live.instances.get(task.instance)) throw new Error(`The instance ${task.instance} does not exist any more.`);
     if (reading?.instance !== task.instance) {
@@ -44,7 +44,7 @@ export function taskLog({ api, href, live, signal }) {
   };
 
   let queue = Promise.resolve();
-  const update = (task) => {
+  const update = (/** @type {Schema.TaskDetailsReply} */ task) => {
     if (!task?.instance) return;
     node.hidden = false;
     if (reading?.instance !== task.instance) {
@@ -59,7 +59,7 @@ export function taskLog({ api, href, live, signal }) {
   return { node, update };
 }
 
-function nothing({ instance }, { hasMore }) {
+function nothing(/** @type {Schema.TaskDetailsReply} */ { instance }, { hasMore }) {
   if (hasMore) return `The first 2 MiB that ${instance} logged after it received the task do not name its id.`;
   return `The log of ${instance} has no line of this task.`;
 }

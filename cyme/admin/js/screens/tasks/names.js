@@ -13,14 +13,15 @@ import { figureColumn } from "../../table/columns.js";
 
 const TROUBLED = 0.05;
 
-const nameOf = (row) => (row.name ? link(row.name, performanceOf(row)) : "unknown");
+const nameOf = (/** @type {Schema.NameFiguresReply} */ row) =>
+  row.name ? link(row.name, performanceOf(row)) : "unknown";
 
-export function taskNames({ api, signal }, { chosen }) {
+export function taskNames(/** @type {Context} */ { api, signal }, { chosen }) {
   const trouble = h("div", { class: "trouble" });
   const mean = (sum, number) => (number ? sum / number : null);
   const table = createTable({
     label: "Tasks by name",
-    key: (row) => `${row.app}/${row.name}`,
+    key: (/** @type {Schema.NameFiguresReply} */ row) => `${row.app}/${row.name}`,
     columns: [
       { id: "name", label: "Task", value: (row) => row.name, head: true, render: nameOf },
       { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },

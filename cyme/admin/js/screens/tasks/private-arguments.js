@@ -9,7 +9,7 @@ import { toast } from "../../toast.js";
 const BUTTONS_MAX = 3;
 
 /** `search` is the reply of /cluster/tasks/arguments/. */
-export function privateArguments(context, search) {
+export function privateArguments(/** @type {Context} */ context, /** @type {Schema.ArgumentSearchReply} */ search) {
   const { session, logIn } = context;
   const apps = search.unrecorded_apps;
   const login = button("Log in", { small: true, run: logIn });
@@ -37,7 +37,7 @@ export function privateArguments(context, search) {
   });
 }
 
-async function record({ api, live }, app) {
+async function record(/** @type {Context} */ { api, live }, app) {
   const body =
     "From now on Cyme writes the first 500 characters of the arguments to the task history, " +
     "where operators can read and search them. Leave this off if arguments contain secrets. No worker restarts.";

@@ -10,11 +10,11 @@ import { figureColumn } from "../../table/columns.js";
 const ID_CHARS = 8;
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
 
-export function taskTable({ href, go }, empty) {
-  const address = (row) => href("tasks", row.app || "-", row.uuid);
+export function taskTable(/** @type {Context} */ { href, go }, empty) {
+  const address = (/** @type {Schema.SeenTaskReply} */ row) => href("tasks", row.app || "-", row.uuid);
   return createTable({
     label: "Recent tasks",
-    key: (row) => row.uuid,
+    key: (/** @type {Schema.SeenTaskReply} */ row) => row.uuid,
     columns: [
       {
         id: "at",
@@ -57,12 +57,13 @@ export function taskTable({ href, go }, empty) {
 
 /** The beginning of an id, which tells apart the rows of one name. */
 export function idColumn() {
-  const short = ({ uuid }) => (uuid.length > ID_CHARS + 1 ? `${uuid.slice(0, ID_CHARS)}…` : uuid);
+  const short = (/** @type {Schema.SeenTaskReply} */ { uuid }) =>
+    uuid.length > ID_CHARS + 1 ? `${uuid.slice(0, ID_CHARS)}…` : uuid;
   const render = (row) => h("span", { class: "mono", title: row.uuid, style: { "white-space": "nowrap" } }, short(row));
   return { id: "uuid", label: "Id", value: (row) => row.uuid, render };
 }
 
 /** Returns the node name of a task's worker. Until a worker receives the task, the name is that of its sender. */
-function nodeOf(row) {
+function nodeOf(/** @type {Schema.SeenTaskReply} */ row) {
   return row.state === "PENDING" ? null : row.worker;
 }

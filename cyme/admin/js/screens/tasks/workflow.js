@@ -24,7 +24,7 @@ const TICKS_S = [
 ];
 const TICKS_MAX = 5;
 
-export async function mount(root, context) {
+export async function mount(root, /** @type {Context} */ context) {
   // The list of workflows names no app, and its id may be that of a group.
   const isListed = context.params.length === 1;
   const [app, uuid] = isListed ? ["-", ...context.params] : context.params;
@@ -91,7 +91,7 @@ export async function mount(root, context) {
   return () => {};
 }
 
-async function continued(api, path) {
+async function continued(/** @type {Api} */ api, /** @type {"/cluster/workflows/{}/continue/"} */ path) {
   const { tasks, following, chords, left_out: leftOut } = await api.post(path, { query: { dry_run: true } });
   const sentences = [
     tasks > 0 && `${plural(tasks, "failed task runs", "failed tasks run")} again, with the same arguments.`,
@@ -119,13 +119,16 @@ function legend() {
   );
 }
 
-function drawing(workflow, seconds, how) {
+function drawing(/** @type {Schema.WorkflowReply} */ workflow, seconds, how) {
   const began = millis(workflow.began_at);
   const whole = Math.max(seconds, TICKS_S[0]);
   const tick = TICKS_S.find((each) => whole / each < TICKS_MAX) ?? whole;
   const part = (s) => `${(100 * s) / whole}%`;
   const ticks = Array.from({ length: Math.floor(whole / tick) + 1 }, (_, index) => index * tick);
-  const span = (row, { kind, began_at: from, ended_at: to }) => {
+  const span = (
+    /** @type {Schema.WorkflowRowReply} */ row,
+    /** @type {Schema.SpanReply} */ { kind, began_at: from, ended_at: to },
+  ) => {
     const length = (millis(to) - millis(from)) / 1000;
     return h("i", {
       class: "flow-span",
@@ -134,7 +137,7 @@ function drawing(workflow, seconds, how) {
       style: { left: part((millis(from) - began) / 1000), width: part(length) },
     });
   };
-  const line = (row) =>
+  const line = (/** @type {Schema.WorkflowRowReply} */ row) =>
     h(
       "li",
       {
@@ -180,7 +183,7 @@ function drawing(workflow, seconds, how) {
   ];
 }
 
-function nameOf(row, { app, href, unfold }) {
+function nameOf(/** @type {Schema.WorkflowRowReply} */ row, { app, href, unfold }) {
   if (row.kind === "more") {
     const words = `${count(row.progress.total)} more`;
     return unfold && row.spans.length ? button(words, { small: true, title: "Show more", run: unfold }) : words;
@@ -191,7 +194,7 @@ function nameOf(row, { app, href, unfold }) {
 }
 
 /** The bars show this too, but not to a screen reader or a finger. */
-function took({ spans, state }) {
+function took(/** @type {Schema.WorkflowRowReply} */ { spans, state }) {
   const sum = (isWait) =>
     spans
       .filter((each) => (each.kind === "wait") === isWait)
@@ -204,7 +207,7 @@ function took({ spans, state }) {
   ];
 }
 
-function noteOf({ progress, retries, exception }) {
+function noteOf(/** @type {Schema.WorkflowRowReply} */ { progress, retries, exception }) {
   if (!(progress || retries || exception)) return null;
   return h(
     "p",
