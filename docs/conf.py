@@ -13,12 +13,30 @@ author = "The Cyme developers"
 copyright = "The Cyme developers"
 version = release = cyme.__version__
 
-extensions = ["command_reference", "settings_table", "route_table", "metrics_table", "pictures"]
+extensions = [
+    "sphinx.ext.autodoc",
+    "sphinx.ext.napoleon",
+    "command_reference",
+    "declared_parameters",
+    "metrics_table",
+    "pictures",
+    "route_table",
+    "settings_table",
+]
 exclude_patterns = ["_build"]
 nitpicky = True
+# The client's signatures name types of the standard library, whose manual a build does not fetch.
+nitpick_ignore_regex = [("py:.*", ".*")]
+autodoc_member_order = "bysource"
+add_module_names = False
+napoleon_use_ivar = True
+toc_object_entries_show_parents = "hide"
+highlight_language = "text"
 
 html_theme = "furo"
 html_title = f"Cyme {release}"
+html_static_path = ["_static"]
+html_css_files = ["manual.css"]
 html_theme_options = {"navigation_with_keys": True}
 # Terminals print straight quotes and double dashes; so do these pages.
 smartquotes = False

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, ClassVar
 
 from docutils import nodes
 from docutils.parsers.rst import directives
+from sphinx.util import logging
 from sphinx.util.docutils import SphinxDirective
 
 if TYPE_CHECKING:
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
 
 #: Where ``tests/browser/test_pictures.py`` puts them, below the documentation.
 DIRECTORY = "_pictures"
+
+logger = logging.getLogger(__name__)
 
 
 class Picture(SphinxDirective):
@@ -38,9 +41,9 @@ class Picture(SphinxDirective):
         ]
         if not found:
             self.env.note_dependency(str(pictures / f"{name}.png"))
-            return self.parse_text_to_nodes(
-                f"*{says}: a run of the tests of the page makes this picture.*"
-            )
+            if self.config.pictures_required:
+                logger.warning("The picture %s is missing.", name, location=self.get_location())
+            return self.parse_text_to_nodes(f"*{says}.* ``bin/docs`` adds this picture.")
         return [self._image(path, says, kind if len(found) > 1 else "") for path, kind in found]
 
     def _image(self, path: str, says: str, kind: str) -> nodes.Node:
@@ -54,6 +57,7 @@ class Picture(SphinxDirective):
 
 
 def setup(app: Sphinx) -> dict[str, object]:
-    """Register the directive."""
+    """Register the directive, and the setting with which ``bin/docs`` insists on the pictures."""
+    app.add_config_value("pictures_required", default=False, rebuild="env", types=bool)
     app.add_directive("picture", Picture)
     return {"version": "1", "parallel_read_safe": True}

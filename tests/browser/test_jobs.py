@@ -2,7 +2,7 @@
 
 A job starts on the Overview, with the role that it needs. A step is one click or tap, one key or
 key combination, or one field that is typed or chosen. Reading and waiting are no steps. Each job
-states its number of steps, which is also the number in the table of ``docs/monitoring.rst``.
+states its number of steps. ``docs/reference/page.rst`` lists the steps for users.
 """
 
 import json

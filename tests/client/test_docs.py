@@ -27,7 +27,7 @@ def url(branch):
 
 
 def page_text(page):
-    return (ROOT / "docs" / page).read_text().replace("machine2", BRANCH_ID)
+    return (ROOT / "docs/reference" / page).read_text().replace("machine2", BRANCH_ID)
 
 
 def played(page, url):
@@ -44,10 +44,10 @@ def test_the_page_about_the_client_shows_what_happens(url):
 
 def test_the_page_about_fleets_shows_what_happens(branch, url, tmp_path, monkeypatch):
     branch.members.change(BRANCH_ID, labels=(("disk", "ssd"),))
-    block = re.search(r"\.\. code-block:: toml\n\n((?:    .*\n|\n)+)", page_text("cli.rst"))
+    block = re.search(r"\.\. code-block:: toml\n\n((?:    .*\n|\n)+)", page_text("fleet-file.rst"))
     assert block is not None
     file = tmp_path / "fleet.toml"
     file.write_text(re.sub(r"^    ", "", block[1], flags=re.MULTILINE))
     monkeypatch.chdir(tmp_path)
-    result = played("cli.rst", url)
+    result = played("fleet-file.rst", url)
     assert (result.failed, result.attempted > 10) == (0, True)

@@ -1,4 +1,4 @@
-"""What docs/client.rst does not show of models and sections; test_docs plays that."""
+"""What docs/reference/client.rst does not show of models and sections; test_docs plays that."""
 
 import copy
 import json

@@ -96,6 +96,9 @@ def test_the_source_distribution_can_be_tested_and_documented(distributions):
         "bin/cyme-branch",
         "bin/demo",
         "bin/test",
+        "benchmarks/README.rst",
+        "docs/_static/manual.css",
+        "docs/concepts/cluster.svg",
         "docs/conf.py",
         "docs/index.rst",
         "setup.py",
@@ -129,6 +132,6 @@ def test_a_wheel_knows_the_commit_of_its_checkout(tmp_path):
 
 
 def test_no_text_installs_the_other_program_that_pypi_calls_cyme():
-    texts = [ROOT / "README.rst", *ROOT.glob("docs/*.rst"), *(ROOT / "cyme").rglob("*.py")]
+    texts = [ROOT / "README.rst", *ROOT.glob("docs/**/*.rst"), *(ROOT / "cyme").rglob("*.py")]
     pattern = re.compile(r"pipx? install (-\S+ )*['\"]?cyme")
     assert [path for path in texts if pattern.search(path.read_text())] == []

@@ -8,7 +8,7 @@ from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEventKind
 from tests.house.checkout import ROOT
 
-DOCUMENT = ROOT / "docs" / "http-api.rst"
+DOCUMENT = ROOT / "docs/reference/events.rst"
 
 _RECORDED = re.compile(
     r"(?:record|report|_event|ReportEvent|PendingEvent)\(\s*"
@@ -45,7 +45,7 @@ def test_every_kind_that_is_recorded_is_in_the_document_and_no_other():
 
 def documented(document):
     table = document.read_text().partition("  what happened\n")[2]
-    rows = table.partition("\nErrors\n")[0].splitlines()
+    rows = table.splitlines()
     # In a first cell such as ``app.created``, ``.changed``, the subject is written once.
     cells = [re.findall("``(.+?)``", row.split("  ")[0]) for row in rows if row.startswith("``")]
     return {

@@ -10,7 +10,7 @@ from cyme.models.status import InstanceState
 from tests.house.checkout import ROOT
 from tests.promql import TARGET_LABELS, named
 
-DOCUMENT = (ROOT / "docs" / "monitoring.rst").read_text()
+DOCUMENT = (ROOT / "docs/howto/prometheus.rst").read_text()
 
 #: What Prometheus tells of each of its targets.
 _OF_TARGETS = {"up"}

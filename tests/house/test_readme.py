@@ -16,10 +16,15 @@ from tests.house.checkout import ROOT
 from tests.house.transcripts import Stage, exchanges
 
 README = (ROOT / "README.rst").read_text()
-GETTING_STARTED = (ROOT / "docs" / "getting-started.rst").read_text()
-HTTP_API = (ROOT / "docs" / "http-api.rst").read_text()
+RUN_WORKERS = (ROOT / "docs/howto/run-workers.rst").read_text()
+HTTP_API = (ROOT / "docs/reference/http-api.rst").read_text()
 
-PAGES = [ROOT / "README.rst", *sorted((ROOT / "docs").glob("*.rst"))]
+GENERATED = set(ROOT.glob("docs/reference/commands/*.rst"))
+PAGES = [
+    ROOT / "README.rst",
+    ROOT / "benchmarks/README.rst",
+    *sorted(set(ROOT.glob("docs/**/*.rst")) - GENERATED),
+]
 #: These read or write the command lines of Celery and other programs, so they name their options.
 READERS = {
     *(ROOT / "cyme/importing").glob("*.py"),
@@ -95,7 +100,7 @@ def test_the_walk_through_runs_as_shown(stage):
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_commands_in_a_terminal_run_as_shown(stage, tmp_path):
-    code = re.search(r"code-block:: python\n\n((?:    .*\n|\n)+)", GETTING_STARTED)
+    code = re.search(r"code-block:: python\n\n((?:    .*\n|\n)+)", RUN_WORKERS)
     assert code is not None
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop" / "shop.py").write_text(dedent(code[1]))
@@ -106,7 +111,7 @@ def test_the_commands_in_a_terminal_run_as_shown(stage, tmp_path):
         stage.play(exchange)
 
 
-@pytest.mark.parametrize("name", ["README.rst", "CHANGES.rst"])
+@pytest.mark.parametrize("name", ["README.rst", "CHANGES.rst", "benchmarks/README.rst"])
 def test_a_page_renders_where_only_docutils_is(name):
     docutils.core.publish_string(
         (ROOT / name).read_text(),

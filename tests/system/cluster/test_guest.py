@@ -187,7 +187,7 @@ def test_the_service_from_init_to_leave(guest):
 
 
 def test_workers_finish_with_the_embedded_broker_and_without_their_branch(guest):
-    docs = (ROOT / "docs/operations.rst").read_text()
+    docs = (ROOT / "docs/reference/branch.rst").read_text()
     stricter = re.search(r"\[Service\]\n(    \w+=.*\n)+", docs)[0]
     guest.write(f"{UNIT}.d/stricter.conf", stricter)
     guest.run(INIT)

@@ -94,7 +94,7 @@ def sign_on(environ, start_response):
 
 
 def recipe(**replacements):
-    docs = (ROOT / "docs/security.rst").read_text()
+    docs = (ROOT / "docs/howto/proxy.rst").read_text().partition("Add single sign-on")[2]
     text = textwrap.dedent(re.search(r"code-block:: nginx\n((?:\n|    .*\n)+)", docs)[1])
     for old, new in replacements.items():
         assert old in text

@@ -1,0 +1,80 @@
+"""The manual keeps its form: short guides that begin with an example, and names that last."""
+
+import re
+import shlex
+
+import pytest
+
+from cyme.cli.catalogue import NAMES
+from tests.house.checkout import ROOT
+from tests.house.tutorial import PARTS, Command, shows, steps
+
+DOCS = ROOT / "docs"
+GUIDES = sorted(set(DOCS.glob("howto/*.rst")) - {DOCS / "howto/index.rst"})
+
+WORDS_MAX = 1200
+#: The title, the goal and the beginning of the example fit on a laptop's screen.
+LINES_BEFORE_EXAMPLE_MAX = 10
+README_LINES_MAX = 199
+README_FIRST_SCREEN_LINES = 24
+
+RELEASED_PAGES = (
+    "alerts", "applications", "architecture", "brokers", "cli", "client", "cluster", "dev",
+    "development", "diagnosis", "differences", "getting-started", "guide", "http-api", "index",
+    "limits", "migrating", "monitoring", "operations", "performance", "releases", "scaling",
+    "schedules", "security", "shipping", "tasks", "watch", "workers", "workflows",
+)  # fmt: skip
+
+
+def test_no_guide_is_long():
+    assert GUIDES
+    assert [each.name for each in GUIDES if len(each.read_text().split()) > WORDS_MAX] == []
+
+
+@pytest.mark.parametrize("guide", GUIDES, ids=lambda path: path.stem)
+def test_a_guide_begins_with_its_goal_and_a_command_with_output(guide):
+    beginning, _, rest = guide.read_text().partition(".. code-block:: console\n\n")
+    _title, goal = beginning.split("\n\n", 1)
+    assert goal.strip()
+    assert beginning.count("\n") <= LINES_BEFORE_EXAMPLE_MAX
+    example = re.match(r"(    .*\n|\n)+", rest)
+    assert example is not None
+    lines = [line.strip() for line in example[0].replace("\\\n", "").splitlines()]
+    assert re.match(r"\w*\$ ", lines[0])
+    assert [line for line in lines if not re.fullmatch(r"\w*\$ .*|\.\.\.|", line)]
+
+
+def test_the_guides_and_the_tutorial_name_only_commands_that_exist():
+    pages = [*GUIDES, *DOCS.glob("tutorial/*.rst")]
+    text = "".join(page.read_text() for page in pages)
+    assert set(re.findall(r"(?:\$ |``)cyme ([a-z][\w-]*)", text)) <= set(NAMES)
+
+
+def test_every_released_page_still_leads_somewhere():
+    for name in RELEASED_PAGES:
+        text = (DOCS / f"{name}.rst").read_text()
+        if text.startswith(":orphan:"):
+            targets = re.findall(r":doc:`(.+)`", text)
+            assert any((DOCS / f"{target}.rst").exists() for target in targets), name
+
+
+def test_the_readme_is_short_and_starts_on_its_first_screen():
+    lines = (ROOT / "README.rst").read_text().splitlines()
+    assert len(lines) <= README_LINES_MAX
+    first_screen = "\n".join(lines[:README_FIRST_SCREEN_LINES])
+    assert all(each in first_screen for each in ("bin/demo", "bin/test", "docs/page.png"))
+
+
+@pytest.mark.parametrize("part", PARTS)
+def test_the_slow_test_of_the_tutorial_finds_each_of_its_commands(part):
+    typed = re.findall(r"^ +\w+\$ (?!echo)(.*)", (DOCS / f"tutorial/{part}.rst").read_text(), re.M)
+    commands = [step.line for step in steps(part) if isinstance(step, Command)]
+    assert commands == typed
+    assert all(shlex.split(line) for line in commands)
+
+
+def test_shown_output_may_differ_in_numbers_but_not_in_words_or_order():
+    printed = "Release 7 begins.\nchecking\ndone: w1 ran 24 tasks in 3.5 s"
+    assert shows("Release 2 begins.\n...\ndone: ... ran 5 tasks", printed)
+    assert not shows("reverted: w1", printed)
+    assert not shows("done\nchecking", printed)
