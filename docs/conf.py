@@ -30,7 +30,8 @@ nitpick_ignore_regex = [("py:.*", ".*")]
 autodoc_member_order = "bysource"
 add_module_names = False
 napoleon_use_ivar = True
-toc_object_entries_show_parents = "hide"
+# Sphinx would copy an entry for each of the client's methods while it writes each page.
+toc_object_entries = False
 highlight_language = "text"
 
 html_theme = "furo"

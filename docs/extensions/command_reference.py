@@ -31,7 +31,7 @@ def pages() -> dict[str, str]:
     ctx = click.Context(root, info_name=PROGRAM)
     lines = {"index": _overview(ctx)}
     for name in ENTRIES:
-        lines[name] = _command(_subcommand(ctx, name), underline="=")
+        lines[name] = _command_page(_subcommand(ctx, name))
     return {name: "\n".join(page) for name, page in lines.items()}
 
 
@@ -62,8 +62,13 @@ def _overview(ctx: click.Context) -> Iterator[str]:
     yield from _heading("Options of every command", "-")
     yield from ("They stand before the command, and most of them after it too.", "")
     yield from _options(ctx)
-    yield from (".. toctree::", "    :hidden:", "")
-    yield from (f"    {name}" for name in sorted(ENTRIES))
+
+
+def _command_page(ctx: click.Context) -> Iterator[str]:
+    # The navigation of every page would list all commands, which makes the build much slower.
+    yield ":orphan:"
+    yield from _command(ctx, underline="=")
+    yield "See also :doc:`all commands <index>`, and :doc:`the rules that they share <../cli>`."
 
 
 def _command(ctx: click.Context, underline: str) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -56,7 +57,9 @@ def _facts(parameter: Parameter, form: str) -> Iterator[str]:
 
 
 def _prose(text: str) -> str:
-    return marked_up(text.replace("\\", "\\\\").replace("*", "\\*").replace("_\\*", "\\_\\*"))
+    escaped = re.sub(r"\\|\*|_(?=\W)", r"\\\g<0>", text)
+    # The value of an option belongs to what is typed: --time-limit=300
+    return re.sub(r"``(=\w+)", r"\1``", marked_up(escaped))
 
 
 class DeclaredParameters(SphinxDirective):

@@ -67,7 +67,9 @@ def test_the_readme_is_short_and_starts_on_its_first_screen():
 
 @pytest.mark.parametrize("part", PARTS)
 def test_the_slow_test_of_the_tutorial_finds_each_of_its_commands(part):
-    typed = re.findall(r"^ +\w+\$ (?!echo)(.*)", (DOCS / f"tutorial/{part}.rst").read_text(), re.M)
+    typed = re.findall(
+        r"^ +\w+\$ (?!echo)(.*)", (DOCS / f"tutorial/{part}.rst").read_text(), re.MULTILINE
+    )
     commands = [step.line for step in steps(part) if isinstance(step, Command)]
     assert commands == typed
     assert all(shlex.split(line) for line in commands)
