@@ -1,7 +1,11 @@
 """Sphinx settings of Cyme's documentation."""
 
+import re
 import sys
 from pathlib import Path
+
+from pygments.lexers.shell import BashSessionLexer
+from sphinx.highlighting import lexers
 
 HERE = Path(__file__).parent
 sys.path[:0] = [str(HERE.parent), str(HERE / "extensions")]
@@ -41,3 +45,12 @@ html_css_files = ["manual.css"]
 html_theme_options = {"navigation_with_keys": True}
 # Terminals print straight quotes and double dashes; so do these pages.
 smartquotes = False
+
+
+class SessionLexer(BashSessionLexer):
+    """Marks the commands of a transcript, also after a prompt such as ``laptop$``."""
+
+    _ps1rgx = re.compile(r"^(\w*\$)( .*\n?)")
+
+
+lexers["console"] = SessionLexer()
