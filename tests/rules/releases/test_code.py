@@ -73,6 +73,13 @@ def test_other_files_in_the_deployed_directory_cannot_be_restored():
     assert not code.recorded(again, {"b1": loaded(43, "new")}).is_in_place
 
 
+def test_a_new_bundle_overwrites_nothing():
+    done = code.recorded(moved(42, 43, state=ReleaseState.DONE), {"b1": loaded(43, "new")})
+    again = deploy(latest=done, number=44)
+    shipped = replace(again.after, spec=replace(again.after.spec, bundle="0" * 16))
+    assert not code.recorded(replace(again, after=shipped), {"b1": loaded(43, "newer")}).is_in_place
+
+
 def test_a_change_keeps_the_deployed_code_and_records_only_a_new_link():
     release = change()[1]
     assert code.recorded(release, {"b1": loaded(43, "new")}) is release

@@ -50,6 +50,7 @@ def test_shipped_code_has_a_gate_and_a_way_back(start_branch, redis_url, tmp_pat
 
         with pytest.raises(ReleaseFailed, match="failed the gate"):
             app.releases.ship(project("bad"), **options).wait()
+        assert app.releases.all()[0].state == "reverted"
         assert runs("good")
 
         app.releases.rollback(release.number).wait()

@@ -68,7 +68,9 @@ def recorded(release: Release, checks: Checks) -> Release:
     if not loaded or not (is_deploy or (after.deployed and has_new_links)):
         return release
     before = by_name(release.before.deployed)
-    is_overwritten = any(
+    # Each bundle has a directory of its own, which no target names.
+    is_same_bundle = after.spec.bundle == release.before.spec.bundle
+    is_overwritten = is_same_bundle and any(
         targets == before[branch][0] and before[branch][1] not in ("", digest)
         for branch, (targets, digest) in loaded.items()
         if branch in before
