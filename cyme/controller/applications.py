@@ -44,7 +44,7 @@ from cyme.peers.remote import remote
 from cyme.supervisor.interfaces import Machine
 
 #: Timeout for the answer of one branch, in seconds.
-ASK_S = 2.0
+APPLICATION_QUERY_TIMEOUT_S = 2.0
 
 #: The search for a queue waits this long for an application to load, in seconds.
 QUEUE_S = 5.0
@@ -72,7 +72,7 @@ class Applications(UseCases):
             self.insist_on(record, timeout_s, is_to_be_current=True)
         except (WorkerStartFailed, DeadlineExceeded) as exc:
             error, is_loading = exc.detail, exc.suggests(AWAIT_LOAD)
-        failures = self.load_failures(app, timeout_s=ASK_S)
+        failures = self.load_failures(app, timeout_s=APPLICATION_QUERY_TIMEOUT_S)
         if not error and self._is_behind(record):
             error = failures[0].error if failures else _still_loading(record.spec)
             is_loading = not failures
@@ -96,7 +96,9 @@ class Applications(UseCases):
         broker, refusal = self._find.broker_of(record), ""
         if "reliable-fetch" not in (record.spec.disabled_additions or ()):
             with suppress(NotSupported):  # no branch runs
-                refusal = self._inspections.fetch_refusal(broker, timeout_s=ASK_S)
+                refusal = self._inspections.fetch_refusal(
+                    broker, timeout_s=APPLICATION_QUERY_TIMEOUT_S
+                )
         return [refusal] if refusal else ()
 
     def _doubts(self, app: App, application: Application) -> Sequence[str]:
@@ -151,7 +153,7 @@ class Applications(UseCases):
         for_all(
             filter(self._is_unknown, self._records.apps()),
             lambda app: self._ask_others(app, None, self._records.instances_of(app.name)),
-            timeout_s=ASK_S,
+            timeout_s=APPLICATION_QUERY_TIMEOUT_S,
         )
 
     def _is_unknown(self, app: App) -> bool:
@@ -311,7 +313,9 @@ class Applications(UseCases):
             return None if found is None else LastGood(spec=spec, application=found)
 
         try:
-            return self._peers.ask(owner, self.last_good_here, ask_old, timeout_s=ASK_S, **names)
+            return self._peers.ask(
+                owner, self.last_good_here, ask_old, timeout_s=APPLICATION_QUERY_TIMEOUT_S, **names
+            )
         except CymeError:
             return None  # the owner is unreachable for now
 

@@ -32,7 +32,8 @@ from cyme.supervisor.interfaces import Machine
 #: many seconds.
 ASKED_MAX: Final = 32
 
-ASK_S: Final = 1.0
+#: The timeout for a branch to report its vitals or its resources, in seconds.
+BRANCH_FIGURES_TIMEOUT_S: Final = 1.0
 #: The missing resource that is reported for a branch that does not answer in time.
 SILENT: Final = "it does not answer"
 
@@ -75,7 +76,7 @@ class Branches(UseCases):
         """Return the current vitals of a branch; None if it is unreachable."""
         id_ = self.get(branch).id
         try:
-            return self._peers.ask(id_, self.vitals_here, timeout_s=ASK_S)
+            return self._peers.ask(id_, self.vitals_here, timeout_s=BRANCH_FIGURES_TIMEOUT_S)
         except (Unavailable, DeadlineExceeded):
             return None
 
@@ -190,7 +191,9 @@ class Branches(UseCases):
         wanted = tuple(needs)
         sent = tuple(replace(each, broker=None) for each in wanted)  # it may have a password
         branches = [each.branch for each in asked]
-        found = self._peers.ask_all(branches, self.resources_here, needs=sent, timeout_s=ASK_S)
+        found = self._peers.ask_all(
+            branches, self.resources_here, needs=sent, timeout_s=BRANCH_FIGURES_TIMEOUT_S
+        )
         # A branch that reports nothing must not look better than the branches that report.
         worst = min(
             found.values(), key=lambda each: each.processors / (1 + each.load), default=UNKNOWN

@@ -37,7 +37,7 @@ from cyme.timers import timer_s
 from cyme.worker_protocol.local_channel import FILE_BYTES_MAX
 
 #: The timeout of a call that another branch answers at once, in seconds.
-ASK_S: Final = 2.0
+QUICK_CALL_TIMEOUT_S: Final = 2.0
 #: The time that a call to the workers of another branch gets beside their own, in seconds.
 DETOUR_S: Final = 0.5
 
@@ -154,17 +154,21 @@ class BrokerRelay:
 
     def names(self, broker: Broker, branch: BranchId, folder: str) -> Sequence[str]:
         where = {"channel": channel_name(broker), "folder": folder}
-        return self._peers.ask(branch, self.list_files_here, timeout_s=ASK_S, **where).split()
+        return self._peers.ask(
+            branch, self.list_files_here, timeout_s=QUICK_CALL_TIMEOUT_S, **where
+        ).split()
 
     def read(
         self, broker: Broker, branch: BranchId, folder: str, names: Sequence[str] | None = None
     ) -> Mapping[str, bytes]:
         where = {"channel": channel_name(broker), "folder": folder, "names": names}
-        return self._peers.ask(branch, self.read_files_here, timeout_s=ASK_S, **where)
+        return self._peers.ask(
+            branch, self.read_files_here, timeout_s=QUICK_CALL_TIMEOUT_S, **where
+        )
 
     def remove(self, broker: Broker, branch: BranchId, folder: str, names: Sequence[str]) -> None:
         where = {"channel": channel_name(broker), "folder": folder, "names": names}
-        self._peers.ask(branch, self.remove_files_here, timeout_s=ASK_S, **where)
+        self._peers.ask(branch, self.remove_files_here, timeout_s=QUICK_CALL_TIMEOUT_S, **where)
 
     @remote(writes=False)
     def list_files_here(self, channel: str, folder: str) -> str:
@@ -216,7 +220,12 @@ class BrokerRelay:
         ranked = self._peers.ranking(broker.options.app, lambda info: info.is_alive)
         for branch in sorted(ranked, key=lambda each: not is_owner.get(each)):
             try:
-                self._peers.ask(branch, self.check_broker_code_here, broker=broker, timeout_s=ASK_S)
+                self._peers.ask(
+                    branch,
+                    self.check_broker_code_here,
+                    broker=broker,
+                    timeout_s=QUICK_CALL_TIMEOUT_S,
+                )
             except CymeError:
                 continue
             return branch

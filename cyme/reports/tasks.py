@@ -41,7 +41,7 @@ from cyme.monitoring.vitals import TaskSighting, TaskTotals
 from cyme.peers.remote import remote
 
 #: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
-ASK_S: Final = 2.0
+TASK_QUERY_TIMEOUT_S: Final = 2.0
 PERIOD_S: Final = 10.0
 
 #: The most tasks that one bulk action selects, the size of each page, the timeout for a page, and
@@ -82,11 +82,13 @@ class TaskReports(UseCases):
 
     # --- tasks ----------------------------------------------------------------------------------
 
-    def recent(self, wanted: TaskFilter, *, timeout_s: float = ASK_S) -> list[TaskSighting]:
+    def recent(
+        self, wanted: TaskFilter, *, timeout_s: float = TASK_QUERY_TIMEOUT_S
+    ) -> list[TaskSighting]:
         """Return the matching tasks from all branches, the newest first."""
         return list(self.page(wanted, timeout_s=timeout_s).tasks)
 
-    def page(self, wanted: TaskFilter, *, timeout_s: float = ASK_S) -> TaskList:
+    def page(self, wanted: TaskFilter, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskList:
         """Return a page of matching tasks, and the cursor of the next page."""
         if wanted.failure is not None:
             matches = list(self.matching(replace(wanted, limit=wanted.limit + 1)))
@@ -207,7 +209,7 @@ class TaskReports(UseCases):
             for task in ledger.recents.newest(matches, limit)
         )
 
-    def find(self, uuid: str, *, timeout_s: float = ASK_S) -> TaskSighting:
+    def find(self, uuid: str, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskSighting:
         collecting = self._telemetry.collecting
         sources = collecting.sources()
         others = [branch for branch in self._members.ids() if branch not in sources]
@@ -231,7 +233,7 @@ class TaskReports(UseCases):
         )
 
     def sightings(
-        self, uuids: Sequence[str], *, timeout_s: float = ASK_S
+        self, uuids: Sequence[str], *, timeout_s: float = TASK_QUERY_TIMEOUT_S
     ) -> Mapping[str, TaskSighting]:
         """Return the latest sighting of each task, by id. Unknown tasks are left out."""
         parts = self._ask_all(self.task_sightings_here, timeout_s=timeout_s, uuids=tuple(uuids))
@@ -316,10 +318,15 @@ class TaskReports(UseCases):
         wanted = EventFilter(
             apps=apps or (), kinds=RESTARTS, since=self._clock.wall() - hours * HOUR_S
         )
-        return self._feed.history(wanted, RESTARTS_MAX, timeout_s=ASK_S).events
+        return self._feed.history(wanted, RESTARTS_MAX, timeout_s=TASK_QUERY_TIMEOUT_S).events
 
     def _ask_all(
-        self, perform: Callable[..., T], /, *, timeout_s: float = ASK_S, **arguments: object
+        self,
+        perform: Callable[..., T],
+        /,
+        *,
+        timeout_s: float = TASK_QUERY_TIMEOUT_S,
+        **arguments: object,
     ) -> Iterable[T]:
         """Return the answers of all branches, as any of them may once have collected events."""
         everyone = self._members.ids()

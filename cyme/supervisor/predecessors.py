@@ -15,7 +15,8 @@ from cyme.monitoring.local_workers import LocalWorkers
 from cyme.peers.peers import Peers
 
 PERIOD_S = 1.0
-ASK_S = 2.0
+#: The timeout for other branches to report the uptimes of their workers, in seconds.
+UPTIMES_TIMEOUT_S = 2.0
 
 #: A branch that fails to answer this many times in a row is not waited for.
 FAILURES_MAX = 5
@@ -49,7 +50,7 @@ class Predecessors(PeriodicTask):
         names = tuple(name for name, suspects in asked.items() if suspects)
         # This branch is never asked, so the call needs no object.
         running = self._peers.ask_all(
-            branches, LocalWorkers.uptimes_here, instances=names, timeout_s=ASK_S
+            branches, LocalWorkers.uptimes_here, instances=names, timeout_s=UPTIMES_TIMEOUT_S
         )
         for branch in branches:
             self._failures[branch] += 1

@@ -35,7 +35,7 @@ PERIOD_S = 30.0
 
 #: The timeouts for reading a broker's queues, and for a command to a worker.
 POLL_S = 4.0
-ASK_S = 2.0
+COMMAND_TIMEOUT_S = 2.0
 
 #: Queues of one broker that are looked at, and workers that are asked, in one round.
 QUEUES_MAX = 1_000
@@ -116,9 +116,9 @@ class StallMonitor(PeriodicTask):
         before = self._stalls.get(worker.name)
         control = self._brokers.control(worker.broker)
         try:
-            total = control.stats(worker.node, timeout_s=ASK_S).get("total")
+            total = control.stats(worker.node, timeout_s=COMMAND_TIMEOUT_S).get("total")
             begun = sum(total.values()) if isinstance(total, dict) else 0
-            if control.held(worker.node, timeout_s=ASK_S):
+            if control.held(worker.node, timeout_s=COMMAND_TIMEOUT_S):
                 return None
             if before is None or before[0] != begun:
                 return begun, 0
@@ -143,9 +143,9 @@ class StallMonitor(PeriodicTask):
                 app=AppName(worker.app), name=QueueName(name), stamp=EPOCH_STAMP
             )
             try:
-                control.cancel_consumer(worker.node, name, timeout_s=ASK_S)
+                control.cancel_consumer(worker.node, name, timeout_s=COMMAND_TIMEOUT_S)
             finally:  # a worker that answers late still cancels
-                control.add_consumer(worker.node, queue, timeout_s=ASK_S)
+                control.add_consumer(worker.node, queue, timeout_s=COMMAND_TIMEOUT_S)
 
     def _record_event(self, worker: ManagedInstance, waiting: Iterable[str], what: str) -> None:
         queues = ", ".join(sorted(waiting))

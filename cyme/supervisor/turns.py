@@ -14,7 +14,8 @@ from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 
 PERIOD_S = 1.0
-ASK_S = 3.0
+#: The timeout of a request for a turn, in seconds.
+TURN_TIMEOUT_S = 3.0
 
 #: A turn that is not renewed expires after this many seconds.
 LEASE_S = 15.0
@@ -77,7 +78,7 @@ class RestartTurns(PeriodicTask):
         def ask(branch: BranchId) -> None:
             arguments = {"app": app, "instance": instance, "leave": leave}
             call = self.take_turn_here
-            holders.append(self._peers.ask(branch, call, timeout_s=ASK_S, **arguments))
+            holders.append(self._peers.ask(branch, call, timeout_s=TURN_TIMEOUT_S, **arguments))
 
         self._peers.in_charge(f"turns of {app}", ask)
         return holders[0] if holders else self.take_turn_here(app, instance, leave=leave)

@@ -19,7 +19,7 @@ from cyme.models.tasks import KeptDetails, TaskOutcome, TaskState
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.tasks import ASK_S, SELECTED_MAX
+from cyme.reports.tasks import SELECTED_MAX, TASK_QUERY_TIMEOUT_S
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
@@ -89,7 +89,7 @@ def test_the_group_of_a_task_is_reported_though_a_branch_is_silent(town):
     here = town["b1"]
 
     def silent(*_):
-        here.clock.advance(ASK_S)
+        here.clock.advance(TASK_QUERY_TIMEOUT_S)
         raise DeadlineExceeded("The request timed out.")
 
     here.members.answer = silent

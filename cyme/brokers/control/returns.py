@@ -48,7 +48,7 @@ IDLE_PERIOD_S: Final = 5.0
 HANDLES_MAX: Final = 100
 RELEASE_S: Final = 20.0
 #: The timeout for the deaths that other branches have seen, in seconds.
-ASK_S: Final = 2.0
+DEATHS_TIMEOUT_S: Final = 2.0
 #: SQS may answer a poll this many seconds after its end.
 LATE_S: Final = 0.5
 #: A journal is tried again after this many seconds.
@@ -123,7 +123,7 @@ class MessageReturns(PeriodicTask):
         found = for_all(
             self._relay.branches(broker),
             lambda branch: self._relay.names(broker, branch, DEATHS),
-            timeout_s=ASK_S,
+            timeout_s=DEATHS_TIMEOUT_S,
         )
         return Counter(name.partition(".")[0] for name in own.union(*found.values()))
 

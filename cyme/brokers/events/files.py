@@ -26,7 +26,8 @@ OTHER_S: Final = EVENTS_PERIOD_S
 #: After a round with this many files, the next one begins at once.
 BACKLOG_FILES: Final = 8
 
-ASK_S: Final = 3.0
+#: The timeout for the branches to read or remove the event files of their workers, in seconds.
+FILES_TIMEOUT_S: Final = 3.0
 
 #: A new leader waits this many seconds, because only one branch gets each file. The earlier leader
 #: may still be reading, and a branch that has just started leads until it finds the others.
@@ -58,7 +59,7 @@ class EventFiles:
             if files or now - at >= (OWNER_S if branches[branch] else OTHER_S)
         ]
         found = for_all(
-            due, partial(self._relay.read, self._broker, folder=EVENTS), timeout_s=ASK_S
+            due, partial(self._relay.read, self._broker, folder=EVENTS), timeout_s=FILES_TIMEOUT_S
         )
         for branch in due:
             before = self._read[branch][1]  # these are still there if their removal failed
@@ -70,7 +71,7 @@ class EventFiles:
         for_all(
             done,
             lambda each: self._relay.remove(self._broker, each, EVENTS, done[each]),
-            timeout_s=ASK_S,
+            timeout_s=FILES_TIMEOUT_S,
         )
         if sum(map(len, done.values())) < BACKLOG_FILES:
             gevent.sleep(BUSY_S)

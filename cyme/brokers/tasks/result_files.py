@@ -14,7 +14,8 @@ from cyme.greenlets.gather import for_all
 from cyme.models.records import Broker
 from cyme.worker_protocol.local_channel import RESULTS
 
-ASK_S: Final = 2.0
+#: The timeout for the branches to read a result from the files of their workers, in seconds.
+RESULT_FILE_TIMEOUT_S: Final = 2.0
 
 #: How Celery's file system backend names a result.
 _PREFIX: Final = "celery-task-meta-"
@@ -38,7 +39,7 @@ class ResultFiles:
         found = for_all(
             self.relay.branches(self.broker),
             lambda branch: self.relay.read(self.broker, branch, RESULTS, names),
-            timeout_s=ASK_S,
+            timeout_s=RESULT_FILE_TIMEOUT_S,
         )
         files = [each for files in found.values() for each in files.items()]
         # A task that was retried on another branch has an earlier state there.

@@ -49,7 +49,8 @@ logger = logging.getLogger(__name__)
 
 #: Timeout of an adoption request, in seconds. Most of it is for loading the application.
 ADOPT_S: Final = 90.0
-ASK_S: Final = 5.0
+#: The timeout for the branches to answer about their adoptions, in seconds.
+ADOPTIONS_TIMEOUT_S: Final = 5.0
 WRITE_S: Final = 15.0
 
 #: Pairs of (age limit of the last step, interval between checks for the old worker), in seconds.
@@ -85,7 +86,9 @@ class Adoptions(UseCases):
 
     def list(self) -> Sequence[Adoption]:
         """Return the adoptions of the last week, of all branches that answer."""
-        found = self._peers.ask_all(self._peers.present(), self.adoptions_here, timeout_s=ASK_S)
+        found = self._peers.ask_all(
+            self._peers.present(), self.adoptions_here, timeout_s=ADOPTIONS_TIMEOUT_S
+        )
         return sorted(chain(*found.values()), key=lambda each: (each.node, each.since))
 
     def candidates(self, *, caller: Caller) -> Sequence[Candidate]:
@@ -125,7 +128,7 @@ class Adoptions(UseCases):
 
     def _seen(self, caller: Caller) -> Sequence[Candidate]:
         branches, call = self._peers.present(), self.candidates_here
-        found = self._peers.ask_all(branches, call, caller=caller, timeout_s=ASK_S)
+        found = self._peers.ask_all(branches, call, caller=caller, timeout_s=ADOPTIONS_TIMEOUT_S)
         return list(chain(*found.values()))
 
     # --- on the branch of the worker's machine ---------------------------------------------------

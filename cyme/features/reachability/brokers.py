@@ -23,7 +23,7 @@ PERIOD_S: Final = timer_s(5.0)
 
 #: So many other branches try a broker, and the timeout of their answers in seconds.
 WITNESSES_MAX: Final = 3
-ASK_S: Final = 3.0
+REACH_TIMEOUT_S: Final = 3.0
 
 #: A branch leads a broker again this many seconds after its last report of a cut.
 REPORT_S: Final = 30.0
@@ -83,11 +83,11 @@ class BrokerContacts(UseCases):
 
         def checked(broker: Broker) -> Contact:
             # This branch tries last, or a broker that has just returned would look like a cut.
-            witnesses = self._ask(broker, ASK_S)
-            fault = self._fault(broker, ASK_S)
+            witnesses = self._ask(broker, REACH_TIMEOUT_S)
+            fault = self._fault(broker, REACH_TIMEOUT_S)
             return known.get(broker, Contact(since=now)).after(now, fault, witnesses)
 
-        self.contacts = known | for_all(lost, checked, timeout_s=3 * ASK_S)
+        self.contacts = known | for_all(lost, checked, timeout_s=3 * REACH_TIMEOUT_S)
         self._report()
 
     def _report(self) -> None:
@@ -100,7 +100,7 @@ class BrokerContacts(UseCases):
                 branch=self._peers.here,
                 keys=keys,
                 unaware=self._unaware,
-                timeout_s=ASK_S,
+                timeout_s=REACH_TIMEOUT_S,
             )
             self._unaware = tuple(answers.failed_with(NotSupported))
 

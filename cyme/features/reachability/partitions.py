@@ -13,7 +13,7 @@ from typing import Final
 from cyme.brokers.interfaces import BrokerView, Inspections
 from cyme.controller.use_cases import UseCases
 from cyme.errors import OwnerUnreachable
-from cyme.features.reachability.brokers import ASK_S, WITNESSES_MAX
+from cyme.features.reachability.brokers import REACH_TIMEOUT_S, WITNESSES_MAX
 from cyme.greenlets.gather import for_all
 from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.branches import BranchState
@@ -49,7 +49,7 @@ class Partitions(UseCases):
         found: dict[BranchId, str] = {}
         if present:  # asking them takes seconds, and the other side should not wait for the signs
             self._reasons = {**self._reasons, **self._of_failed()}
-            found = for_all(present[:BRANCHES_MAX], self._of_present, timeout_s=4 * ASK_S)
+            found = for_all(present[:BRANCHES_MAX], self._of_present, timeout_s=4 * REACH_TIMEOUT_S)
         self._reasons = found | self._of_failed()
 
     def _doubted(self) -> set[BranchId]:
@@ -60,21 +60,25 @@ class Partitions(UseCases):
     def _of_present(self, branch: BranchId) -> str:
         """Return what does not pass between this branch and another; empty without evidence."""
         here = self._peers.here
-        if self.reaches_branch_here(branch, timeout_s=ASK_S):
+        if self.reaches_branch_here(branch, timeout_s=REACH_TIMEOUT_S):
             if branch in self._unheard():
                 return f"{here} gets no heartbeats of {branch}, but its calls arrive"
             return ""
         others = self._peers.ranking(branch, lambda it: it.is_alive and it.id not in {here, branch})
         call, info = self.reaches_branch_here, self._peers.info(branch)
-        answers = self._peers.ask_all(others[:WITNESSES_MAX], call, to=branch, timeout_s=ASK_S)
+        answers = self._peers.ask_all(
+            others[:WITNESSES_MAX], call, to=branch, timeout_s=REACH_TIMEOUT_S
+        )
         witnesses = sorted(each for each, reaches in answers.items() if reaches)
         if info is None:
             return ""
         fault = f"{here} cannot reach {branch} at {info.address}"
         if not witnesses:
-            is_heard = not answers and info.heard_s < ASK_S
+            is_heard = not answers and info.heard_s < REACH_TIMEOUT_S
             return f"{fault}, but hears from it" if is_heard else ""
-        back = self._peers.ask_all(witnesses[:1], call, to=here, by=branch, timeout_s=ASK_S)
+        back = self._peers.ask_all(
+            witnesses[:1], call, to=here, by=branch, timeout_s=REACH_TIMEOUT_S
+        )
         fault = f"{fault}, but {listed(witnesses)} can"
         if any(back.values()):
             return f"{fault}, and {branch} reaches {here}: only one direction is closed"
@@ -123,5 +127,7 @@ class Partitions(UseCases):
                 f"{broker.masked_url}"
             )
             for broker in sorted(usable, key=lambda each: each.masked_url)[:BROKERS_MAX]
-            for found in self._inspections.swap_signs(broker, own, list(wanted), timeout_s=ASK_S)
+            for found in self._inspections.swap_signs(
+                broker, own, list(wanted), timeout_s=REACH_TIMEOUT_S
+            )
         }

@@ -30,7 +30,8 @@ from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.files import replace_file
 
-ASK_S: Final = 1.0
+#: The timeout of a call to another branch about a lease or its moments, in seconds.
+LEASE_CALL_TIMEOUT_S: Final = 1.0
 SEND_S: Final = 20.0
 
 #: A branch counts as a candidate for this many seconds after it asked for the lease or used it.
@@ -98,7 +99,7 @@ class ClusterLease:
         if not self._is_first():
             return None
         theirs = peers.ask_all(
-            peers.others(), leases.give_up_lease_here, key=self.key, timeout_s=ASK_S
+            peers.others(), leases.give_up_lease_here, key=self.key, timeout_s=LEASE_CALL_TIMEOUT_S
         )
         for text in theirs.values():
             leases.moments = leases.moments.merged(moments_of(text))
@@ -117,7 +118,10 @@ class ClusterLease:
         copies = [each for each in peers.ranking(self.key) if each != peers.here][:COPIES]
         text = leases.moments.as_text()
         peers.ask_all(
-            [peers.here, *copies], leases.store_moments_here, moments=text, timeout_s=ASK_S
+            [peers.here, *copies],
+            leases.store_moments_here,
+            moments=text,
+            timeout_s=LEASE_CALL_TIMEOUT_S,
         )
         refused: dict[str, str] = {}
         for begin in range(0, len(runs), BATCH):
@@ -149,7 +153,9 @@ class ClusterLease:
         self.used_at, leases.leases[self.key] = leases.clock.monotonic(), self
 
         def check(branch: str) -> None:
-            peers.ask(branch, leases.check_candidate_here, key=self.key, timeout_s=ASK_S)  # type: ignore[arg-type]
+            peers.ask(
+                branch, leases.check_candidate_here, key=self.key, timeout_s=LEASE_CALL_TIMEOUT_S
+            )  # type: ignore[arg-type]
 
         return peers.in_charge(self.key, check) == peers.here
 

@@ -42,8 +42,8 @@ SETTLE_S: Final = 0.05
 #: Seconds between the first branch's requests for a lease. The second branch asks half as often,
 #: and so on. The interval has a maximum, because the last branch may be the only one left and must
 #: take the lease before a run is missed.
-ASK_S: Final = 1.5
-ASK_S_MAX: Final = 3.0
+LEASE_REQUEST_PERIOD_S: Final = 1.5
+LEASE_REQUEST_PERIOD_S_MAX: Final = 3.0
 
 #: Maximum number of brokers whose lease one branch asks for.
 BROKERS_MAX: Final = 64
@@ -212,7 +212,9 @@ class Scheduler(PeriodicTask):
 
     def _pause_s(self, key: str) -> float:
         ranked = [*self.peers.ranking(key), self.peers.here]
-        return min(ASK_S * (1 + ranked.index(self.peers.here)), ASK_S_MAX)
+        return min(
+            LEASE_REQUEST_PERIOD_S * (1 + ranked.index(self.peers.here)), LEASE_REQUEST_PERIOD_S_MAX
+        )
 
 
 def _stop(schedules: Iterable[BrokerSchedules], timeout_s: float) -> None:

@@ -34,7 +34,7 @@ BATCH: Final = 20
 PAUSE_S: Final = 0.0005
 
 #: Timeout for finding out which runs have ended, in seconds. All runs of the broker wait meanwhile.
-OVERLAP_ASK_S: Final = 1.0
+OVERLAP_TIMEOUT_S: Final = 1.0
 
 #: After this many seconds without an event of a run, its worker is asked whether it still runs.
 UNHEARD_S: Final = 60.0
@@ -136,7 +136,7 @@ class ScheduleRuns(UseCases):
             for run in runs
         }
         ids = [uuid for earlier in before.values() for uuid in earlier]
-        known = self._task_reports.sightings(ids, timeout_s=OVERLAP_ASK_S)
+        known = self._task_reports.sightings(ids, timeout_s=OVERLAP_TIMEOUT_S)
         going = {uuid for uuid, task in known.items() if self._goes_on(task)}
         return frozenset(run for run, earlier in before.items() if going.intersection(earlier))
 
@@ -148,7 +148,9 @@ class ScheduleRuns(UseCases):
         if task.state != TaskState.STARTED or task.instance is None or not is_quiet:
             return True
         try:
-            (worker,) = self._running_tasks.running(instance=task.instance, timeout_s=OVERLAP_ASK_S)
+            (worker,) = self._running_tasks.running(
+                instance=task.instance, timeout_s=OVERLAP_TIMEOUT_S
+            )
         except CymeError:
             return True
         is_known = worker.answers and len(worker.tasks) < TASKS_MAX

@@ -26,7 +26,7 @@ from cyme.monitoring.task_lists import PAGE_MAX, task_list
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, key_of
 from cyme.peers.remote import remote
-from cyme.reports.tasks import ASK_S, PAUSE_S, TaskReports
+from cyme.reports.tasks import PAUSE_S, TASK_QUERY_TIMEOUT_S, TaskReports
 
 LIMIT_DEFAULT: Final = 25
 LIMIT_MAX: Final = 200
@@ -71,7 +71,7 @@ class WorkflowLists(UseCases):
             everyone,
             self.workflow_leads_here,
             self._ask_old_branch,
-            timeout_s=ASK_S,
+            timeout_s=TASK_QUERY_TIMEOUT_S,
             wanted=replace(wanted, states=_TASK_STATES.get(state or ""), limit=LIMIT_MAX),
             only_open=state == listing.RUNNING,
         )
@@ -99,7 +99,9 @@ class WorkflowLists(UseCases):
 
     def _summary(self, key: str, branches: list[BranchId], covered: set[str]) -> Summary | None:
         """Return the row of a lead's workflow, and add the keys of its tasks to ``covered``."""
-        gathered = self._facts.gather(key, limit=ARRANGED_MAX, timeout_s=ASK_S, among=branches)
+        gathered = self._facts.gather(
+            key, limit=ARRANGED_MAX, timeout_s=TASK_QUERY_TIMEOUT_S, among=branches
+        )
         tasks = list(gathered.tasks.values())
         ties = listing.ties_of(tasks)
         covered.update((key,), ties.roots, ties.groups)
@@ -109,7 +111,9 @@ class WorkflowLists(UseCases):
         summary = listing.summary_of(tasks, is_whole=is_whole, now=self._clock.wall())
         if len(tasks) <= ARRANGED_MAX:
             return summary
-        parts = self._peers.ask_all(branches, self.workflow_tally_here, timeout_s=ASK_S, ties=ties)
+        parts = self._peers.ask_all(
+            branches, self.workflow_tally_here, timeout_s=TASK_QUERY_TIMEOUT_S, ties=ties
+        )
         return listing.with_tallies(summary, chain.from_iterable(parts.values()))
 
     @remote(writes=False)

@@ -30,7 +30,7 @@ from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import WorkflowTask, workflow_task
 from cyme.peers.remote import remote
-from cyme.reports.tasks import ASK_S, SELECTED_MAX
+from cyme.reports.tasks import SELECTED_MAX, TASK_QUERY_TIMEOUT_S
 
 #: The details of one task count this many of its relatives, because the page polls them.
 RELATIVES_MAX: Final = 1_000
@@ -97,7 +97,9 @@ class Workflows(UseCases):
         )
 
     def relatives(self, task: TaskSighting) -> Relatives:
-        gathered = self._facts.gather(task.uuid, limit=RELATIVES_MAX, timeout_s=ASK_S)
+        gathered = self._facts.gather(
+            task.uuid, limit=RELATIVES_MAX, timeout_s=TASK_QUERY_TIMEOUT_S
+        )
         own = gathered.tasks.setdefault(task.uuid, workflow_task(task, task.app, task.instance))
         return relatives_of(own, list(gathered.tasks.values()), is_whole=gathered.is_whole)
 

@@ -72,7 +72,7 @@ class Ground:
 @pytest.fixture
 def ground(monkeypatch):
     monkeypatch.setattr(broker_schedules, "RENEW_S", 0.005)
-    monkeypatch.setattr(scheduler, "ASK_S", 0.005)
+    monkeypatch.setattr(scheduler, "LEASE_REQUEST_PERIOD_S", 0.005)
     made = Ground()
     yield made
     made.scheduler.stop(1.0)
