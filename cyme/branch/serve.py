@@ -64,16 +64,17 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         if ready_fd is not None:
             daemon.notify_ready(ready_fd)
         signals.wait()
-        lifetimes.is_for_good = signals.is_for_good
+        lifetimes.plan_stop(is_for_good=signals.is_for_good)
         fate = fate_of(lifetimes.is_for_good)
         log_step(f"stopping; {fate}")
         logger.info("the branch stops; %s", fate)
     except StopAsked:
-        lifetimes.is_for_good = signals.is_for_good  # an earlier run may have left workers
+        # An earlier run may have left workers.
+        lifetimes.plan_stop(is_for_good=signals.is_for_good)
         logger.info("stopped before the branch was ready")
     except CymeError as exc:
         # Workers may run already, and the end of their container would kill them.
-        lifetimes.is_for_good = signals.is_for_good
+        lifetimes.plan_stop(is_for_good=signals.is_for_good)
         if logs.goes_to_file():  # the caller prints it on standard error
             logger.error("the branch cannot run: %s", exc)  # noqa: TRY400 - an expected error
         raise

@@ -34,7 +34,16 @@ class ShutdownStack:
     def __init__(self, is_stop_asked: Callable[[], bool]) -> None:
         self._is_stop_asked = is_stop_asked
         self._ends: list[tuple[str, Callable[[], object]]] = []
-        self.is_for_good = False
+        self._is_for_good = False
+
+    @property
+    def is_for_good(self) -> bool:
+        """Whether the workers stop with the program. They stay unless ``plan_stop`` decides so."""
+        return self._is_for_good
+
+    def plan_stop(self, *, is_for_good: bool) -> None:
+        """Decide whether the workers stop too, before ``stop`` undoes the steps."""
+        self._is_for_good = is_for_good
 
     def step(
         self,

@@ -85,7 +85,7 @@ class Feed:
         """End what ``hold`` began, without waiting."""
         if self._pulling is not None:
             self._leave_journal()
-            self._pulling.is_wanted = False
+            self._pulling.discard_further_events()
             self._ending.spawn(self._pulling.stop, STOP_S)
             self._pulling = None
             self._remembered.clear()  # the history would have a gap from here on

@@ -105,7 +105,6 @@ class EventPulling(PeriodicTask):
 
     Attributes:
         cursors: The cursor of each other branch.
-        is_wanted: Whether pulled events are passed on. Clear it first, as stopping takes a moment.
     """
 
     def __init__(
@@ -125,7 +124,11 @@ class EventPulling(PeriodicTask):
         self._pullers = Pullers(self._pull, "events")
         self._since = clock.monotonic()
         self.cursors: dict[str, Cursor] = {}
-        self.is_wanted = True
+        self._is_wanted = True
+
+    def discard_further_events(self) -> None:
+        """Pass no more events on. Call this before ``stop``, which takes a moment."""
+        self._is_wanted = False
 
     def stop(self, timeout_s: float) -> None:
         super().stop(timeout_s)
@@ -148,6 +151,6 @@ class EventPulling(PeriodicTask):
             )
         self.cursors[branch] = page.cursor
         for event in page.events:
-            if event.branch == branch and self.is_wanted:
+            if event.branch == branch and self._is_wanted:
                 self._arrive(event)
         return TURN_S if are_many else 0.0

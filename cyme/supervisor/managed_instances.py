@@ -81,21 +81,36 @@ class ManagedInstances:
         self._defaults, self._default_broker = defaults, default_broker
         self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors
         self.by_name: dict[str, ManagedInstance] = {}
-        self.is_emptied = False  # whether all workers must stop
+        self._is_emptied = False  # whether all workers must stop
         #: The instances whose workers are prepared here; None once the result is reported.
         self.standby: dict[str, Instance | None] = {}
         self.outdated: set[str] = set()  # instances whose desired state is outdated
         self.touched: set[str] = set()  # instances that need a decision
-        self.wake: Callable[[], None] = lambda: None  # called when an instance is touched
+        self._listeners: list[Callable[[], None]] = []
         self._changed = Signalled()  # set at the next change of state
         self.starting: set[str] = set()
         self.restarts = 0  # how often a worker was started again
 
     # --- changes --------------------------------------------------------------------------------
 
+    def notify(self, listener: Callable[[], None]) -> None:
+        """Call ``listener`` after each ``touch``. It must not wait."""
+        self._listeners.append(listener)
+
     def touch(self, *names: str) -> None:
         self.touched.update(names)
-        self.wake()
+        for listener in self._listeners:
+            listener()
+
+    def take_touched(self) -> set[str]:
+        """Return the instances that need a decision, and begin a new set of them."""
+        touched, self.touched = self.touched, set()
+        return touched
+
+    def empty(self) -> None:
+        """Make all workers stop, and start none from now on."""
+        self._is_emptied = True
+        self.outdate(*self.by_name)
 
     def outdate(self, *names: str) -> None:
         self.outdated.update(names)
@@ -168,7 +183,7 @@ class ManagedInstances:
         """Return why no action on an instance is allowed now; empty if actions are allowed."""
         if not self.is_unfenced():
             return "this branch has not synchronized with the cluster yet"
-        if managed.managed_as is ManagedAs.HELD and not self.is_emptied:
+        if managed.managed_as is ManagedAs.HELD and not self._is_emptied:
             return "another branch owns it, and may hand it back"
         return ""
 
@@ -249,7 +264,7 @@ class ManagedInstances:
                 self.report("instance.moved-away", why, managed)
         elif managed_as is not ManagedAs.HELD:
             self._follow(managed, record)
-        if self.is_emptied:
+        if self._is_emptied:
             why = "its branch is stopping all workers"
             managed.unwanted(why, removed=managed.desired.removed)
         return managed

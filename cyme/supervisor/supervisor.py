@@ -119,7 +119,7 @@ class Supervisor:
 
     def start(self) -> None:
         """Adopt the workers that an earlier run left, then begin to reconcile."""
-        self._instances.wake = self._loop.wake
+        self._instances.notify(self._loop.wake)
         self._brokers.notify(self._loop.wake)
         self._instances.workers.notify(self._instances.touch)
         self._instances.records.listen(self._on_records)
@@ -133,8 +133,7 @@ class Supervisor:
 
     def stop_workers(self, timeout_s: float) -> bool:
         """Stop every worker of this branch gracefully; return whether all were gone in time."""
-        self._instances.is_emptied = True
-        self._instances.outdate(*self._managed)
+        self._instances.empty()
         return self._instances.wait(lambda: not self.running(), timeout_s)
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
@@ -159,7 +158,7 @@ class Supervisor:
         self._take_changes()
         if everything:
             self._take_news_of_applications()
-        touched, instances.touched = instances.touched, set()
+        touched = instances.take_touched()
         names = [*self._managed, *touched.difference(self._managed)] if everything else touched
         for count, name in enumerate(names, start=1):
             try:

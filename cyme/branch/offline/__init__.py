@@ -35,6 +35,7 @@ from cyme.branch.offline.stand_ins import (
     NoApplications,
     OfflineMembers,
     OfflineQueues,
+    OfflineService,
     OfflineSupervisor,
     OnlyOnline,
     unsupported,
@@ -54,7 +55,6 @@ from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
 from cyme.service.parts import Parts
-from cyme.service.service import Service
 from cyme.settings import Settings, read_settings, shared_dir
 from cyme.store.database.store import Database
 from cyme.store.records import RecordStore
@@ -216,8 +216,7 @@ def _served(
         alerts=tuple,
         on_run_by_hand=lambda *_: None,
     )
-    service = Service(parts)
-    service.diagnoses = unsupported("can find out why tasks are stuck")
+    service = OfflineService(parts)
     opened.callback(service.stop, CLOSE_TIMEOUT_S)
     # A user who can read and write the directory could also read its administrator's token.
     owner = Caller(Role.ADMIN, "local")

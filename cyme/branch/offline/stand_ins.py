@@ -13,6 +13,8 @@ from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.workers import Process, WorkerProgress
+from cyme.service.parts import Parts
+from cyme.service.service import Service
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.workers import CeleryMulti
@@ -51,6 +53,14 @@ class _Unsupported:
 def unsupported(action: str) -> Any:
     """Return a stand-in for a function or a part. Every call raises ``NotSupported``."""
     return _Unsupported(action)
+
+
+class OfflineService(Service):
+    """The use cases of a branch that does not run. A diagnosis would blame its absent workers."""
+
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self.diagnoses = unsupported("can find out why tasks are stuck")
 
 
 class OfflineQueues(OnlyOnline):

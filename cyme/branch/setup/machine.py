@@ -56,11 +56,11 @@ class Machine:
         if may_install and systemd_service.is_available() and directory == service.directory:
             environ = {**systemd_service.variables(), **environ}
             return cls(service, load(flags, environ, file=file, here=Path()))
-        runner = DetachedProcess(directory, shared_dir(given.settings))
-        machine = cls(runner, given)
-        if machine.is_set_up:
-            runner.state_dir = shared_dir(machine.settings())
-        return machine
+        machine = cls(DetachedProcess(directory, shared_dir(given.settings)), given)
+        if not machine.is_set_up:
+            return machine
+        # The branch's own settings may name another state directory than the command does.
+        return cls(DetachedProcess(directory, shared_dir(machine.settings())), given)
 
     @property
     def settings_file(self) -> Path:

@@ -50,7 +50,11 @@ class GossipOutbox:
         self._flushed_at = 0.0
         self._at_once = float(AT_ONCE_MAX)  # tokens for immediate messages, as of the last flush
         self.head = 0
-        self.receivers = 1
+        self._receivers = 1
+
+    def note_receivers(self, count: int) -> None:
+        """Note how many messages one flush costs."""
+        self._receivers = count
 
     def enqueue(self, item: Item) -> None:
         """Queue an item of this branch; it replaces a waiting item with the same key."""
@@ -71,7 +75,7 @@ class GossipOutbox:
         return bool(self._own or self._passed_on)
 
     def due(self, now: float) -> bool:
-        if self._own and self._may_go_at_once(now) >= self.receivers:
+        if self._own and self._may_go_at_once(now) >= self._receivers:
             return True
         return self.waits and now >= self._flushed_at + FLUSH_S
 
@@ -80,7 +84,7 @@ class GossipOutbox:
 
     def flush(self, now: float) -> Gossip:
         """Return the next message; items that do not fit stay queued."""
-        self._at_once = max(0.0, self._may_go_at_once(now) - self.receivers)
+        self._at_once = max(0.0, self._may_go_at_once(now) - self._receivers)
         self._flushed_at = now
         self.head += 1
         return Gossip(sender=self._me.sender, number=self.head, gossip_items=tuple(self._take()))

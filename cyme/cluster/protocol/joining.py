@@ -55,6 +55,9 @@ class Joining:
         waits = self._joins or self.known
         self._ends_at = now + (JOIN_S if waits else self._alone_s)
 
+    def finish(self) -> None:
+        self.joined = True
+
     def forget(self, branch: str) -> None:
         self.known = {endpoint: id_ for endpoint, id_ in self.known.items() if id_ != branch}
 

@@ -123,7 +123,7 @@ class PeerTracker:
         if not self._changed:
             return
         self._changed = False
-        self._outbox.receivers = max(1, len(self._members.present()))
+        self._outbox.note_receivers(max(1, len(self._members.present())))
         chosen = self._rings.chosen()
         self._detector.watch(now, chosen)
         members = [member for id_ in chosen if (member := self._members.get(id_)) is not None]
@@ -344,7 +344,7 @@ class PeerTracker:
             self._actions += self._syncs.begin_first(now, member)
 
     def _join(self) -> None:
-        self._joining.joined = True
+        self._joining.finish()
         self.identity.announce()
 
 

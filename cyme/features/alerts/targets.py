@@ -156,8 +156,8 @@ class AlertTargets(PeriodicTask):
     def forget_error(self, name: str) -> None:
         """Forget an alert that was dropped, because the target has accepted a test since."""
         route = self._routes.get(name)
-        if route is not None and not route.outbox.waiting:
-            route.outbox.error = ""
+        if route is not None:
+            route.outbox.forget_error()
 
     # --- changing ---------------------------------------------------------------------------------
 

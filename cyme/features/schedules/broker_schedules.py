@@ -219,7 +219,7 @@ class BrokerSchedules:
             return self._hold(self._sender)
         finally:
             for guest in self._guests():
-                guest.host = None
+                guest.leave_host()
 
     def _note_denial(self, now: float) -> None:
         if self.host is not None:
@@ -285,8 +285,7 @@ class BrokerSchedules:
             if each.id in asking and each.host is not self and not each.is_held
         ]
         for guest in new:
-            guest.host = self
-            guest._obstacle = None  # noqa: SLF001 - an instance of the same class
+            guest.join_host(self)
         now = self._clock.monotonic()
         served = {app.key for each in (self, *self._guests()) for app in each.apps.values()}
         wanted = {key for request in requests for key in request.apps} - served
@@ -295,6 +294,14 @@ class BrokerSchedules:
         if any(now >= self._wanted_since[key] + WANTED_S for key in wanted):
             self._shared_until = now + SHARED_S
         return bool(new)
+
+    def join_host(self, host: BrokerSchedules) -> None:
+        """Let a sibling that has the lease send these runs too."""
+        self.host = host
+        self._obstacle = None
+
+    def leave_host(self) -> None:
+        self.host = None
 
     def _guests(self) -> list[BrokerSchedules]:
         return [each for each in self.siblings() if each.host is self]

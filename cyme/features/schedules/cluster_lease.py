@@ -58,6 +58,9 @@ class ClusterLeases:
             self.moments = moments_of(self.file.read_bytes())
         self.peers.serve(self)
 
+    def merge(self, moments: Moments) -> None:
+        self.moments = self.moments.merged(moments)
+
     def lease_of(self, broker: Broker) -> ClusterLease:
         lease = ClusterLease(self, broker, channel_name(broker))
         self.leases[lease.key] = lease
@@ -77,7 +80,7 @@ class ClusterLeases:
 
     @remote(writes=True, is_idempotent=True)
     def store_moments_here(self, moments: str) -> None:
-        self.moments = self.moments.merged(moments_of(moments))
+        self.merge(moments_of(moments))
         with suppress(OSError):  # schedules go on when the disk is full
             in_thread(lambda: replace_file(self.file, self.moments.as_text()))
 
@@ -102,7 +105,7 @@ class ClusterLease:
             peers.others(), leases.give_up_lease_here, key=self.key, timeout_s=LEASE_CALL_TIMEOUT_S
         )
         for text in theirs.values():
-            leases.moments = leases.moments.merged(moments_of(text))
+            leases.merge(moments_of(text))
         self._check_broker()
         self.is_held = True
         return leases.moments
@@ -113,7 +116,7 @@ class ClusterLease:
             self._check_broker()  # during an outage, runs wait as they do on other brokers
         if not self.renew():
             return None
-        leases.moments = leases.moments.merged(moments)
+        leases.merge(moments)
         # The application may send runs by itself after this step, so it counts without runs too.
         copies = [each for each in peers.ranking(self.key) if each != peers.here][:COPIES]
         text = leases.moments.as_text()

@@ -75,6 +75,11 @@ class Outbox(PeriodicTask):
     def waiting(self) -> int:
         return len(self._waiting)
 
+    def forget_error(self) -> None:
+        """Forget the last failure, unless a request still waits and may fail again."""
+        if not self._waiting:
+            self.error = ""
+
     def hand_over(self, successor: Outbox | None) -> None:
         """Stop at once, and give the waiting requests to another outbox, if there is one."""
         super().stop(ATTEMPT_S_MAX)

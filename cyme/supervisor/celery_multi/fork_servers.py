@@ -136,7 +136,7 @@ class Fork:
 
     def close(self) -> None:
         self._channel.close()
-        self._server.is_taken = False
+        self._server.give_back()
 
 
 class _Server:
@@ -152,7 +152,7 @@ class _Server:
         self.instances: set[str] = set()
         self.shared, self._source, self._interpreter = shared, source, interpreter
         self.refusal = ""
-        self.is_taken = False  # by the one start that a server with a refusal can serve
+        self._is_taken = False  # by the one start that a server with a refusal can serve
         self._settled, self._retired, self._released = Event(), Event(), Event()
         self._completed: AsyncResult[float] = AsyncResult()  # with the timeout of the load
         self._channel: socket.socket | None = None  # while it answers requests
@@ -278,14 +278,18 @@ class _Server:
 
     def fork(self, launch: Launch) -> Fork:
         self._settled.wait()  # ``run`` has the deadline
-        if self.refusal and (self._channel is None or self.is_taken):
+        if self.refusal and (self._channel is None or self._is_taken):
             raise NotForked(self.refusal)
-        self.is_taken = True
+        self._is_taken = True
         try:
             return Fork(launch, *self._request(), self)
         except BaseException:
-            self.is_taken = False
+            self._is_taken = False
             raise
+
+    def give_back(self) -> None:
+        """Note that a fork is closed, so that the server is free for another start."""
+        self._is_taken = False
 
     def _request(self) -> tuple[socket.socket, int]:
         """Return the socket and the pid of a process that waits for its identity."""

@@ -46,7 +46,7 @@ def _all(outbox):
 @pytest.mark.parametrize("receivers", [1, 4])
 def test_gossip_is_sent_at_once_where_little_went_out_lately_and_else_a_little_later(receivers):
     outbox = _outbox()
-    outbox.receivers = receivers
+    outbox.note_receivers(receivers)
     for version in range(AT_ONCE_MAX // receivers):
         outbox.enqueue(known.app("a", version + 1))
         assert outbox.due(NOW)
@@ -55,7 +55,7 @@ def test_gossip_is_sent_at_once_where_little_went_out_lately_and_else_a_little_l
     pause_s = receivers / AT_ONCE_PER_S
     assert not outbox.due(NOW + 0.9 * pause_s)
     assert outbox.due(NOW + 1.1 * pause_s)
-    outbox.receivers = 1000
+    outbox.note_receivers(1000)
     assert not outbox.due(NOW + 0.9 * FLUSH_S)
     assert outbox.due(NOW + 1.1 * FLUSH_S)
 
