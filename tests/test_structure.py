@@ -1,5 +1,6 @@
 """The laws of the tree that import-linter cannot check."""
 
+import ast
 import re
 from collections import Counter
 from graphlib import TopologicalSorter
@@ -53,4 +54,35 @@ def test_only_peers_sends_calls_and_ranks_branches():
         "peers/peers.py",
         "monitoring/leader.py",  # it prefers the branches that have workers on a broker
         "testing/simulation/releases.py",
+    }
+
+
+def test_only_the_wiring_names_the_objects_that_answer_other_branches():
+    assert modules_with(r"peers\.serve\(") == {"branch/wiring.py"}
+
+
+def assigned_objects(*packages):
+    """Return the source text of each object of which some packages assign an attribute."""
+    paths = (each for package in packages for each in (ROOT / "cyme" / package).rglob("*.py"))
+    nodes = (node for each in paths for node in ast.walk(ast.parse(each.read_text())))
+    attributes = (each for each in nodes if isinstance(each, ast.Attribute))
+    return {ast.unparse(each.value) for each in attributes if isinstance(each.ctx, ast.Store)}
+
+
+def test_the_wiring_assigns_no_attribute_of_a_part():
+    of_libraries = {"child", "connection", "first", "hub", "record"}
+    assert assigned_objects("branch", "service") <= {"self", *of_libraries}
+
+
+def test_no_part_assigns_an_attribute_of_a_part_that_it_uses():
+    packages = ("api", "application", "cluster", "controller", "events", "features")
+    packages += ("monitoring", "peers", "reports", "store", "supervisor")
+    kept = {each for each in assigned_objects(*packages) if re.fullmatch(r"self\.[\w.]+", each)}
+    # These are plain records of state, which their owners change.
+    assert kept <= {
+        "self._me",
+        "self._traffic",
+        "self._watched_traffic",
+        "self.ledger",
+        "self.traffic",
     }

@@ -8,7 +8,7 @@ from hashlib import sha256
 from cyme.application.launch import explicit_spec
 from cyme.application.locations import deployed_spec
 from cyme.models import bundles, releases
-from cyme.models.application import Application
+from cyme.models.application import Application, FindApplication
 from cyme.models.records import App, Instance, Release, Revision, WorkerSpec
 from cyme.store.records import RecordStore
 
@@ -29,15 +29,17 @@ def running_app(records: RecordStore, instance: Instance) -> App | None:
     return released_app(records, instance) if is_ahead else records.app(instance.app)
 
 
-def applications_in_use(records: RecordStore) -> list[Application | None]:
+def applications_in_use(
+    records: RecordStore, find_application: FindApplication
+) -> list[Application | None]:
     """Return the application of each app that has one, and that of its first worker on trial."""
     found = []
     for app in records.apps():
         if app.spec.application_name:
-            found.append(records.application(None, app))
+            found.append(find_application(None, app))
         release = records.release(app.name)
         first = release and release.state in releases.OPEN and records.instance(release.first)
-        if first and (tried := records.application(first, running_app(records, first))):
+        if first and (tried := find_application(first, running_app(records, first))):
             found.append(tried)
     return found
 

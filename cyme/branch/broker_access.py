@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 
 from cyme.application.known import KnownApplications
 from cyme.branch.access import AccessTo, BrokerAccess
 from cyme.branch.base import Base
+from cyme.branch.circles import Serializers
 from cyme.branch.cluster_setup import ClusterSetup
 from cyme.branch.directory import CHANNELS_DIR, MOMENTS_FILE
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
@@ -26,35 +28,81 @@ from cyme.brokers.control.returns import MessageReturns
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.events.listeners import GATHER_S, WATCHED_GATHER_S, CeleryEventListener, files
 from cyme.brokers.events.time_slices import TimeSlices
+from cyme.brokers.interfaces import LoadProbe, QueueProbe
+from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.limits import KombuLimitReader
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.queues.relayed import RelayedLimitReader, RelayedProbe
 from cyme.brokers.relay import Relay
+from cyme.brokers.schedules.interfaces import Lease
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.task_interfaces import ListenerOf
 from cyme.brokers.tasks.broker_clients import ResidentBrokerClients
+from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.brokers.tasks.routes import direct_route, relayed_route
 from cyme.controller.lookup import Lookup
 from cyme.controller.relay import BrokerRelay
 from cyme.features.schedules.cluster_lease import ClusterLeases
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.records import Broker
 from cyme.supervisor.celery_multi.machine import LocalMachine
 
 
-def start_access(
-    base: Base,
-    cluster: ClusterSetup,
-    known: KnownApplications,
-    serialize: Serialize,
-    decoder_of: DecoderOf,
-) -> AccessTo:
-    """Return the function that chooses the adapters of a broker."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BrokerParts:
+    """The parts through which a branch reaches any broker."""
+
+    access_to: AccessTo
+    gateway: CeleryTaskGateway  # sends tasks and reads their results
+    brokers: Brokers  # polls and commands workers
+    relay: BrokerRelay
+    leases: ClusterLeases  # those of relayed brokers
+
+    def probe_of(self, broker: Broker) -> QueueProbe:
+        return self.access_to(broker).probe_of(broker)
+
+    def load_probe_of(self, broker: Broker) -> LoadProbe:
+        return self.access_to(broker).load_probe_of(broker)
+
+    def lease_of(self, broker: Broker) -> Lease:
+        return self.access_to(broker).lease_of(broker)
+
+
+def start_brokers(
+    base: Base, cluster: ClusterSetup, known: KnownApplications, serializers: Serializers
+) -> BrokerParts:
+    """Start the relay and the gateway, and build the adapters of both ways to a broker."""
     gather_s = WATCHED_GATHER_S if base.settings.watch else GATHER_S
     listener_of = partial(CeleryEventListener, base.branch_id, TimeSlices(), gather_s=gather_s)
-    direct = _direct(base, serialize, decoder_of, listener_of)
-    relayed = _relayed(base, cluster, _start_relay(base, cluster, known), listener_of)
-    return lambda broker: relayed if broker.kind.is_relayed else direct
+    direct = _direct(base, serializers.serialize, serializers.decoder_of, listener_of)
+    relay = _start_relay(base, cluster, known)
+    leases = ClusterLeases(base.directory / MOMENTS_FILE, cluster.peers, relay, base.clock)
+    leases.load()
+    relayed = _relayed(base, relay, leases, listener_of)
+
+    def access_to(broker: Broker) -> BrokerAccess:
+        return relayed if broker.kind.is_relayed else direct
+
+    gateway = CeleryTaskGateway(
+        base.branch_id,
+        base.database,
+        base.clock,
+        base.interpreter,
+        lambda broker: access_to(broker).route,
+        serializers.serialize,
+    )
+    base.lifetimes.run(gateway)
+    brokers = Brokers(
+        lambda broker: access_to(broker).control_of(broker),
+        base.clock,
+        base.journal,
+        interval_s=base.settings.sup_interval_s,
+        stretch=cluster.stretch,
+    )
+    return BrokerParts(
+        access_to=access_to, gateway=gateway, brokers=brokers, relay=relay, leases=leases
+    )
 
 
 def _direct(
@@ -78,12 +126,10 @@ def _direct(
 
 
 def _relayed(
-    base: Base, cluster: ClusterSetup, relay: Relay, listener_of: Callable[..., Part]
+    base: Base, relay: Relay, leases: ClusterLeases, listener_of: Callable[..., Part]
 ) -> BrokerAccess:
     branch_id = base.branch_id
     probe_of = partial(RelayedProbe, relay=relay)
-    leases = ClusterLeases(base.directory / MOMENTS_FILE, cluster.peers, relay, base.clock)
-    leases.load()
     return BrokerAccess(
         control_of=partial(RelayedControl, branch_id=branch_id, relay=relay),
         probe_of=probe_of,
@@ -97,13 +143,13 @@ def _relayed(
     )
 
 
-def _start_relay(base: Base, cluster: ClusterSetup, known: KnownApplications) -> Relay:
+def _start_relay(base: Base, cluster: ClusterSetup, known: KnownApplications) -> BrokerRelay:
     """Start the relay, and the parts that tend the local channels."""
     lifetimes, directory = base.lifetimes, base.directory / CHANNELS_DIR
     channels = ChannelDirectories(directory)
     clients = ResidentBrokerClients(base.interpreter, base.clock)
     lifetimes.at_end(partial(clients.stop, PART_STOP_TIMEOUT_S))
-    find = Lookup(records=base.records, default_broker=base.default.broker)
+    find = Lookup(records=base.records, find_application=known, default_broker=base.default.broker)
     relay = BrokerRelay(
         base.records, find, cluster.peers, base.clock, known, clients, channels, LocalMachine()
     )

@@ -67,7 +67,6 @@ def start_applications(base: Base) -> KnownApplications:
     file = LastGoodFile(directory / "last-good.json")
     known = KnownApplications(loader, sys.executable, base.clock, base.records, file)
     known.follow_records()
-    base.records.application = known
     base.lifetimes.run(CodeWatch(known, base.journal, base.clock))
     base.lifetimes.run(LoginWatch(known, take_refused_logins, base.clock))
     return known
@@ -79,6 +78,7 @@ def start_supervisor(
     brokers: Brokers,
     applications: KnownApplications,
     probe_of: ProbeOf,
+    turns: RestartTurns,
 ) -> Supervisor:
     """Start the supervisor, its monitors and the rotation of logs."""
     settings, lifetimes, records = base.settings, base.lifetimes, base.records
@@ -109,12 +109,12 @@ def start_supervisor(
     lifetimes.at_end(partial(workers.stop, PART_STOP_TIMEOUT_S))
     lifetimes.run(PeriodicTask(tend_logs, period_s=LOGS_PERIOD_S, what="rotating the logs"))
     machine = LocalMachine()
-    turns = RestartTurns(cluster.peers, base.clock)
     lifetimes.run(turns)
     predecessors = Predecessors(cluster.peers)
     lifetimes.run(predecessors)
     instances = ManagedInstances(
         records=records,
+        find_application=applications,
         workers=workers,
         journal=base.journal,
         clock=base.clock,
@@ -139,6 +139,7 @@ def start_supervisor(
     examiner = LivenessCheck(
         brokers=brokers,
         records=records,
+        find_application=applications,
         machine=machine,
         defaults=defaults,
         default_broker=base.default.broker,
@@ -146,6 +147,7 @@ def start_supervisor(
         spec_in_use=applications.spec_in_use,
         wait_after_revived_s=settings.wait_after_broker_revived_s,
     )
+    # This closes a circle, which ``cyme.branch.circles`` explains.
     cluster.driver.attach(supervisor, examiner.examine)
     lifetimes.at_end(partial(brokers.stop, PART_STOP_TIMEOUT_S))
     lifetimes.step(

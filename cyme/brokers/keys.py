@@ -9,6 +9,9 @@ from hashlib import sha256
 from cyme.models.records import Broker, BrokerOptions
 from cyme.text.urls import parts_of
 
+#: Returns the same key for all keys of brokers that lead to one namespace.
+NamespaceOf = Callable[[str], str]
+
 
 def broker_key(broker: Broker) -> str:
     """Return the part that all URLs of a broker share: no user, password or query."""
@@ -23,7 +26,7 @@ def broker_key(broker: Broker) -> str:
 Access = tuple[str, BrokerOptions]
 
 
-def queues_at(access: Access, namespace_of: Callable[[str], str] = str) -> tuple[str, str]:
+def queues_at(access: Access, namespace_of: NamespaceOf = str) -> tuple[str, str]:
     """Return the namespace in which a queue's name is resolved.
 
     Args:
@@ -35,7 +38,7 @@ def queues_at(access: Access, namespace_of: Callable[[str], str] = str) -> tuple
     )
 
 
-def shares_queues(one: Broker, other: Broker, namespace_of: Callable[[str], str] = str) -> bool:
+def shares_queues(one: Broker, other: Broker, namespace_of: NamespaceOf = str) -> bool:
     """Return whether a queue's name means the same queue on both brokers."""
     namespaces = {
         queues_at((broker_key(each), each.options), namespace_of) for each in (one, other)

@@ -19,6 +19,7 @@ from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded, WorkerStartFailed
+from cyme.models.application import FindApplication
 from cyme.models.names import node_name
 from cyme.models.records import Broker, Instance, WorkerSpec
 from cyme.store.records import RecordStore
@@ -58,6 +59,7 @@ class LivenessCheck:
         *,
         brokers: Brokers,
         records: RecordStore,
+        find_application: FindApplication,
         machine: Machine,
         defaults: WorkerDefaults,
         default_broker: Broker,
@@ -67,6 +69,7 @@ class LivenessCheck:
     ) -> None:
         self._brokers = brokers
         self._records = records
+        self._find_application = find_application
         self._machine = machine
         self._defaults = defaults
         self._default_broker = default_broker
@@ -89,7 +92,7 @@ class LivenessCheck:
             if last_good == wanted or self._why_unfit(last_good):
                 return Verdict.UNFIT, why
         in_use = replace(instance, spec=self._spec_in_use(instance, app))
-        broker = broker_of(in_use, None, self._default_broker, self._records.application)
+        broker = broker_of(in_use, None, self._default_broker, self._find_application)
         try:
             control = self._brokers.control(broker)
         except Overloaded as exc:

@@ -76,7 +76,7 @@ class Applications(UseCases):
         if not error and self._is_behind(record):
             error = failures[0].error if failures else _still_loading(record.spec)
             is_loading = not failures
-        known = self._records.application(None, record)
+        known = self._find_application(None, record)
         application = None if error else known
         return ApplicationInUse(
             application=application,
@@ -137,7 +137,7 @@ class Applications(UseCases):
         own = self._records.instance(instance) if instance is not None else None
         if self._known.is_outdated(own, record):
             return None  # the caller, an older Cyme, would conclude that the new code loads
-        application = self._records.application(own, record)
+        application = self._find_application(own, record)
         return application and application.without_details()
 
     def learn(self) -> None:
@@ -157,9 +157,7 @@ class Applications(UseCases):
         )
 
     def _is_unknown(self, app: App) -> bool:
-        return (
-            app.spec.application_name is not None and self._records.application(None, app) is None
-        )
+        return app.spec.application_name is not None and self._find_application(None, app) is None
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
         """Make sure that this branch knows the settings of an app's application.
@@ -176,11 +174,11 @@ class Applications(UseCases):
         if app.spec.application_name is None:
             return
         learning, spec = self._known, wanted_spec(self._records, None, app)
-        is_known = self._records.application(None, app) is not None
+        is_known = self._find_application(None, app) is not None
         if is_known and not is_to_be_current and not self._is_behind(app):
             return
         is_heard = self._ask_others(app, None, self._records.instances_of(app.name))
-        is_known = self._records.application(None, app) is not None
+        is_known = self._find_application(None, app) is not None
         may_be_old = is_known and not is_to_be_current
         if self._is_behind(app):
             is_to_load = self._has_paths(spec) or not is_heard
@@ -252,7 +250,7 @@ class Applications(UseCases):
                 spec = as_deployed(self._records, explicit_spec(user, record), user, record)
                 if (
                     spec.application_name is None
-                    or self._records.application(user, record) is not None
+                    or self._find_application(user, record) is not None
                 ):
                     continue
                 if not self._ask_others(record, user, instances if user is None else [user]):
@@ -341,7 +339,7 @@ class Applications(UseCases):
         source = self.source_of(app)
         if source is None:
             raise NotSupported(f"The app {app.name!r} has no application that could send tasks.")
-        application = self._records.application(None, app)
+        application = self._find_application(None, app)
         names_broker = application is not None and application.broker_url
         if names_broker or BROKER_VARIABLE in dict(source.env):
             return source

@@ -259,9 +259,7 @@ class Branches(UseCases):
 
     def check_room_for_broker(self, instance: Instance, app: App) -> None:
         """Raise ``TooLarge`` if the instance's broker exceeds this branch's limit of brokers."""
-        broker = effective_spec(
-            instance, app, self._default_broker, self._records.application
-        ).broker
+        broker = effective_spec(instance, app, self._default_broker, self._find_application).broker
         if broker == self._default_broker:
             return
         owned = [each for each in self._records.instances_owned() if each.name != instance.name]

@@ -11,7 +11,7 @@ from cyme.application.released import running_app
 from cyme.brokers.keys import Access, shares_queues
 from cyme.controller.proposals import queue_missing
 from cyme.errors import Conflict, NotFound, NotOwner, Remedy
-from cyme.models.application import Application
+from cyme.models.application import Application, FindApplication
 from cyme.models.names import DIRECT_QUEUE_PREFIX, RESERVED_APP_NAMES
 from cyme.models.records import (
     EPOCH_STAMP,
@@ -44,8 +44,11 @@ class _Effective(NamedTuple):
 class Lookup:
     """Finds records. If a caller also names an app, the record must belong to that app."""
 
-    def __init__(self, *, records: RecordStore, default_broker: Broker) -> None:
+    def __init__(
+        self, *, records: RecordStore, find_application: FindApplication, default_broker: Broker
+    ) -> None:
         self._records = records
+        self._find_application = find_application
         self._default_broker = default_broker
         self._effective: dict[str, _Effective] = {}
 
@@ -91,20 +94,20 @@ class Lookup:
 
     def slip_of_queue(self, app: App, name: str) -> str:
         """Return ``; did you mean ...?`` if the app has a queue with a similar name."""
-        application = self._records.application(None, app) or Application()
+        application = self._find_application(None, app) or Application()
         known = [queue.name for queue in self._records.queues_of(app.name)]
         return suggestion(name, [*known, *(queue.name for queue in application.queues)])
 
     def own_queue(self, app: App, name: str) -> Queue | None:
         """Return a queue that the app's Celery application declares itself, or None."""
-        application = self._records.application(None, app)
+        application = self._find_application(None, app)
         if application is None or not application.declares(name):
             return None
         return application.declared(Queue(app=app.name, name=QueueName(name), stamp=EPOCH_STAMP))
 
     def queues_consumed(self, instance: Instance) -> tuple[QueueName, ...]:
         """Return the queues of an instance, or those of its application if it names none."""
-        application = self._records.application(instance, self._records.app(instance.app))
+        application = self._find_application(instance, self._records.app(instance.app))
         own = application.consumed if application is not None else ()
         return instance.queues or tuple(map(QueueName, own))
 
@@ -116,7 +119,7 @@ class Lookup:
             for instance in instances or [None]:
                 spec = explicit_spec(instance, app)
                 reason = dict(
-                    (self._records.application(instance, app) or Application()).missing_additions
+                    (self._find_application(instance, app) or Application()).missing_additions
                 ).get(addition, DISABLED if addition in (spec.disabled_additions or ()) else "")
                 name = f"the workers of {app.name}" if instance is None else instance.name
                 lacking.setdefault(reason, []).append(name)
@@ -152,7 +155,7 @@ class Lookup:
                 f"The instance {instance.name!r} uses a different broker from its app {app!r}, so "
                 "tasks sent to the app do not reach it. Use a queue of the app."
             )
-        application = self._records.application(None, record)
+        application = self._find_application(None, record)
         return declaration if application is None else application.declared(declaration)
 
     def effective(self, instance: Instance) -> WorkerSpec:
@@ -163,7 +166,7 @@ class Lookup:
         known = self._effective.get(instance.name)
         if known is not None and (known.instance is not instance or known.app is not app):
             known = None
-        application = self._records.application(instance, app)
+        application = self._find_application(instance, app)
         if known is not None and known.application is application:
             return known.spec
         spec = effective_spec(instance, app, self._default_broker, lambda *_: application)
@@ -176,7 +179,7 @@ class Lookup:
         """Return the broker that an app or an instance uses, wherever it is configured."""
         if isinstance(record, Instance):
             return self.effective(record).broker or self._default_broker
-        return broker_of(None, record, self._default_broker, self._records.application)
+        return broker_of(None, record, self._default_broker, self._find_application)
 
     def brokers_in_use(
         self, apps: Iterable[App] | None = None, instances: Iterable[Instance] | None = None
@@ -189,7 +192,7 @@ class Lookup:
             self._records.apps() if apps is None else apps,
             self._records.instances() if instances is None else instances,
             self._default_broker,
-            self._records.application,
+            self._find_application,
             partial(running_app, self._records),
         )
 

@@ -16,7 +16,7 @@ from cyme.application.launch import effective_spec, explicit_spec, settings_in
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.models import bundles
 from cyme.models.access import Caller, Role, require
-from cyme.models.application import Application
+from cyme.models.application import Application, FindApplication
 from cyme.models.branches import BranchInfo
 from cyme.models.changes import instance_spec_with, spec_with, what_changed
 from cyme.models.declarations import checked_declaration
@@ -65,6 +65,7 @@ class Judge:
     """
 
     _records: RecordStore
+    _find_application: FindApplication
     _default_broker: Broker
     _changed_schedule: Callable[..., Schedule]
     _branches: Callable[[], Iterable[BranchInfo]]
@@ -135,7 +136,7 @@ class Judge:
             return True
         if spec.application_name is None:
             return False
-        application = self._records.application(None, replace(app, spec=spec))
+        application = self._find_application(None, replace(app, spec=spec))
         if application is None:
             return None
         # An older branch reports only ``accept_content``.
@@ -197,7 +198,7 @@ class Judge:
     ) -> Schedule:
         check_name("schedule", before.name)
         check_followed(before, changes)
-        spec = effective_spec(None, app, self._default_broker, self._records.application)
+        spec = effective_spec(None, app, self._default_broker, self._find_application)
         if not before.task and spec.broker is not None and not spec.broker.kind.has_schedules:
             raise spec.broker.kind.refusal("Schedules")
         after = self._changed_schedule(before, changes, timezone=self.zone_of(app), now=now)
@@ -211,7 +212,7 @@ class Judge:
 
     def zone_of(self, app: App) -> str:
         """Return the time zone of an app's schedules that name none."""
-        application = self._records.application(None, app)
+        application = self._find_application(None, app)
         return (application.timezone if application is not None else "") or "UTC"
 
     def _check_versions(self, before: WorkerSpec, after: WorkerSpec) -> None:
@@ -232,7 +233,7 @@ class Judge:
                 )
 
     def _check_together(self, instance: Instance | None, app: App) -> None:
-        given, find = explicit_spec(instance, app), self._records.application
+        given, find = explicit_spec(instance, app), self._find_application
         check_spec(
             given, effective_spec(instance, app, self._default_broker, find), find(instance, app)
         )
@@ -245,7 +246,7 @@ class Judge:
 
     def _undeclared(self, app: App, queues: Iterable[str]) -> Mapping[Remedy, str]:
         """Return a remedy for each undeclared queue, with a hint if its name looks like a typo."""
-        application = self._records.application(None, app) or Application()
+        application = self._find_application(None, app) or Application()
         missing = [
             name
             for name in queues
@@ -280,6 +281,7 @@ class Trial(Judge):
     def __init__(
         self,
         records: RecordStore,
+        find_application: FindApplication,
         default_broker: Broker,
         changed_schedule: Callable[..., Schedule],
         find_branch: Callable[[str], object],
@@ -289,7 +291,7 @@ class Trial(Judge):
         learn: Callable[[str, str | None, Mapping[str, object], Role], None],
         branches: Callable[[], Iterable[BranchInfo]],
     ) -> None:
-        super().__init__(records, default_broker, changed_schedule, branches)
+        super().__init__(records, find_application, default_broker, changed_schedule, branches)
         self._find_branch = find_branch
         self._caller = caller if caller.role >= Role.OPERATOR else replace(caller, role=Role.ADMIN)
         self._learn = learn
@@ -353,7 +355,7 @@ class Trial(Judge):
     def _is_declared(self, app: App, queue: str) -> bool:
         # A write loads the application first. Until that has happened it may declare any queue.
         is_unknown = (
-            app.spec.application_name is not None and self._records.application(None, app) is None
+            app.spec.application_name is not None and self._find_application(None, app) is None
         )
         return is_unknown or (app.name, queue) in self._queues or super()._is_declared(app, queue)
 

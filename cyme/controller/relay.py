@@ -77,7 +77,6 @@ class BrokerRelay:
     _machine: Machine
 
     def __post_init__(self) -> None:
-        self._peers.serve(self)
         self._calls = DetachedCalls()  # a caller's timeout must not end the interpreter
         self._checks = Pool(BROKERS_MAX)
         self._health: Latest[Broker, _Health] = Latest(BROKERS_MAX)
@@ -260,7 +259,7 @@ class BrokerRelay:
             instances = self._records.instances_of(app.name)
             instance = next((e for e in instances if self._find.broker_of(e) == broker), None)
         spec = self._applications.spec_in_use(instance, app)
-        application = self._records.application(instance, app)
+        application = self._applications(instance, app)
         if application is None or application.broker_url != broker.url:
             spec = replace(spec, broker=Broker(broker.url))
         if spec.application_name is None:

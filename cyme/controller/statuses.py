@@ -27,6 +27,9 @@ class InstanceStatuses(UseCases):
         status, age_s = self._members.status(instance)
         return FreshStatus(status=status, as_of=now - age_s, age_s=age_s)
 
+    def state_of(self, instance: Instance) -> InstanceState:
+        return self.of(instance).status.state
+
     def wait_until_running(self, instance: Instance, wait_s: float) -> FreshStatus:
         """Return an instance's status once it runs or will not start, or after ``wait_s``.
 

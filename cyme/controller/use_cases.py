@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import dataclass_transform
 
+from cyme.brokers.keys import NamespaceOf
 from cyme.controller.lookup import Lookup
 from cyme.controller.owners import Owners
 from cyme.controller.writes import Writes
@@ -27,6 +27,8 @@ class Context:
 
     records: RecordStore
     find: Lookup
+    find_application: FindApplication
+    namespace_of: NamespaceOf
     writes: Writes
     journal: Journal
     clock: Clock
@@ -41,9 +43,10 @@ class Context:
 @dataclass_transform(eq_default=False)
 @dataclass(eq=False, repr=False)
 class UseCases:
-    """The use cases of one noun. Other branches can call their ``@remote`` methods.
+    """The use cases of one noun.
 
-    Each subclass is a dataclass. Its fields are everything else that it uses.
+    Each subclass is a dataclass. Its fields are everything else that it uses. Other branches can
+    call its ``@remote`` methods once ``Service.remote_targets`` lists it.
     """
 
     _context: Context
@@ -58,15 +61,8 @@ class UseCases:
         self._clock, self._deadlines = context.clock, context.deadlines
         self._members, self._peers = context.members, context.peers
         self._owners, self._leaders = context.owners, context.leaders
-        context.peers.serve(self)
-
-    @property
-    def _find_application(self) -> FindApplication:
-        return self._records.application
-
-    @property
-    def _namespace_of(self) -> Callable[[str], str]:
-        return self._records.namespace_of
+        self._find_application = context.find_application
+        self._namespace_of = context.namespace_of
 
     def _can_write(self) -> bool:
         """Return whether this branch has current records, and can store changes of them."""

@@ -45,8 +45,7 @@ class Feed:
     def __init__(self, journal: Journal, peers: Peers, clock: Clock) -> None:
         self._journal = journal
         self._peers = peers
-        self._calls = JournalCalls(journal, clock)
-        peers.serve(self._calls)
+        self.journal_calls = JournalCalls(journal, clock)  # what other branches ask this one
         self._clock = clock
         self.branch_id: str = peers.here
         self.position = 0
@@ -72,7 +71,7 @@ class Feed:
         self._holds += 1
         if self._pulling is None and not self._is_stopped:
             self._leave_journal = self._journal.subscribe(self._arrive)
-            self._pulling = EventPulling(self._peers, self._calls, self._clock, self._arrive)
+            self._pulling = EventPulling(self._peers, self.journal_calls, self._clock, self._arrive)
             self._pulling.start()
         return self._release
 
@@ -143,7 +142,7 @@ class Feed:
         own = Page(tuple(self._journal.find(wanted, limit)), self._journal.cursor)
         pages = self._peers.ask_all(
             self._peers.others(),
-            self._calls.find_events_here,
+            self.journal_calls.find_events_here,
             wanted=wanted,
             limit=limit,
             timeout_s=min(timeout_s, ANSWER_S_MAX),

@@ -17,11 +17,11 @@ import gevent
 from msgspec import structs
 
 from cyme.application.released import applications_in_use, running_app
-from cyme.brokers.keys import Access, broker_key, heard_at
+from cyme.brokers.keys import Access, NamespaceOf, broker_key, heard_at
 from cyme.brokers.task_interfaces import ListenerOf
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.application import Application
+from cyme.models.application import Application, FindApplication
 from cyme.models.clock import Clock
 from cyme.models.records import PLAIN, BranchId, Broker, Record
 from cyme.models.task_events import TaskEvent, WorkerEvent
@@ -156,6 +156,8 @@ class Collecting(PeriodicTask):
 
     listener_of: ListenerOf
     records: RecordStore
+    find_application: FindApplication
+    namespace_of: NamespaceOf
     peers: Peers
     clock: Clock
     default_broker: Broker
@@ -233,7 +235,7 @@ class Collecting(PeriodicTask):
 
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
-        key = self.records.namespace_of(key)
+        key = self.namespace_of(key)
         able = [each for each in self.peers.infos() if each.relays or key not in self._relayed]
         owners, cut_off = self._owners.get(key, frozenset()), self.cut_off(key)
         leader = leader_of(key, able, owners)
@@ -262,7 +264,7 @@ class Collecting(PeriodicTask):
 
     def cut_off(self, key: str) -> set[BranchId]:
         """Return the branches that cannot reach a broker."""
-        now, namespace_of = self.clock.monotonic(), self.records.namespace_of
+        now, namespace_of = self.clock.monotonic(), self.namespace_of
         return {
             branch
             for branch, (until, keys, _) in self._cuts.items()
@@ -276,7 +278,7 @@ class Collecting(PeriodicTask):
                 self.records.apps(),
                 self.records.instances(),
                 self.default_broker,
-                self.records.application,
+                self.find_application,
                 partial(running_app, self.records),
             )
             kinds = {key: each.kind for (key, _), each in self._brokers.items()}
@@ -284,7 +286,7 @@ class Collecting(PeriodicTask):
 
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
-        loaded = applications_in_use(self.records)
+        loaded = applications_in_use(self.records, self.find_application)
         if list(map(id, loaded)) != list(map(id, self._applications)):
             # An application was loaded, and may name another broker than the assumed one.
             self._applications, self._is_outdated = loaded, True
@@ -316,7 +318,7 @@ class Collecting(PeriodicTask):
 
         If a broker has nodes, the URL also lists the other names, so it works while one is down.
         """
-        namespace_of = self.records.namespace_of
+        namespace_of = self.namespace_of
         others = [
             ((namespace_of(key), options), broker)
             for (key, options), broker in self._brokers.items()
@@ -370,7 +372,7 @@ class Collecting(PeriodicTask):
 
     def ledgers(self) -> Mapping[str, TaskLedger]:
         ledgers = {key: each.ledger for key, each in self._collected.items()}
-        return _Ledgers(ledgers, self.records.namespace_of)
+        return _Ledgers(ledgers, self.namespace_of)
 
     def listening(self) -> frozenset[str]:
         """Return the keys of the brokers that this branch listens to now."""
@@ -382,7 +384,7 @@ class Collecting(PeriodicTask):
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
-        if collected := self._collected.get(self.records.namespace_of(key)):
+        if collected := self._collected.get(self.namespace_of(key)):
             collected.take([event])
 
 

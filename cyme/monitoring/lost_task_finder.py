@@ -64,8 +64,6 @@ class LostTasks(PeriodicTask):
 
     def __post_init__(self) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for lost tasks")
-        self.peers.serve(self.workers)
-        self.peers.serve(self)
         #: When each task of a relayed broker was first found without its worker, by ledger and id.
         self._left_at: dict[str, dict[str, float]] = {}
 

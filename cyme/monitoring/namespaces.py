@@ -15,6 +15,7 @@ from typing import Final
 
 from cyme.application.released import applications_in_use, running_app
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.application import FindApplication
 from cyme.models.broker import BrokerKind
 from cyme.models.clock import Clock
 from cyme.models.records import App, Broker, Instance, Record, Release
@@ -45,6 +46,7 @@ class Namespaces(PeriodicTask):
 
     identify: Callable[[Sequence[Broker]], Mapping[Broker, str]]
     records: RecordStore
+    find_application: FindApplication
     clock: Clock
     default_broker: Broker
 
@@ -85,8 +87,8 @@ class Namespaces(PeriodicTask):
         }
 
     def _refresh(self) -> None:
-        apps, lookup = self.records.apps(), self.records.application
-        known: list[object] = [*applications_in_use(self.records)]
+        apps, lookup = self.records.apps(), self.find_application
+        known: list[object] = [*applications_in_use(self.records, self.find_application)]
         if self._loaded is not None and list(map(id, known)) == list(map(id, self._loaded)):
             return
         self._loaded = known

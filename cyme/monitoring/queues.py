@@ -13,8 +13,9 @@ import gevent
 
 from cyme.application.released import running_app
 from cyme.brokers.interfaces import Inspections, ProbeOf
-from cyme.brokers.keys import Access, broker_key
+from cyme.brokers.keys import Access, NamespaceOf, broker_key
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.names import node_name
 from cyme.models.records import Broker, Instance, Queue, Record
@@ -61,14 +62,36 @@ _CONSUMING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 
 def brokers_and_queues(
-    records: RecordStore, default: Broker
+    records: RecordStore, default: Broker, find_application: FindApplication
 ) -> tuple[Mapping[Access, Broker], Mapping[Access, BrokerQueues]]:
     """Return the brokers that the records use, and the queues on each."""
-    apps, instances, lookup = records.apps(), records.instances(), records.application
+    apps, instances = records.apps(), records.instances()
     app_of = partial(running_app, records)
-    brokers, _ = brokers_in_use(apps, instances, default, lookup, app_of)
+    brokers, _ = brokers_in_use(apps, instances, default, find_application, app_of)
     declared = (queue for app in apps for queue in records.queues_of(app.name))
-    return brokers, queues_by_broker(apps, declared, instances, default, lookup, app_of)
+    return brokers, queues_by_broker(apps, declared, instances, default, find_application, app_of)
+
+
+class QueuePollers:
+    """The pollers of the watched brokers. Only ``QueueMonitor`` adds and removes them.
+
+    They stand apart from it, so that the task history can read their figures. That history is built
+    first, because the monitor needs the events of tasks.
+    """
+
+    def __init__(self) -> None:
+        self.by_access: dict[Access, BrokerQueuePoller] = {}
+
+    def known(self) -> tuple[QueueVitals, ...]:
+        """Return the figures of the last poll."""
+        rows: list[QueueVitals] = []
+        size = 0
+        for row in chain.from_iterable(each.rows() for each in self.by_access.values()):
+            size += _ROW_BYTES + sum(map(len, (row.app, row.name, row.broker, row.error)))
+            if size > BYTES_MAX:
+                break
+            rows.append(row)
+        return tuple(rows)
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -82,8 +105,11 @@ class QueueMonitor(PeriodicTask):
         is_backed_off: Returns whether a worker on a broker may log an error for each command.
     """
 
+    pollers: QueuePollers
     probe_of: ProbeOf
     records: RecordStore
+    find_application: FindApplication
+    namespace_of: NamespaceOf
     leads: Callable[[Broker], bool]
     clock: Clock
     default_broker: Broker
@@ -101,7 +127,7 @@ class QueueMonitor(PeriodicTask):
             is_due=True,
             gather_s=GATHER_S,
         )
-        self._watched: dict[Access, BrokerQueuePoller] = {}
+        self._watched = self.pollers.by_access
         self._named: Mapping[Access, Mapping[str, tuple[str, ...]]] = {}
 
     # --- lifecycle ------------------------------------------------------------------------------
@@ -113,7 +139,8 @@ class QueueMonitor(PeriodicTask):
     def stop(self, timeout_s: float) -> None:
         """Stop watching, and close all connections."""
         super().stop(timeout_s)
-        watched, self._watched = list(self._watched.values()), {}
+        watched = list(self._watched.values())
+        self._watched.clear()
         gevent.joinall([gevent.spawn(each.stop, STOP_S) for each in watched], timeout=timeout_s)
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
@@ -126,10 +153,12 @@ class QueueMonitor(PeriodicTask):
 
     def judge(self) -> None:
         """Start watching the brokers that this branch leads, and stop watching the others."""
-        brokers, queues = brokers_and_queues(self.records, self.default_broker)
+        brokers, queues = brokers_and_queues(
+            self.records, self.default_broker, self.find_application
+        )
         queues = {
             access: replace(plan, queues={**self._named.get(access, {}), **plan.queues})
-            for access, plan in with_all_consumers(queues, self.records.namespace_of).items()
+            for access, plan in with_all_consumers(queues, self.namespace_of).items()
         }
         filled = (access for access, plan in queues.items() if plan.queues)
         mine = [access for access in filled if self.leads(brokers[access])][:BROKERS_MAX]
@@ -179,14 +208,7 @@ class QueueMonitor(PeriodicTask):
 
     def known(self) -> tuple[QueueVitals, ...]:
         """Return the figures of the last poll."""
-        rows: list[QueueVitals] = []
-        size = 0
-        for row in chain.from_iterable(each.rows() for each in self._watched.values()):
-            size += _ROW_BYTES + sum(map(len, (row.app, row.name, row.broker, row.error)))
-            if size > BYTES_MAX:
-                break
-            rows.append(row)
-        return tuple(rows)
+        return self.pollers.known()
 
     def polled(self, broker: Broker, queue: str) -> Sequence[tuple[float, int]]:
         """Return the ages in seconds and the depths of a queue's polls, the oldest first."""

@@ -176,7 +176,6 @@ class TaskPulling(PeriodicTask):
         self._feed = feed
         self._pullers = Pullers(self._pull, "events of tasks")
         self._cursors: dict[BranchId, Cursor] = {}
-        peers.serve(self)
 
     def stop(self, timeout_s: float) -> None:
         super().stop(timeout_s)

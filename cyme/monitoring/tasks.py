@@ -11,22 +11,20 @@ from itertools import chain
 from operator import itemgetter
 from typing import Final
 
-from cyme.brokers.keys import broker_key
+from cyme.brokers.keys import NamespaceOf, broker_key
 from cyme.brokers.task_interfaces import ListenerOf
 from cyme.errors import CymeError
 from cyme.events.feed import Feed
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.latest import Latest
+from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.records import BranchId, Broker
 from cyme.models.task_events import SentTask, TaskEvent, TaskEventKind
 from cyme.monitoring.collector import Collecting, TaskFollower
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.local_workers import LocalWorkers
-from cyme.monitoring.lost_task_finder import LateTasks, LostTasks
 from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, ended_run
 from cyme.monitoring.performance.worker_releases import release_of
 from cyme.monitoring.positions import first_position, position_of
@@ -69,7 +67,6 @@ class SentTasks(PeriodicTask):
         self._enter = enter
         self._peers = peers
         self._waiting: deque[tuple[BranchId, SentTask]] = deque(maxlen=WAITING_MAX)
-        peers.serve(self)
 
     def note(self, sent: SentTask, leader: BranchId | None) -> None:
         """Queue a task for reporting, or record it at once if this branch leads. Never waits."""
@@ -108,13 +105,12 @@ class TaskMonitor:
         *,
         listener_of: ListenerOf,
         records: RecordStore,
-        members: Members,
+        find_application: FindApplication,
+        namespace_of: NamespaceOf,
         peers: Peers,
         clock: Clock,
         default_broker: Broker,
         feed: Feed,
-        workers: LocalWorkers,
-        late_tasks: LateTasks,
         history: HistoryWriter | None = None,
         queues: Callable[[], Sequence[QueueVitals]] = tuple,
         watched_app: str | None = None,
@@ -134,6 +130,8 @@ class TaskMonitor:
         self.collecting = Collecting(
             listener_of=listener_of,
             records=records,
+            find_application=find_application,
+            namespace_of=namespace_of,
             peers=peers,
             clock=clock,
             default_broker=default_broker,
@@ -142,24 +140,12 @@ class TaskMonitor:
             secrets_of=self._secrets_of,
         )
         self._sent = SentTasks(self.enter_sent, peers)
-        self.lost_tasks = LostTasks(
-            collecting=self.collecting,
-            records=records,
-            members=members,
-            peers=peers,
-            clock=clock,
-            workers=workers,
-            late_tasks=late_tasks,
-            find=self.find,
-        )
         self._pulling = TaskPulling(self.collecting, self.task_feed, peers, feed)
-        self._parts: Sequence[Part] = (
-            self.history,
-            self.collecting,
-            self._sent,
-            self._pulling,
-            self.lost_tasks,
-        )
+        self._parts: Sequence[Part] = (self.history, self.collecting, self._sent, self._pulling)
+
+    def remote_targets(self) -> Sequence[object]:
+        """Return the parts that other branches call."""
+        return self._sent, self._pulling
 
     def start(self) -> None:
         for part in self._parts:

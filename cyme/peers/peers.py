@@ -187,9 +187,14 @@ class Peers:
 
     # --- answering -------------------------------------------------------------------------------
 
-    def serve(self, target: object) -> None:
-        """Answer other branches with the remote methods of an object."""
-        self._served |= {name: target for name in CALLS if hasattr(type(target), name)}
+    def serve(self, *targets: object) -> None:
+        """Answer other branches with the remote methods of some objects."""
+        for target in targets:
+            self._served |= {name: target for name in CALLS if hasattr(type(target), name)}
+
+    def unserved(self) -> set[str]:
+        """Return the names of the remote methods that no object answers."""
+        return CALLS.keys() - self._served.keys()
 
     def perform(self, method: str, arguments: Mapping[str, object], *, timeout_s: float) -> object:
         """Run a call for another branch, with its decoded arguments."""

@@ -58,7 +58,10 @@ CALLS: Final[dict[str, RemoteCall]] = {}
 
 
 def remote(*, writes: bool, is_idempotent: bool = False) -> Callable[[Method], Method]:
-    """Declare a method as callable by other branches. ``Peers.serve`` names its object."""
+    """Declare a method as callable by other branches.
+
+    Add its object to ``Service.remote_targets``, or to ``branch.wiring._answer_other_branches``.
+    """
 
     def declare(method: Method) -> Method:
         assert method.__name__ not in CALLS, f"two remote methods are named {method.__name__}"

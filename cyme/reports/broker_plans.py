@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 
-from cyme.brokers.keys import broker_key, queues_at
+from cyme.brokers.keys import NamespaceOf, broker_key, queues_at
+from cyme.models.application import FindApplication
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker, Instance
 from cyme.monitoring.queues import brokers_and_queues
@@ -24,7 +25,7 @@ class BrokerPlan:
     """
 
     broker: Broker
-    namespace_of: Callable[[str], str] = str
+    namespace_of: NamespaceOf = str
     variants: dict[Broker, set[str]] = field(default_factory=dict)
     queues: dict[str, set[str]] = field(default_factory=dict)
     tasks: dict[str, Set[str]] = field(default_factory=dict)
@@ -41,21 +42,24 @@ class BrokerPlan:
         return known or apps or set()
 
 
-def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[BrokerPlan]:
+def broker_plans(
+    records: RecordStore,
+    default_broker: Broker,
+    find_application: FindApplication,
+    namespace_of: NamespaceOf,
+) -> Sequence[BrokerPlan]:
     """Return a plan for each broker that has a queue or an instance."""
-    brokers, found = brokers_and_queues(records, default_broker)
+    brokers, found = brokers_and_queues(records, default_broker, find_application)
     by_name: Mapping[str, Instance] = {each.name: each for each in records.instances()}
     tasks: Mapping[str, Set[str]] = {
         app.name: frozenset(loaded.tasks)
         for app in records.apps()
-        if (loaded := records.application(None, app)) is not None
+        if (loaded := find_application(None, app)) is not None
     }
     plans: dict[object, BrokerPlan] = {}
     for access, queues in found.items():
         broker = brokers.get(access, default_broker)
-        plan = plans.setdefault(
-            _key(broker, records.namespace_of), BrokerPlan(broker, records.namespace_of)
-        )
+        plan = plans.setdefault(_key(broker, namespace_of), BrokerPlan(broker, namespace_of))
         users = dict(queues.queues)
         for instance in map(by_name.__getitem__, queues.consumers):
             plan.instances[instance.node] = instance
@@ -67,7 +71,7 @@ def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[Broke
     return list(plans.values())
 
 
-def _key(broker: Broker, namespace_of: Callable[[str], str]) -> object:
+def _key(broker: Broker, namespace_of: NamespaceOf) -> object:
     return queues_at(
         (broker_key(broker), broker.options), namespace_of
     ), broker.options.control_exchange

@@ -118,7 +118,7 @@ class UnmanagedWorkers(UseCases):
     def is_watched(self, broker: Broker) -> bool:
         """Return whether the unmanaged workers on a broker count as ordinary ones."""
         return self._watched_app is not None and shares_queues(
-            broker, self.watched_broker, self._records.namespace_of
+            broker, self.watched_broker, self._namespace_of
         )
 
     def is_watched_app(self, app: str) -> bool:
@@ -126,7 +126,7 @@ class UnmanagedWorkers(UseCases):
 
     def watched_on(self, key: str) -> Mapping[str, frozenset[str]]:
         """Return the queues of each watched worker on the broker of a key, without waiting."""
-        namespace_of, broker = self._records.namespace_of, self.watched_broker
+        namespace_of, broker = self._namespace_of, self.watched_broker
         if self._watched_app is None or namespace_of(key) != namespace_of(broker_key(broker)):
             return {}
         return {each.node: frozenset(each.queues) for each in self.known_here(broker)}
@@ -338,10 +338,14 @@ class UnmanagedWorkers(UseCases):
 
     def _plans(self) -> Sequence[BrokerPlan]:
         """Return the plans of the brokers, also for apps that have no queue yet."""
-        plans = list(broker_plans(self._records, self._default_broker))
+        plans = list(
+            broker_plans(
+                self._records, self._default_broker, self._find_application, self._namespace_of
+            )
+        )
         for broker in dict.fromkeys(map(self._find.broker_of, self._records.apps())):
             if broker.kind.has_remote_control and not any(plan.is_of(broker) for plan in plans):
-                plans.append(BrokerPlan(broker, self._records.namespace_of))
+                plans.append(BrokerPlan(broker, self._namespace_of))
         return plans
 
     def _led(self) -> Sequence[BrokerPlan]:

@@ -289,7 +289,7 @@ class Vitals(UseCases):
             broker = self._find.broker_of(instance)
             key = keys.get(broker) or keys.setdefault(broker, broker_key(broker))
             is_running = self._statuses.of(instance).status.state is InstanceState.RUNNING
-            if self._records.namespace_of(key) in brokers and is_running:
+            if self._namespace_of(key) in brokers and is_running:
                 yield instance.node
 
     def is_to_run(self, node: str) -> bool:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
+from cyme.brokers.keys import NamespaceOf
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
@@ -21,21 +23,45 @@ from cyme.features.mutes.shared import SharedMutes
 from cyme.features.tokens.shared import SharedTokens
 from cyme.interpreter.programs import Interpreter
 from cyme.models.alerts import Alert
+from cyme.models.application import FindApplication
 from cyme.models.branches import BranchInfo
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
-from cyme.models.records import AppName, BranchId, Broker, ScheduleName
+from cyme.models.records import AppName, BranchId, Broker, Instance, ScheduleName
+from cyme.models.status import InstanceState
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.queues import QueueMonitor
+from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.vitals import QueueVitals
 from cyme.peers.peers import Peers
 from cyme.store.interfaces import TokenKeeping
 from cyme.store.records import RecordStore
 from cyme.supervisor.interfaces import Machine, ReadStacks, WorkerLogs
 
 
+class NewQueueMonitor(Protocol):
+    """Builds the monitor of queues from what the use cases know about their consumers.
+
+    Some use cases provide these arguments and others need the monitor, so ``Service`` builds it
+    between them. ``QueueMonitor`` describes the arguments.
+    """
+
+    def __call__(
+        self,
+        *,
+        leads: Callable[[Broker], bool],
+        state_of: Callable[[Instance], InstanceState],
+        ledgers: Callable[[], Mapping[str, TaskLedger]],
+        watched: Callable[[str], Mapping[str, frozenset[str]]],
+        is_backed_off: Callable[[Broker], bool],
+    ) -> QueueMonitor: ...
+
+
 @dataclass(frozen=True, repr=False, kw_only=True)
 class Parts:
     records: RecordStore
+    find_application: FindApplication
+    namespace_of: NamespaceOf
     journal: Journal
     clock: Clock
     members: Members
@@ -66,7 +92,8 @@ class Parts:
     brokers: Brokers
     gateway: TaskGateway
     event_listeners: ListenerOf
-    watching: QueueMonitor
+    new_queue_monitor: NewQueueMonitor
+    polled_queues: Callable[[], Sequence[QueueVitals]]  # the latest figures of that monitor
     inspections: Inspections
     surveys: WorkerSurveys
     browser: QueueBrowser
@@ -82,4 +109,4 @@ class Parts:
     task_history: HistoryWriter | None  # None if the settings ask for no history
     alerts: Callable[[], tuple[Alert, ...]]
     #: Called on every branch when the task of a schedule was sent by request.
-    on_run_by_hand: Callable[[AppName, ScheduleName], None]
+    on_run_by_hand: Callable[[tuple[AppName, ScheduleName]], None]

@@ -88,9 +88,10 @@ from cyme.greenlets.background_pool import BackgroundPool
 from cyme.greenlets.deadlines import Deadlines
 from cyme.models import bundles
 from cyme.models.access import Caller
-from cyme.models.records import App
+from cyme.models.records import App, Broker
 from cyme.monitoring.event_leaders import EventLeaders
 from cyme.monitoring.local_workers import LocalWorkers
+from cyme.monitoring.lost_task_finder import LostTasks
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
@@ -111,6 +112,7 @@ class Service:
         self._build_controller(parts, self.context)
         self._build_reports(parts, self.context)
         self._build_task_features(parts, self.context)
+        self._build_lost_tasks(parts)
         self._build_reachability(parts, self.context)
         self._build_diagnosis(parts, self.context)
         self._build_worker_features(parts, self.context)
@@ -120,24 +122,29 @@ class Service:
         deadlines = Deadlines(clock)
         self.background = BackgroundPool()
         self.feed = Feed(parts.journal, peers, clock)
-        self.find = Lookup(records=records, default_broker=parts.default_broker)
+        self.find = Lookup(
+            records=records,
+            find_application=parts.find_application,
+            default_broker=parts.default_broker,
+        )
         self.telemetry = TaskMonitor(
             listener_of=parts.event_listeners,
             records=records,
-            members=parts.members,
+            find_application=parts.find_application,
+            namespace_of=parts.namespace_of,
             peers=peers,
             clock=clock,
             default_broker=parts.default_broker,
             feed=self.feed,
-            workers=LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes),
-            late_tasks=lambda app, names: self.tasks.late(app, names),  # noqa: PLW0108 - made later
             history=parts.task_history,
-            queues=parts.watching.known,
+            queues=parts.polled_queues,
             watched_app=parts.watched_app,
         )
         self.context = Context(
             records=records,
             find=self.find,
+            find_application=parts.find_application,
+            namespace_of=parts.namespace_of,
             writes=Writes(records=records, journal=parts.journal, clock=clock, deadlines=deadlines),
             journal=parts.journal,
             clock=clock,
@@ -152,7 +159,11 @@ class Service:
     def _build_controller(self, parts: Parts, context: Context) -> None:
         supervisor, background = parts.supervisor, self.background
         self._judge = judge = Judge(
-            parts.records, parts.default_broker, changed_schedule, parts.peers.infos
+            parts.records,
+            parts.find_application,
+            parts.default_broker,
+            changed_schedule,
+            parts.peers.infos,
         )
         self.applications = applications = Applications(
             context,
@@ -213,6 +224,13 @@ class Service:
         self.unmanaged_workers = UnmanagedWorkers(
             context, telemetry, parts.surveys, parts.watched_app
         )
+        self.queue_monitor = parts.new_queue_monitor(
+            leads=self.leads,
+            state_of=statuses.state_of,
+            ledgers=telemetry.collecting.ledgers,
+            watched=self.unmanaged_workers.watched_on,
+            is_backed_off=self.unmanaged_workers.is_backed_off,
+        )
         self.vitals = Vitals(
             context,
             self.applications,
@@ -220,7 +238,7 @@ class Service:
             statuses,
             telemetry,
             supervisor,
-            parts.watching,
+            self.queue_monitor,
             parts.alerts,
         )
 
@@ -250,7 +268,7 @@ class Service:
         self.task_retries = TaskRetries(
             context, reports, telemetry, gateway, cancelled, parts.watched_app
         )
-        facts = WorkflowFacts(context, reports, telemetry)
+        self._workflow_facts = facts = WorkflowFacts(context, reports, telemetry)
         self.workflow_lists = WorkflowLists(context, facts, reports, telemetry)
         self.workflows = Workflows(
             context, facts, self.task_retries, applications, gateway, cancelled
@@ -263,6 +281,18 @@ class Service:
         )
         self.schedule_runs = ScheduleRuns(context, self.running_tasks, reports, telemetry)
         self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
+
+    def _build_lost_tasks(self, parts: Parts) -> None:
+        self.lost_tasks = LostTasks(
+            collecting=self.telemetry.collecting,
+            records=parts.records,
+            members=parts.members,
+            peers=parts.peers,
+            clock=parts.clock,
+            workers=LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes),
+            late_tasks=self.tasks.late,
+            find=self.telemetry.find,
+        )
 
     def _build_worker_features(self, parts: Parts, context: Context) -> None:
         applications, reports = self.applications, self.task_reports
@@ -300,7 +330,7 @@ class Service:
     def _build_shipping(self, parts: Parts, context: Context) -> None:
         root = Path(parts.records.branch_dir, bundles.DIRECTORY)
         blobs, directories = Blobs(root / "archives"), BundleDirectories(root, parts.interpreter)
-        transfers = Transfers(context, blobs)
+        self._transfers = transfers = Transfers(context, blobs)
         self.bundles = Bundles(context, blobs, transfers, directories)
         self.builder = Builder(context, blobs, transfers, directories, parts.known_applications)
         self._release_commands = ReleaseCommands(context, parts.interpreter, root / "commands")
@@ -327,7 +357,7 @@ class Service:
         references = References(
             context, self.limits, reports, parts.browser, self.unmanaged_workers
         )
-        stand_ins = StandIns(context, self.branches, self.instances)
+        self._stand_ins = stand_ins = StandIns(context, self.branches, self.instances)
         tasks = TrialTasks(context, checks, reports, brokers)
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
@@ -364,19 +394,23 @@ class Service:
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:
         reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
         cluster = ClusterFactFinder(context, statuses, self.vitals, self.feed, parts.not_joined)
-        queues = QueueFactFinder(context, parts.watching, parts.inspections)
+        queues = QueueFactFinder(context, self.queue_monitor, parts.inspections)
         outcomes = OutcomeFactFinder(
             context, self.application_runs, self.limits, reports, telemetry
         )
         limits = LimitFactFinder(context, self.limits, statuses, telemetry)
+        self._backend_facts = BackendFactFinder(
+            context, parts.inspections, parts.default_result_backend
+        )
+        self._server_facts = ServerFactFinder(context, parts.brokers)
         broker = BrokerFactFinder(
             context,
             cluster,
             queues,
             outcomes,
             limits,
-            BackendFactFinder(context, parts.inspections, parts.default_result_backend),
-            ServerFactFinder(context, parts.brokers),
+            self._backend_facts,
+            self._server_facts,
             StackFactFinder(context, self.running_tasks),
             HistoryFactFinder(context, self.events, self.logs),
             statuses,
@@ -396,17 +430,70 @@ class Service:
             broker,
             cluster,
             limits,
-            ProgressFactFinder(context, telemetry, parts.watching),
+            ProgressFactFinder(context, telemetry, self.queue_monitor),
             self.limits,
             self.running_tasks,
             self.schedule_runs,
             reports,
             self.unmanaged_workers,
             self.vitals,
-            parts.watching,
+            self.queue_monitor,
         )
         self.alerting = Alerting(context, parts.alert_targets)
         self.mutes = Mutes(context, parts.mutes)
+
+    def remote_targets(self) -> list[object]:
+        """Return the objects whose ``@remote`` methods other branches call.
+
+        An object that is made for one request or one app cannot be among them.
+        """
+        controller = [
+            self.applications,
+            self.apps,
+            self.branches,
+            self.consumers,
+            self.draining,
+            self.earlier_workers,
+            self.instances,
+            self.moves,
+            self.own_serializers,
+            self.queues,
+            self.statuses,
+            self.tokens,
+            self.workers,
+        ]
+        monitoring = [
+            self.feed.journal_calls,
+            self.lost_tasks,
+            self.lost_tasks.workers,
+            *self.telemetry.remote_targets(),
+        ]
+        reports = [
+            self.events,
+            self.logs,
+            self.performance,
+            self.running_tasks,
+            self.task_reports,
+            self.unmanaged_workers,
+            self.vitals,
+        ]
+        features = [
+            *(self.alerting, self.parts.alert_targets, self.parts.mutes),
+            *(self.joining, self.cluster_tokens, self.parts.cluster_tokens),
+            self.adoptions,
+            *(self.scaling, self.scaler),
+            *(self.releases, self.release_driver, self.release_checks),
+            *(self.links, self.restarts, self._stand_ins),
+            *(self.diagnoses, self._backend_facts, self._server_facts),
+            *(self.contacts, self.partitions),
+            *(self.schedules, self.application_runs, self.beat_schedules),
+            *(self.workflows, self.workflow_lists, self._workflow_facts),
+            *(self.task_retries, self.task_cancelling),
+            *(self.limits, self.task_limits),
+            *(self.tasks, self.task_sending),
+            *(self.builder, self._transfers, self._release_commands),
+        ]
+        return [*controller, *monitoring, *reports, *features]
 
     def stop(self, timeout_s: float) -> None:
         """Stop background work, and wait up to ``timeout_s`` for asynchronous writes."""
@@ -424,6 +511,7 @@ class Service:
         learn = self.applications.learn_serializers
         return Trial(
             records,
+            self.parts.find_application,
             broker,
             changed_schedule,
             self.branches.get,
@@ -433,9 +521,13 @@ class Service:
             branches=self.parts.peers.infos,
         )
 
+    def leads(self, broker: Broker) -> bool:
+        """Return whether this branch is the event leader of a broker."""
+        return self.telemetry.collecting.leader(broker) == self.parts.peers.here
+
     def leads_events_of(self, app: App) -> bool:
         """Return whether this branch is the event leader of an app's broker."""
-        return self.telemetry.collecting.leader(self.find.broker_of(app)) == self.parts.peers.here
+        return self.leads(self.find.broker_of(app))
 
     def ready(self) -> list[str]:
         """Return the reasons why this branch is not ready for requests; empty if it is ready."""

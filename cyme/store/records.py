@@ -21,7 +21,6 @@ from dataclasses import replace
 
 from cyme.errors import DeadlineExceeded, InvalidRequest, TooLarge
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.application import FindApplication, no_application
 from cyme.models.clock import Clock
 from cyme.models.records import (
     EPOCH_STAMP,
@@ -92,10 +91,6 @@ class RecordStore(RecordIndex):
         self._learned: dict[Key, Record] = {}  # from other branches, not written here yet
         self._log = RateLimitedLog(logger, clock, period_s=DROPPED_LOG_PERIOD_S)
         self.loaded = False
-        #: Returns the settings of the records' applications.
-        self.application: FindApplication = no_application
-        #: Returns the same key for all keys of brokers that lead to one namespace.
-        self.namespace_of: Callable[[str], str] = str
 
     def load(self) -> None:
         self.apply(self._store.load())

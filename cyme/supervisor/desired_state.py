@@ -21,6 +21,7 @@ from cyme.application.launch import (
 from cyme.application.released import as_named, digest_with_code, released_app, wanted_spec
 from cyme.application.settings import soft_shutdown_s
 from cyme.errors import InvalidRequest
+from cyme.models.application import FindApplication
 from cyme.models.policies import value_of
 from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, WorkerSpec
 from cyme.models.releases import why_changed
@@ -38,6 +39,7 @@ def follow_record(
     managed: ManagedInstance,
     record: Instance,
     records: RecordStore,
+    find_application: FindApplication,
     defaults: WorkerDefaults,
     default_broker: Broker,
     spec_in_use: SpecInUse = explicit_spec,
@@ -47,9 +49,9 @@ def follow_record(
     current, wanted = spec_in_use(record, app), wanted_spec(records, record, app)
     source = source_of(wanted, defaults.python)
     as_it_runs = replace(record, spec=current)
-    in_use, application = source_of(current, defaults.python), records.application(as_it_runs, None)
+    in_use, application = source_of(current, defaults.python), find_application(as_it_runs, None)
     fallback = None if in_use == source else in_use
-    spec = effective_spec(as_it_runs, None, default_broker, records.application)
+    spec = effective_spec(as_it_runs, None, default_broker, find_application)
     paused = app.paused_queues if app is not None else ()
     consumed = consumed_queues(record, records.queues_consumed(record), application)
     queues = [queue for queue in consumed if queue.name not in paused]

@@ -30,6 +30,7 @@ from gevent.event import Event as Signalled
 from cyme.application.known import SpecInUse
 from cyme.application.launch import WorkerDefaults, explicit_spec
 from cyme.events.log import Journal
+from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.names import direct_queue, node_name
 from cyme.models.records import Broker, Instance
@@ -65,6 +66,7 @@ class ManagedInstances:
         self,
         *,
         records: RecordStore,
+        find_application: FindApplication,
         workers: Workers,
         journal: Journal,
         clock: Clock,
@@ -77,6 +79,7 @@ class ManagedInstances:
         predecessors: Predecessors | None = None,
     ) -> None:
         self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
+        self.find_application = find_application
         self.is_unfenced, self.spec_in_use = is_unfenced, spec_in_use
         self._defaults, self._default_broker = defaults, default_broker
         self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors
@@ -272,7 +275,13 @@ class ManagedInstances:
     def _follow(self, managed: ManagedInstance, record: Instance) -> None:
         before = managed.application
         follow_record(
-            managed, record, self.records, self._defaults, self._default_broker, self.spec_in_use
+            managed,
+            record,
+            self.records,
+            self.find_application,
+            self._defaults,
+            self._default_broker,
+            self.spec_in_use,
         )
         if before and managed.application and before.broker_url != managed.application.broker_url:
             # An earlier fork server has read the earlier password.

@@ -22,6 +22,7 @@ from cyme.brokers.monitor import Brokers
 from cyme.errors import CymeError
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.names import node_name
@@ -79,6 +80,7 @@ class OrphanWorkers(PeriodicTask):
     """Looks for orphan workers, and ends them on the brokers of which this branch is the leader."""
 
     records: RecordStore
+    find_application: FindApplication
     members: Members
     brokers: Brokers
     journal: Journal
@@ -143,7 +145,7 @@ class OrphanWorkers(PeriodicTask):
 
     def _broker_of(self, instance: Instance) -> Broker:
         app = self.records.app_or_tombstone(instance.app)
-        return broker_of(instance, app, self.default_broker, self.records.application)
+        return broker_of(instance, app, self.default_broker, self.find_application)
 
     def _search(self, broker: Broker, those: Mapping[str, Orphan]) -> None:
         search, now = self._searches[broker], self.clock.monotonic()

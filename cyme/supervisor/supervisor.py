@@ -191,10 +191,8 @@ class Supervisor:
         records = self._instances.records
         for managed in by_source.values():
             spec = self._instances.spec_in_use(managed.record, records.app(managed.app))
-            if (
-                records.application(replace(managed.record, spec=spec), None)
-                is not managed.application
-            ):
+            as_it_runs = replace(managed.record, spec=spec)
+            if self._instances.find_application(as_it_runs, None) is not managed.application:
                 self._instances.learnt(managed)
 
     def _reconcile(self, name: str, *, is_touched: bool) -> None:

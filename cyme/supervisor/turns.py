@@ -34,7 +34,6 @@ class RestartTurns(PeriodicTask):
         self._kept: dict[str, tuple[str, float]] = {}  # by app: the turn's holder, and its expiry
         self._answers: dict[tuple[str, str], str] = {}  # the last answer for each local instance
         self._left: set[tuple[str, str]] = set()  # whose turns are to be given back
-        peers.serve(self)
 
     def take(self, app: str, instance: str) -> str:
         """Ask for the turn; return which other instance has it, or nothing. It never waits."""

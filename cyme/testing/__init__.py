@@ -23,6 +23,7 @@ from cyme.testing.clock import WALL_S, FakeClock
 from cyme.testing.cluster import FakeMembers, FakeSupervisor, FakeWatching
 from cyme.testing.events import FakeEventListener, FakeEventListeners
 from cyme.testing.inspections import FakeInspections, FakeStacks
+from cyme.testing.lookups import FakeFindApplication, FakeNamespaceOf
 from cyme.testing.store import MemoryStore
 from cyme.testing.tasks import FakeTaskGateway, Sent
 from cyme.testing.tokens import FakeTokenKeeping
@@ -36,9 +37,11 @@ __all__ = [
     "FakeControls",
     "FakeEventListener",
     "FakeEventListeners",
+    "FakeFindApplication",
     "FakeInspections",
     "FakeMachine",
     "FakeMembers",
+    "FakeNamespaceOf",
     "FakeStacks",
     "FakeSupervisor",
     "FakeTaskGateway",

@@ -191,7 +191,7 @@ def test_what_was_read_can_be_sent_back_and_overwrites_no_secret(branch):
 def test_shows_the_broker_that_the_application_names_and_does_not_pin_it(branch):
     branch.closed.put("/foo/", json={"celery_app": "shop"}, headers=ADMIN)
     before = branch.closed.get("/foo/", headers=OPERATOR)
-    branch.records.application = lambda *_: Application(broker_url="redis://:s3cret@shop/3")
+    branch.find_application.answer_with(lambda *_: Application(broker_url="redis://:s3cret@shop/3"))
     shown = branch.closed.get("/foo/", headers=OPERATOR)
     assert shown.json["broker"]["url"] == "redis://:********@shop/3"
     assert shown.json["told"] == ["celery_app"]
@@ -207,7 +207,7 @@ def test_shows_the_broker_that_the_application_names_and_does_not_pin_it(branch)
 def test_shows_what_the_workers_of_an_app_run_with(branch):
     mails = Declaration(name="mails", exchange="post", exchange_type="direct", routing_key="m")
     application = Application(celery="5.7.0", queues=(mails,), tasks=("shop.add",))
-    branch.records.application = lambda *_: application
+    branch.find_application.answer_with(lambda *_: application)
     branch.closed.put("/foo/", json={"celery_app": "shop"}, headers=ADMIN)
     shown = branch.closed.get("/foo/application/", headers=VIEWER).json
     assert (shown["celery"], shown["tasks"], shown["error"]) == ("5.7.0", ["shop.add"], "")

@@ -49,7 +49,7 @@ def test_declares_and_deletes_by_the_name_in_the_parameters(client):
 def test_a_queue_that_the_application_declares_can_be_declared_here(branch):
     branch.closed.put("/foo/", json={"celery_app": "foo"}, headers=ADMIN)
     mails = Declaration(name="mails", exchange="post", exchange_type="direct", routing_key="m")
-    branch.records.application = lambda *_: Application(queues=(mails,))
+    branch.find_application.answer_with(lambda *_: Application(queues=(mails,)))
     assert branch.client.get("/foo/queues/mails/").json["exchange"] == "post"
     once = {"If-None-Match": "*"}
     statuses = [branch.client.put("/foo/queues/mails/", headers=once).status_code for _ in "ab"]

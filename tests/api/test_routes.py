@@ -139,7 +139,7 @@ def test_the_description_is_made_of_the_types_that_serve(client):
 def test_what_an_application_names_as_it_likes_is_reached_by_that(branch, name):
     branch.closed.put("/foo/", json={"celery_app": "foo"}, headers=ADMIN)
     own = Declaration(name=name, exchange="post", exchange_type="direct", routing_key="m")
-    branch.records.application = lambda *_: Application(queues=(own,), tasks=(name,))
+    branch.find_application.answer_with(lambda *_: Application(queues=(own,), tasks=(name,)))
     client, quoted = branch.client, quote(name, safe="")
     client.put("/foo/instances/w1/")
     for verb, path, status in (

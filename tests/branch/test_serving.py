@@ -163,6 +163,18 @@ serve.start_branch = stop_asked
     assert (exit_code, "for good: True\n" in output) == (0, True), output
 
 
+def test_it_answers_every_call_of_other_branches(home):
+    """A forgotten object would show only when another machine calls it."""
+    reporting = """
+from cyme.peers.peers import Peers
+made, construct = [], Peers.__init__
+Peers.__init__ = lambda self, *given: made.append(self) or construct(self, *given)
+serve.Signals.wait = lambda self: print("unserved:", sorted(made[0].unserved()), flush=True)
+"""
+    exit_code, output = run_changed(home, reporting)
+    assert (exit_code, "unserved: []\n" in output) == (0, True), output
+
+
 def test_it_runs_where_the_standard_streams_are_closed(home):
     closed = "import sys\nsys.stdin = sys.stdout = sys.stderr = None"
     at_once = "serve.Signals.wait = lambda self: None"

@@ -21,7 +21,7 @@ def shop(cli, url, branch):
         ),
         consumed=("usual",),
     )
-    branch.records.application = lambda *_: application
+    branch.find_application.answer_with(lambda *_: application)
     branch.client.put("/shop/", json={"celery_app": "shop"}, headers=ADMIN)
     cli("create queue mails -a shop")
     cli("create instance w1 -a shop -q mails")

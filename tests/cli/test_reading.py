@@ -191,7 +191,9 @@ def test_describes_what_the_workers_of_an_app_run_with(cli, branch):
         consumed=("mails",),
         tasks=("shop.add",),
     )
-    branch.records.application = by_spec(lambda spec: application if spec.celery_app else None)
+    branch.find_application.answer_with(
+        by_spec(lambda spec: application if spec.celery_app else None)
+    )
     branch.closed.simulate_put(
         "/blog/", json={"celery_app": "blog", "broker": "redis://b/1"}, headers=ADMIN
     )
@@ -378,7 +380,9 @@ def test_a_worker_that_starts_is_well_the_first_time_and_not_for_long(
 @pytest.mark.usefixtures("url")
 def test_a_worker_without_queues_is_found_by_those_of_its_application(cli, branch):
     application = Application(consumed=("celery",))
-    branch.records.application = by_spec(lambda spec: application if spec.celery_app else None)
+    branch.find_application.answer_with(
+        by_spec(lambda spec: application if spec.celery_app else None)
+    )
     branch.closed.simulate_put("/news/", json={"celery_app": "news"}, headers=ADMIN)
     cli("create instance n1 -a news")
     assert cli("get instances --queue celery -o name").lines == ["instance/n1"]

@@ -190,7 +190,7 @@ def test_pauses_a_queue_until_it_is_resumed(cli, branch):
 
 def test_a_queue_of_the_application_may_have_a_slash_in_its_name(cli, branch):
     odd = Declaration(name="a/b", exchange="e", exchange_type="direct", routing_key="k")
-    branch.records.application = lambda *_: Application(queues=(odd,))
+    branch.find_application.answer_with(lambda *_: Application(queues=(odd,)))
     branch.watching.depths["a/b"] = 3
     for command in ("get queue", "describe queue", "pause", "resume", "purge --yes", "wait queue"):
         cli(f"{command} a/b -a shop")

@@ -120,14 +120,14 @@ def test_no_name_leads_to_something_else(client, way, name):
 def test_an_instance_has_queues_that_its_application_declares(client, branch):
     app = client.add("foo", celery_app="foo")
     mails = Declaration(name="mails", exchange="post", exchange_type="direct", routing_key="m")
-    branch.records.application = lambda *_: Application(queues=(mails,))
+    branch.find_application.answer_with(lambda *_: Application(queues=(mails,)))
     app.queues.add("q", routing_key="k")
     for one in ("mails", app.queues["q"]):
         assert len(app.instances.add("w1", queues=one).queues) == 1
     worker = app.instances.add("w1", queues=["mails", "q"])
     assert [(each.name, each.routing_key) for each in worker.queues] == [("mails", "m"), ("q", "k")]
     odd = replace(mails, name="mails/eu:1 %2F")
-    branch.records.application = lambda *_: Application(queues=(odd,))
+    branch.find_application.answer_with(lambda *_: Application(queues=(odd,)))
     worker.consumers.add(app.queues[odd.name])
     assert [each.name for each in worker.queues] == ["q", odd.name], "nobody declares mails now"
     assert app.instances.add("w1", queues=odd.name).queue_names == (odd.name,)

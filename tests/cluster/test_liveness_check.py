@@ -14,6 +14,7 @@ from cyme.cluster import liveness_check as examiner_module
 from cyme.cluster.liveness_check import POLLS, LivenessCheck
 from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.events.log import Journal
+from cyme.models.application import no_application
 from cyme.models.records import EPOCH_STAMP, App, Broker, Instance, ReleaseState
 from cyme.models.records import WorkerSpec as Spec
 from cyme.models.workers import Launch
@@ -45,6 +46,7 @@ class Scene:
         self.examiner = LivenessCheck(
             brokers=self.brokers,
             records=self.records,
+            find_application=no_application,
             machine=self.machine,
             defaults=WorkerDefaults(branch="b1", python=PYTHON),
             default_broker=BROKER,

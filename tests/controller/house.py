@@ -26,9 +26,11 @@ from cyme.testing import (
     FakeClock,
     FakeControls,
     FakeEventListeners,
+    FakeFindApplication,
     FakeInspections,
     FakeMachine,
     FakeMembers,
+    FakeNamespaceOf,
     FakeStacks,
     FakeSupervisor,
     FakeTaskGateway,
@@ -105,6 +107,7 @@ def idle_parts(**given):
     refusing = {each.name: unsupported(f"has {each.name}") for each in fields(Parts)}
     idle = {
         "default_result_backend": None,
+        "namespace_of": str,
         "watched_app": None,
         "watched_parameters": None,
         "takes": lambda info: info.is_alive,
@@ -163,10 +166,10 @@ class House:
         self.run_by_hand = []
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
-        self.known = self.records.application = KnownApplications(
-            self.code, "/python", self.clock, self.records
-        )
+        self.known = KnownApplications(self.code, "/python", self.clock, self.records)
         self.known.follow_records()
+        self.find_application = FakeFindApplication(self.known)
+        self.namespace_of = FakeNamespaceOf()
         self.alert_targets = AlertTargets(None, peers=self.peers, cluster="test", clock=self.clock)
         self.mutes = SharedMutes(None, records=self.records, peers=self.peers, clock=self.clock)
         self.shared_tokens = SharedTokens(
@@ -177,6 +180,8 @@ class House:
             mutes=self.mutes,
             alert_targets=self.alert_targets,
             records=self.records,
+            find_application=self.find_application,
+            namespace_of=self.namespace_of,
             supervisor=self.supervisor,
             brokers=self.controls,
             gateway=self.tasks,
@@ -190,7 +195,8 @@ class House:
             hub_lag_s=lambda: 0.25,
             event_listeners=self.listeners.listener,
             memory_bytes=lambda: 90_000_000,
-            watching=self.watching,
+            new_queue_monitor=lambda **_: self.watching,
+            polled_queues=self.watching.known,
             log_files=self.logs,
             token_store=self.kept_tokens,
             machine=self.machine,
@@ -202,9 +208,10 @@ class House:
             browser=self.browser,
             read_stacks=self.stacks.read,
             alerts=lambda: self.alerts,
-            on_run_by_hand=lambda *schedule: self.run_by_hand.append(schedule),
+            on_run_by_hand=self.run_by_hand.append,
         )
         self.service = Service(replace(parts, **options))
+        self.peers.serve(*self.service.remote_targets())
         self.viewer, self.operator, self.admin = (
             Acting(self.service, caller=caller, timeout_s=5.0)
             for caller in (VIEWER, OPERATOR, ADMIN)

@@ -44,7 +44,7 @@ def send(house):
 def test_a_branch_without_the_code_asks_the_one_that_runs_it(town):
     town["b1"].known.load_for(town["b1"].service.find.app("shop").spec)
     assert send(town["b2"]) == Broker(SHOP.broker_url or "", SHOP.broker_options)
-    assert town["b2"].records.application(None, town["b2"].service.find.app("shop")) == SHOP
+    assert town["b2"].find_application(None, town["b2"].service.find.app("shop")) == SHOP
     asked = len(town.asked)
     send(town["b2"])
     town["b2"].service.applications.learn()

@@ -252,7 +252,7 @@ def test_kept_tasks_without_events_run_again_under_any_host_name_of_the_broker(r
     failed_ago(kept, 60)
     kept.described = {"unheard": KeptDetails(name="tours.book", queue="bookings")}
     for house in town:
-        house.records.namespace_of = lambda key: key.replace("localhost", "127.0.0.1")
+        house.namespace_of.answer_with(lambda key: key.replace("localhost", "127.0.0.1"))
         house.tasks.failed[alias.url] = kept
     wanted = TaskFilter(apps=("tours",), limit=SELECTED_MAX)
     (dry,) = town["b1"].operator.task_retries.retry_all(wanted, rate=1e4, dry_run=True)

@@ -178,7 +178,7 @@ def test_events_are_heard_once_wherever_applications_send_them(alone):
         transport = options.get(spec.celery_app or "", "{}")
         return Application(broker_options=BrokerOptions(transport=transport))
 
-    alone.records.application = by_spec(lookup)
+    alone.find_application.answer_with(by_spec(lookup))
     broker = Broker("redis://127.0.0.1:6379/1")
     for name in options:
         alone.admin.apps.put(name, {"broker": broker, "celery_app": name})
@@ -192,7 +192,7 @@ def test_events_are_heard_once_wherever_applications_send_them(alone):
 
 def test_the_broker_that_an_application_names_is_heard_while_its_next_release_is_read(alone):
     known = {"/srv/shop-1": Application(broker_url=OTHER.url)}
-    alone.records.application = by_spec(lambda spec: known.get(spec.workdir or ""))
+    alone.find_application.answer_with(by_spec(lambda spec: known.get(spec.workdir or "")))
     alone.admin.apps.put("mails", {"celery_app": "mails", "workdir": "/srv/shop-1"})
     judge(alone)
     alone.admin.apps.put("mails", {"workdir": "/srv/shop-2"})

@@ -33,7 +33,7 @@ def take(town, *events):
 
 def polled(house, *uuids):
     """Have a branch look for lost tasks; return the states of some tasks then."""
-    house.service.telemetry.lost_tasks.poll()
+    house.service.lost_tasks.poll()
     return [house.service.task_reports.find(uuid).state for uuid in uuids or ("u1",)]
 
 
@@ -114,7 +114,7 @@ def test_a_task_that_is_acknowledged_late_is_delivered_again(town):
 
 def test_what_a_worker_reports_while_its_application_is_asked_counts(town, monkeypatch):
     listening = take(town, task_event("started", name="add"))
-    finder = listening.service.telemetry.lost_tasks
+    finder = listening.service.lost_tasks
 
     def late_tasks(_app, _names):
         listening.listeners.deliver(BROKER, task_event("succeeded", after_s=0.5))

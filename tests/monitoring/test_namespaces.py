@@ -21,9 +21,13 @@ class Ground:
         self.words = {ONE: "cluster", TWO: "cluster", LOCAL: "cluster", APART: "apart"}
         self.asked = []
         self.namespaces = Namespaces(
-            identify=self.identify, records=house.records, clock=house.clock, default_broker=BROKER
+            identify=self.identify,
+            records=house.records,
+            find_application=house.find_application,
+            clock=house.clock,
+            default_broker=BROKER,
         )
-        house.records.namespace_of = self.namespaces.namespace_of
+        house.namespace_of.answer_with(self.namespaces.namespace_of)
         house.records.listen(self.namespaces._on_records)
         house.members.change("b2", state=BranchState.FAILED)
 

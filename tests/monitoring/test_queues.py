@@ -13,7 +13,7 @@ from cyme.models.records import BranchId, Broker, BrokerOptions
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.monitoring import queue_poller, queues
-from cyme.monitoring.queues import QueueMonitor
+from cyme.monitoring.queues import QueueMonitor, QueuePollers
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchShare, InstanceVitals
 from tests.controller.house import BROKER, House
@@ -38,7 +38,10 @@ class Watched(House):
         self.ledger = TaskLedger()
         self.watch = QueueMonitor(
             probe_of=self.probes.probe,
+            pollers=QueuePollers(),
             records=self.records,
+            find_application=self.find_application,
+            namespace_of=self.namespace_of,
             leads=lambda broker: self.service.telemetry.collecting.leader(broker) == "b1",
             clock=self.clock,
             default_broker=BROKER,
@@ -256,8 +259,8 @@ def take(house, count, start):
 
 def test_consumers_count_for_all_apps_however_they_reach_the_broker(house):
     options = BrokerOptions(transport="{'visibility_timeout': 9}")
-    house.records.application = by_spec(
-        lambda spec: spec.celery_app and Application(broker_options=options)
+    house.find_application.answer_with(
+        by_spec(lambda spec: spec.celery_app and Application(broker_options=options))
     )
     house.declare("mails")
     house.declare("mails", app="bank")

@@ -27,7 +27,7 @@ def directory(world, tmp_path, monkeypatch):
         return loaded.setdefault(source.celery_app, Application())
 
     world.load = load
-    world.records.application = by_spec(lambda spec: loaded.get(spec.celery_app))
+    world.find_application.answer_with(by_spec(lambda spec: loaded.get(spec.celery_app)))
     return tmp_path / "bundles" / BUNDLE
 
 

@@ -23,6 +23,7 @@ class Cluster:
         self.leader = BRANCH
         self.orphans = OrphanWorkers(
             records=self.world.records,
+            find_application=self.world.find_application,
             members=self.members,
             brokers=self.world.brokers,
             journal=self.world.journal,

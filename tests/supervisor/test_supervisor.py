@@ -206,7 +206,7 @@ def hanging(world):
     """Let the application 'hangs' load until it is told to go on, and return what tells it."""
     goes_on, load = Event(), world.load
     applications = {"shop": Application()}
-    world.records.application = by_spec(lambda spec: applications.get(spec.celery_app))
+    world.find_application.answer_with(by_spec(lambda spec: applications.get(spec.celery_app)))
 
     def load_slowly(source):
         if source.celery_app == "hangs":
@@ -237,7 +237,8 @@ def test_only_preload_begins_to_load_a_worker_before_the_settings_are_known(worl
 
 def test_a_first_worker_has_twice_as_long_to_start_as_its_application_took_to_load(world):
     slow = Application(load_took_s=2 * POLICY.start_timeout_s)
-    world.records.application, world.load = by_spec(lambda _: slow), lambda _: slow
+    world.find_application.answer_with(by_spec(lambda _: slow))
+    world.load = lambda _: slow
     world.workers.boot_s = 3 * POLICY.start_timeout_s
     world.put("w1", celery_app="shop")
     world.pass_time(world.workers.boot_s + 10)
@@ -277,7 +278,7 @@ def test_a_worker_follows_its_application_to_another_broker_whoever_had_that_loa
         name="<queue>", exchange="<queue>", exchange_type="direct", routing_key="<queue>"
     )
     applications = {"shop": Application(broker_url=BROKER.url, missing_queue=queue)}
-    world.records.application = by_spec(lambda spec: applications.get(spec.celery_app))
+    world.find_application.answer_with(by_spec(lambda spec: applications.get(spec.celery_app)))
     world.load = lambda source: applications[source.celery_app]
     running(world, "w1", celery_app="shop")
     applications["shop"] = replace(applications["shop"], broker_url=OTHER_BROKER.url)

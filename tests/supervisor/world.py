@@ -35,6 +35,7 @@ from cyme.testing import (
     FakeClock,
     FakeControls,
     FakeEventListeners,
+    FakeFindApplication,
     FakeMembers,
     FakeTaskGateway,
     FakeWatching,
@@ -101,6 +102,7 @@ class World:
         self.journal = Journal(self.clock)
         self.records = RecordStore(self.store, self.clock, BRANCH)
         self.records.load()
+        self.find_application = FakeFindApplication()
         self.brokers = Brokers(
             self.controls.control,
             self.clock,
@@ -111,6 +113,7 @@ class World:
         members = FakeMembers(BranchInfo(id=BRANCH))
         instances = ManagedInstances(
             records=self.records,
+            find_application=self.find_application,
             workers=self.workers,
             journal=self.journal,
             clock=self.clock,
@@ -136,6 +139,7 @@ class World:
         self.memory_monitor = MemoryMonitor(instances)
         parts = idle_parts(
             records=self.records,
+            find_application=self.find_application,
             supervisor=self.supervisor,
             brokers=self.brokers,
             gateway=FakeTaskGateway(),
@@ -145,7 +149,8 @@ class World:
             peers=peers,
             clock=self.clock,
             default_broker=BROKER,
-            watching=FakeWatching(),
+            new_queue_monitor=lambda **_: FakeWatching(),
+            polled_queues=tuple,
         )
         self.service = Service(parts)
         self.supervisor.start()

@@ -99,7 +99,7 @@ class MetricsCollector:
             self._of_http(),
             _of_cluster(figures, measures),
             _of_database(measures),
-            _of_queues(figures.queues, self.service.parts.records.namespace_of),
+            _of_queues(figures.queues, self.service.parts.namespace_of),
             _of_scaling(self.service),
             _of_limits(self.service),
             _of_schedules(measures),

@@ -51,6 +51,7 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.interpreter.programs import Interpreter
 from cyme.models.access import Caller, Role
+from cyme.models.application import no_application
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
@@ -179,6 +180,8 @@ def _served(
     members = OfflineMembers(BranchId(branch), settings, state)
     parts = Parts(
         records=records,
+        find_application=no_application,
+        namespace_of=str,  # no broker is asked, so each key is its own namespace
         journal=Journal(clock, branch),
         clock=clock,
         members=members,
@@ -200,7 +203,8 @@ def _served(
         brokers=nobody,
         gateway=nobody,
         event_listeners=nobody,
-        watching=cast(Any, OfflineQueues()),
+        new_queue_monitor=lambda **_: cast(Any, OfflineQueues()),
+        polled_queues=tuple,
         inspections=unsupported("asks workers"),
         surveys=unsupported("asks workers"),
         browser=unsupported("reads the tasks in queues"),

@@ -302,7 +302,7 @@ class Adoptions(UseCases):
     def _restart_if_exclusive(self, twin: Instance) -> None:
         """Run a worker command again, because the old worker had its port, lock or file."""
         app = self._find.app(twin.app)
-        spec, application = explicit_spec(twin, app), self._records.application(twin, app)
+        spec, application = explicit_spec(twin, app), self._find_application(twin, app)
         if spec.worker_command is not None and restart_strategy(spec, application).is_exclusive:
             self._instances.restart(twin.name, twin.app, caller=ADOPTING, timeout_s=WRITE_S)
 

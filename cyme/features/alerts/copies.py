@@ -51,7 +51,6 @@ class AlertCopies:
         self._peers = peers
         self._here = peers.here
         self._resolved = resolved
-        peers.serve(self)
         self._given: dict[_Life, _Given] = {}
         self._kept: dict[BranchId, tuple[Sequence[Alert], frozenset[_Life]]] = {}
 

@@ -48,7 +48,7 @@ class AlertMonitor(PeriodicTask):
         self._kept_back: set[str] = set()  # the ids of those that wait for the end of a mute
         self._me = sources.records.branch_id
         self._book = AlertBook(cluster, self._me)
-        self._copies = AlertCopies(sources.peers, self._resolved)
+        self.copies = AlertCopies(sources.peers, self._resolved)
 
     def start(self) -> None:
         self._targets.start()
@@ -103,7 +103,7 @@ class AlertMonitor(PeriodicTask):
         )
         unsent = (each for each in self.firing() if each.holds and each.id in self._kept_back)
         self._notify((AlertState.FIRING, alert) for alert in unsent if not alert.is_muted)
-        left = list(self._copies.left_behind())
+        left = list(self.copies.left_behind())
         self._sent |= {alert.id for alert in left if not alert.is_muted}
         self._notify((AlertState.RESOLVED, alert) for alert in left)
         open_ids = {alert.id for alert in self._book.firing()}
@@ -117,7 +117,7 @@ class AlertMonitor(PeriodicTask):
 
     def _share(self) -> None:
         """Copy the open alerts to other branches, and resolve those that they have resolved."""
-        self._notify(self._book.end(self._copies.give(self._copied())))
+        self._notify(self._book.end(self.copies.give(self._copied())))
 
     def _copied(self) -> list[Alert]:
         """In a copy, ``is_muted`` means that no target got the alert, and none expects its end."""

@@ -17,6 +17,7 @@ from cyme.features.alerts.rules.firing import Unseen
 from cyme.features.diagnosis.rules.catalogue import DIAGNOSED
 from cyme.features.diagnosis.rules.findings import Finding
 from cyme.models.alerts import AlertKey, AlertKind, Condition
+from cyme.models.application import FindApplication
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.load_failures import LoadFailure
@@ -81,6 +82,7 @@ class AlertSources:
     """
 
     records: RecordStore
+    find_application: FindApplication
     peers: Peers
     status_of: Callable[[str], InstanceStatus]
     trouble_of: Callable[[str], str]
@@ -168,7 +170,7 @@ class Observed:
         return Unseen.OVER if is_known else Unseen.UNKNOWN
 
     def _leads(self, app: App) -> bool:
-        broker = broker_of(None, app, self._sources.default_broker, self._records.application)
+        broker = broker_of(None, app, self._sources.default_broker, self._sources.find_application)
         return self._sources.leads(broker)
 
     def _of_applications(self) -> Iterator[Condition]:

@@ -90,7 +90,6 @@ class AlertTargets(PeriodicTask):
             changed=self._route,
         )
         self._routes: dict[str, _Route] = {}
-        peers.serve(self)
 
     def start(self) -> None:
         super().start()

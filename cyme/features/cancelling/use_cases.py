@@ -131,7 +131,9 @@ class TaskCancelling(UseCases):
         unknown = self._learn_queues(request, timeout_s)
         plans = [
             plan
-            for plan in broker_plans(self._records, self._default_broker)
+            for plan in broker_plans(
+                self._records, self._default_broker, self._find_application, self._namespace_of
+            )
             if apps is None or not plan.tasks.keys().isdisjoint(apps)
         ]
         call = self.cancel_on_broker_here
@@ -170,7 +172,9 @@ class TaskCancelling(UseCases):
         """Cancel the tasks on one broker, or count them."""
         require(caller, Role.OPERATOR, "cancel tasks")
         unknown = self._learn_queues(request, timeout_s)
-        plans = broker_plans(self._records, self._default_broker)
+        plans = broker_plans(
+            self._records, self._default_broker, self._find_application, self._namespace_of
+        )
         plan = next((each for each in plans if each.is_of(broker)), None)
         if plan is None:
             raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")

@@ -420,7 +420,9 @@ class Diagnoses(UseCases):
 
     def _asked(self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()) -> list[Asked]:
         """Return the brokers that know some of the queues; all for None."""
-        brokers, there = brokers_and_queues(self._records, self._default_broker)
+        brokers, there = brokers_and_queues(
+            self._records, self._default_broker, self._find_application
+        )
         found = []
         for access, known in there.items():
             names = known.queues.keys() | {direct_queue(name) for name in known.consumers}

@@ -56,7 +56,7 @@ class TaskLimits(UseCases):
         record = self._find.app(app)
         with suppress(CymeError):  # an application that cannot be loaded has no tasks
             self._applications.insist_on(record, timeout_s)
-        application = self._records.application(None, record)
+        application = self._find_application(None, record)
         names = application.tasks if application is not None else ()
         found = {name: TaskType(name=name, limits={}) for name in names}
         return sorted((found | self._ask(app, timeout_s)).values(), key=lambda task: task.name)

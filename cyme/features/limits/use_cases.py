@@ -144,7 +144,7 @@ class AppLimits(UseCases):
 
     def warning(self, app: str, task: str) -> str:
         """Return why a limit may have no effect; empty if no reason is known."""
-        application = self._records.application(None, self._find.app(app))
+        application = self._find_application(None, self._find.app(app))
         if application is not None and application.tasks and task not in application.tasks:
             return f"The application of {app} has no task named {task!r}."
         if application is not None and task in application.own_strategies:

@@ -36,7 +36,6 @@ class SharedMutes:
                 branches, self.merge_mutes_here, mutes=ours, timeout_s=SHARE_S
             ),
         )
-        peers.serve(self)
 
     def lasting(self) -> list[Mute]:
         """Return the mutes that have not ended."""

@@ -349,7 +349,9 @@ class TaskRetries(UseCases):
             del self._retries[old]
         self._retries[retry.id] = retry
         wanted = self._of_broker(broker, wanted)
-        everywhere = broker_plans(self._records, self._default_broker)
+        everywhere = broker_plans(
+            self._records, self._default_broker, self._find_application, self._namespace_of
+        )
         namespace_of = self._namespace_of
         plans = [each for each in everywhere if shares_queues(each.broker, broker, namespace_of)]
         run = self._running[retry.id] = RetryRun(

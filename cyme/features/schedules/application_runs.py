@@ -216,7 +216,7 @@ class ApplicationRuns(UseCases):
             except CymeError:
                 self._retry_at[app.name] = now + RETRY_S  # the code loaded before stays in use
         source = applications.sender_of(app, timeout_s)
-        application = self._records.application(None, app)
+        application = self._find_application(None, app)
         version = hash(application and (application.files, application.broker_url))
         return AppCode(app.name, source, version)
 

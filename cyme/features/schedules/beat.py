@@ -139,7 +139,7 @@ class BeatSchedules(UseCases):
     def follow_beat_here(self, app: App, *, timeout_s: float) -> None:
         """Update the schedules of an app if its application changed since the last check."""
         self._insist_on(app, timeout_s)
-        loaded = self._records.application(None, app)
+        loaded = self._find_application(None, app)
         code, version = self._read.get(app.name, (None, ""))
         if code is not loaded:
             self._schedules.renew(app, timeout_s=timeout_s)
@@ -171,7 +171,7 @@ class BeatSchedules(UseCases):
         """Read beat's entries, unless they and the code are unchanged, and store them."""
         deadline = self._deadlines.after(timeout_s)
         source = self._applications.sender_of(app, timeout_s)
-        loaded = self._records.application(None, app)
+        loaded = self._find_application(None, app)
         _, known = self._read.get(app.name, (None, ""))
         beat = self._gateway.beat_schedule(
             source,

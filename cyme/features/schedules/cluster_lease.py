@@ -25,7 +25,7 @@ from cyme.errors import BrokerUnavailable, NotFound
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
 from cyme.models.moments import Moments, moments_of
-from cyme.models.records import Broker
+from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.files import replace_file
@@ -56,7 +56,6 @@ class ClusterLeases:
     def load(self) -> None:
         with suppress(OSError):
             self.moments = moments_of(self.file.read_bytes())
-        self.peers.serve(self)
 
     def merge(self, moments: Moments) -> None:
         self.moments = self.moments.merged(moments)
@@ -155,10 +154,10 @@ class ClusterLease:
         leases, peers = self.leases, self.leases.peers
         self.used_at, leases.leases[self.key] = leases.clock.monotonic(), self
 
-        def check(branch: str) -> None:
+        def check(branch: BranchId) -> None:
             peers.ask(
                 branch, leases.check_candidate_here, key=self.key, timeout_s=LEASE_CALL_TIMEOUT_S
-            )  # type: ignore[arg-type]
+            )
 
         return peers.in_charge(self.key, check) == peers.here
 

@@ -25,11 +25,12 @@ from cyme.features.schedules.rules.timetable import LATE_S_MAX, Run
 from cyme.features.schedules.run_sender import ScheduledApp, SenderParts
 from cyme.features.schedules.unsent import UnsentRuns, UnsentSchedule
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.application import FindApplication
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.moments import Moments, app_key
-from cyme.models.records import App, AppName, Broker, Record, Schedule, ScheduleName
+from cyme.models.records import App, AppName, Broker, Record, Schedule
 from cyme.monitoring.leader import brokers_in_use
 from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
@@ -56,6 +57,7 @@ class Scheduler(PeriodicTask):
     """Sends the runs of schedules, on each broker whose lease this branch has."""
 
     records: RecordStore
+    find_application: FindApplication
     members: Members
     peers: Peers
     lease_of: Callable[[Broker], Lease]
@@ -65,6 +67,7 @@ class Scheduler(PeriodicTask):
     overlapping: Callable[[Sequence[Run]], Collection[str]]
     on_sent: Callable[[Broker, Sequence[Run]], None]
     applications: Applications
+    unsent_runs: UnsentRuns
 
     def __post_init__(self) -> None:
         super().__init__(
@@ -74,7 +77,7 @@ class Scheduler(PeriodicTask):
             is_due=True,
             gather_s=SETTLE_S,
         )
-        unsent = UnsentRuns(self.journal, self.clock)
+        unsent = self.unsent_runs
         self._parts = SenderParts(
             schedules_of=self.records.schedules_of,
             overlapping=self.overlapping,
@@ -117,10 +120,6 @@ class Scheduler(PeriodicTask):
         )
         return [*blocked, *self._without_lease, *self._parts.unsent.schedules()]
 
-    def note_run_by_hand(self, app: AppName, name: ScheduleName) -> None:
-        """Stop reporting the refused run of a schedule whose task was sent by request."""
-        self._parts.unsent.forget_refusal((app, name))
-
     def _alone_s(self) -> float:
         """Return the seconds since this branch last saw another one in the cluster."""
         now = self._parts.clock.monotonic()
@@ -142,7 +141,7 @@ class Scheduler(PeriodicTask):
 
     def judge(self) -> None:
         """Ask for the leases of the brokers that carry runs, and release the others."""
-        default, lookup = self.default_broker, self.records.application
+        default, lookup = self.default_broker, self.find_application
         apps = [
             app
             for app in self.records.apps()

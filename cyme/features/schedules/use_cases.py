@@ -54,7 +54,7 @@ class Schedules(UseCases):
     _judge: Judge
     _telemetry: TaskMonitor
     _gateway: TaskGateway
-    _on_run_by_hand: Callable[[AppName, ScheduleName], None]
+    _on_run_by_hand: Callable[[tuple[AppName, ScheduleName]], None]
 
     def all(self, app: str | None = None) -> list[Schedule]:
         """Return the schedules of an app, or of all apps (None), sorted by app and name."""
@@ -228,7 +228,7 @@ class Schedules(UseCases):
     @remote(writes=False)
     def note_run_by_hand_here(self, app: str, name: str) -> None:
         """Note that the task of a schedule was sent by request."""
-        self._on_run_by_hand(AppName(app), ScheduleName(name))
+        self._on_run_by_hand((AppName(app), ScheduleName(name)))
 
 
 def _request(schedule: Schedule) -> TaskRequest:

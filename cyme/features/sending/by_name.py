@@ -168,7 +168,7 @@ class TaskSending(UseCases):
         _check_among(known, name, f"the application of {app.name!r} has no")
 
     def _names(self, app: App) -> Sequence[str]:
-        application = self._records.application(None, app)
+        application = self._find_application(None, app)
         return () if application is None else application.tasks
 
 

@@ -93,7 +93,6 @@ class SharedTokens:
             changed=self._index,
         )
         self.writing = self._list.writing
-        peers.serve(self)
 
     def names(self) -> tuple[TokenName, ...]:
         self._list.load()

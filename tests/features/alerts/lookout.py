@@ -54,6 +54,7 @@ class Lookout:
         house = self.house
         sources = AlertSources(
             records=house.records,
+            find_application=house.find_application,
             peers=house.peers,
             status_of=house.supervisor.status,
             trouble_of=house.supervisor.trouble,
@@ -78,9 +79,11 @@ class Lookout:
             None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
             peers=house.peers, clock=house.clock,
         )  # fmt: skip
-        return AlertMonitor(
+        monitor = AlertMonitor(
             sources, cluster="test", journal=house.journal, targets=self.targets, mutes=house.mutes
         )
+        house.peers.serve(self.targets, monitor.copies)
+        return monitor
 
     def status(self, state, reason=""):
         self.house.supervisor.statuses["w1"] = InstanceStatus(

@@ -208,7 +208,7 @@ def test_a_queue_that_a_worker_sends_to_is_tried_and_concerns_the_app_of_that_wo
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
     leader.service.telemetry.collecting.judge()
     outbox = StrayQueue(name="outbox", depth=2, task="mail")
-    leader.records.application = lambda *_: Application(tasks=("mail",))
+    leader.find_application.answer_with(lambda *_: Application(tasks=("mail",)))
     leader.inspections.strays = lambda _, it, **__: [outbox] * ("outbox" in it.guesses)
 
     def stuck(app):
@@ -235,7 +235,7 @@ def test_a_result_backend_may_have_its_password_in_the_settings(town, settings, 
     runs(town)
     town["b2"].inspections.backend_faults[RESULTS] = Failure("no password", FailureKind.NO_PASSWORD)
     for house in town:
-        house.records.application = lambda *_: Application(said=settings)
+        house.find_application.answer_with(lambda *_: Application(said=settings))
     assert cause(town["b1"].service.diagnoses.why("orders")) is found
 
 
@@ -251,7 +251,7 @@ def test_a_queue_is_full_at_the_limit_that_it_is_declared_with(town):
     town["b1"].admin.apps.put("shop", {"broker": Broker("amqp://mq//")})
     town.gossip()
     for house in town:
-        house.records.application = lambda *_: Application(queues=(limited,))
+        house.find_application.answer_with(lambda *_: Application(queues=(limited,)))
         house.watching.depths = {"orders": 20}
     assert "orders is full: RabbitMQ rejects" in town["b1"].service.diagnoses.why("orders").summary
 
@@ -293,7 +293,7 @@ def test_two_runs_in_each_period_are_a_second_beat_unless_two_entries_send_them(
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
     leader.service.telemetry.collecting.judge()
     application = Application(beat_periods_s=(("tick", 60.0),), single_beat_tasks=single)
-    leader.records.application = lambda *_: application
+    leader.find_application.answer_with(lambda *_: application)
     for pause_s in (20.0, 40.0) * 4:
         leader.clock.advance(pause_s)
         uuid, now = str(uuid4()), leader.clock.wall()
@@ -305,7 +305,7 @@ def test_two_runs_in_each_period_are_a_second_beat_unless_two_entries_send_them(
 
 def watch_of(service):
     parts, collecting = service.parts, service.telemetry.collecting
-    return DiagnosisWatch(service.diagnoses, parts.watching, collecting, parts.clock)
+    return DiagnosisWatch(service.diagnoses, service.queue_monitor, collecting, parts.clock)
 
 
 def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):

@@ -98,7 +98,7 @@ class Shop:
     def versions(self):
         """Return whose settings each branch uses for the app."""
         return {
-            each.records.application(None, each.records.app("shop")).timezone for each in self.town
+            each.find_application(None, each.records.app("shop")).timezone for each in self.town
         }
 
 
@@ -143,7 +143,7 @@ def test_another_app_behind_the_same_link_keeps_its_own_code(shop):
         "other", {"celery_app": "shop", "workdir": str(shop.srv / "current")}
     ).record
     house.admin.applications.insist_on(other)
-    assert (house.records.application(None, other).timezone, shop.versions()) == ("v3", {"v2"})
+    assert (house.find_application(None, other).timezone, shop.versions()) == ("v3", {"v2"})
 
 
 def test_a_machine_without_the_deployed_directory_runs_only_the_same_code(shop):

@@ -34,6 +34,7 @@ class Cluster:
         relay = SimpleNamespace(at_broker=self.at_broker)
         leases = ClusterLeases(self.directory / name, Peers(members, name), relay, FakeClock())
         leases.load()
+        leases.peers.serve(leases)
         return leases.lease_of(Broker("sqs://"))
 
     def answer(self, branch, call, arguments):

@@ -11,6 +11,8 @@ from cyme.events.log import Journal
 from cyme.features.schedules import broker_schedules
 from cyme.features.schedules import duty as scheduler
 from cyme.features.schedules.duty import Scheduler
+from cyme.features.schedules.unsent import UnsentRuns
+from cyme.models.application import no_application
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import App, AppName, BranchId, Broker, Stamp, WorkerSpec
 from cyme.peers.peers import Peers
@@ -46,13 +48,16 @@ class Ground:
         self.records = RecordStore(MemoryStore(), self.clock, "b1")
         self.loaded = set()
         self.members = FakeMembers(BranchInfo(id=BranchId("b1")))
+        journal = Journal(self.clock)
         self.scheduler = Scheduler(
             records=self.records,
+            find_application=no_application,
             members=self.members,
             peers=Peers(self.members, "b1"),
             lease_of=self.lease_of,
             clock=self.clock,
-            journal=Journal(self.clock),
+            journal=journal,
+            unsent_runs=UnsentRuns(journal, self.clock),
             default_broker=OLD,
             overlapping=lambda _: (),
             on_sent=lambda *_: None,

@@ -68,6 +68,7 @@ def restart(house, directory):
     )
     service = house.service
     service.cluster_tokens = ClusterTokens(service.context, house.shared_tokens, service.tokens)
+    house.peers.serve(house.shared_tokens, service.cluster_tokens)
     return path
 
 

@@ -28,7 +28,7 @@ def test_greets_every_second_while_it_starts_and_then_more_rarely():
     joining.greetings(NOW, [])
     assert not joining.is_due(NOW + GREET_S - 0.1)
     assert joining.is_due(NOW + GREET_S)
-    joining.joined = True
+    joining.finish()
     joining.greetings(NOW, [])
     assert not joining.is_due(NOW + GREET_AGAIN_S - 0.1)
     assert joining.is_due(NOW + GREET_AGAIN_S)
@@ -36,7 +36,7 @@ def test_greets_every_second_while_it_starts_and_then_more_rarely():
 
 def test_whoever_was_known_is_greeted_until_it_turns_up():
     joining = _started((), ("a", "b"))
-    joining.joined = True
+    joining.finish()
     assert joining.greetings(NOW, ["b", "c"]) == ["a"]
     assert list(joining.known) == ["a"]
     assert joining.greetings(NOW + 1e6, []) == ["a"]
@@ -66,7 +66,7 @@ def test_the_start_is_short_where_there_is_nobody_to_greet():
     joining = _started()
     assert not joining.is_over(NOW + JOIN_ALONE_S - 0.1)
     assert joining.is_over(NOW + JOIN_ALONE_S)
-    joining.joined = True
+    joining.finish()
     assert not joining.is_over(NOW + JOIN_ALONE_S)
 
 

@@ -250,7 +250,7 @@ def test_a_task_is_lost_only_after_the_last_events_of_its_worker_were_read(town)
     leader.listeners.deliver(SQS, task_event("started"))
     for after_s, state in ((10.0, "STARTED"), (UNREAD_S - 1, "STARTED"), (1.0, "LOST")):
         leader.clock.advance(after_s)
-        leader.service.telemetry.lost_tasks.poll()
+        leader.service.lost_tasks.poll()
         assert leader.service.task_reports.find("u1").state == state
 
 
@@ -272,7 +272,7 @@ def test_a_task_whose_end_another_branch_took_is_neither_running_nor_lost(tmp_pa
         history.write()
         for after_s in (10.0, UNREAD_S):
             leader.clock.advance(after_s)
-            leader.service.telemetry.lost_tasks.poll()
+            leader.service.lost_tasks.poll()
             assert [each.service.task_reports.find("u1").state for each in town] == ["SUCCESS"] * 2
         assert leader.service.telemetry.seen("u1") is None
         history.stop(5)

@@ -1,0 +1,211 @@
+"""Builds and starts the work that a branch does without a request.
+
+The duties start in the order of ``start_duties``, and stop in the reverse order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+
+from cyme.branch.alerting import of_disk, of_unsent, thresholds_of
+from cyme.branch.base import Base
+from cyme.branch.broker_access import BrokerParts
+from cyme.branch.cluster_setup import ClusterSetup
+from cyme.features.alerts.duty import AlertMonitor
+from cyme.features.alerts.facts import AlertSources
+from cyme.features.diagnosis.duty import DiagnosisWatch
+from cyme.features.reachability import brokers as reachability
+from cyme.features.schedules.beat import FOLLOW_S
+from cyme.features.schedules.duty import Scheduler
+from cyme.features.schedules.run_watch import RunWatch
+from cyme.features.schedules.unsent import UnsentRuns
+from cyme.features.watching import duty as watching
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.alerts import AlertKey, AlertKind, Condition
+from cyme.monitoring.namespaces import Namespaces
+from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
+from cyme.service.service import Service
+from cyme.supervisor.orphans import OrphanWorkers
+from cyme.supervisor.supervisor import Supervisor
+from cyme.timers import timer_s
+
+#: The period for asking other branches about applications that this one does not know, in seconds.
+LEARN_S = timer_s(5.0)
+
+#: The period for asking another branch about missed cancellations of tasks, in seconds.
+CANCELLED_S = 60.0
+#: The branch checks this often whether a broker is due for a survey of its workers, in seconds.
+UNMANAGED_S = timer_s(5.0)
+
+#: The time that pending alerts have to be delivered at a stop, in seconds.
+ALERTS_STOP_TIMEOUT_S = 2.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Duties:
+    """The duties that are built on top of the use cases."""
+
+    diagnoses: DiagnosisWatch
+    runs: RunWatch
+    scheduler: Scheduler
+    alerts: AlertMonitor
+
+
+# --- building ------------------------------------------------------------------------------------
+
+
+def make_duties(
+    base: Base,
+    cluster: ClusterSetup,
+    service: Service,
+    *,
+    broker_parts: BrokerParts,
+    supervisor: Supervisor,
+    unsent_runs: UnsentRuns,
+) -> Duties:
+    """Build the duties. The alerts come last, because they report on all others."""
+    parts, queues = service.parts, service.queue_monitor
+    diagnoses = DiagnosisWatch(service.diagnoses, queues, service.telemetry.collecting, base.clock)
+    runs = RunWatch(
+        records=base.records,
+        clock=base.clock,
+        leads=service.leads_events_of,
+        find=service.telemetry.seen,
+        task_of=service.application_runs.task_of,
+        queues=queues.known,
+    )
+    scheduler = Scheduler(
+        records=base.records,
+        find_application=parts.find_application,
+        members=cluster.members,
+        peers=cluster.peers,
+        lease_of=broker_parts.lease_of,
+        clock=base.clock,
+        journal=base.journal,
+        default_broker=base.default.broker,
+        overlapping=service.schedule_runs.overlapping,
+        on_sent=service.schedule_runs.note_sent,
+        applications=service.application_runs,
+        unsent_runs=unsent_runs,
+    )
+    sources = AlertSources(
+        records=base.records,
+        find_application=parts.find_application,
+        peers=cluster.peers,
+        status_of=supervisor.status,
+        trouble_of=supervisor.trouble,
+        memory_growth_of=supervisor.memory_growth,
+        brokers=broker_parts.brokers,
+        queues=queues.known,
+        leads=service.leads,
+        clock=base.clock,
+        default_broker=base.default.broker,
+        thresholds=thresholds_of(base.settings),
+        schedules=partial(_of_schedules, scheduler, runs),
+        is_schedule_known=runs.is_known,
+        scaling=service.scaler.conditions,
+        clock_fault=cluster.driver.clock_fault,
+        machine=partial(_of_machine, base, service),
+        load_failures=parts.known_applications.failures,
+        diagnosed=diagnoses.conditions,
+        findings=diagnoses.findings,
+    )
+    alerts = AlertMonitor(
+        sources,
+        cluster=base.settings.cluster,
+        journal=base.journal,
+        targets=parts.alert_targets,
+        mutes=parts.mutes,
+    )
+    return Duties(diagnoses=diagnoses, runs=runs, scheduler=scheduler, alerts=alerts)
+
+
+def _of_schedules(scheduler: Scheduler, runs: RunWatch) -> list[Condition]:
+    return [*of_unsent(scheduler.unsent()), *runs.troubles()]
+
+
+def _of_machine(base: Base, service: Service) -> Iterator[Condition]:
+    yield from of_disk(base.branch_id, base.directory)
+    yield from service.contacts.conditions()
+    yield from service.partitions.conditions()
+    if reason := service.parts.not_joined():
+        yield Condition(AlertKey(AlertKind.BRANCH_NOT_JOINED, base.branch_id), reason)
+
+
+# --- starting ------------------------------------------------------------------------------------
+
+
+def start_duties(base: Base, service: Service, namespaces: Namespaces, duties: Duties) -> None:
+    run = base.lifetimes.run
+    _start_tracing(base, service)
+    run(namespaces)
+    run(service.telemetry)
+    run(service.lost_tasks)
+    run(_orphan_workers(base, service))
+    _start_following_workers(base, service)
+    _start_following_tasks(base, service)
+    _start_checking_reach(base, service)
+    run(service.adoptions.watch)
+    run(service.builder)
+    run(service.release_driver)
+    run(service.scaler)
+    run(service.queue_monitor)
+    run(duties.diagnoses)
+    run(duties.runs)
+    run(duties.scheduler)
+    run(duties.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
+
+
+def _start_tracing(base: Base, service: Service) -> None:
+    url, telemetry = base.settings.traces_url, service.telemetry
+    if url is None:
+        return
+    traces = TraceExporter(collector_outbox(url), telemetry.sighting)
+    telemetry.follow(traces.note)
+    base.lifetimes.run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
+
+
+def _orphan_workers(base: Base, service: Service) -> OrphanWorkers:
+    return OrphanWorkers(
+        records=base.records,
+        find_application=service.parts.find_application,
+        members=service.parts.members,
+        brokers=service.parts.brokers,
+        journal=base.journal,
+        clock=base.clock,
+        default_broker=base.default.broker,
+        leader_of=service.telemetry.collecting.leader,
+    )
+
+
+def _start_following_workers(base: Base, service: Service) -> None:
+    """Learn the applications of other branches, and the workers that no branch has started."""
+    run = base.lifetimes.run
+    applications, unmanaged = service.applications, service.unmanaged_workers
+    run(PeriodicTask(applications.learn, period_s=LEARN_S, what="fetching application settings"))
+    run(PeriodicTask(unmanaged.refresh, period_s=UNMANAGED_S, what="looking for unmanaged workers"))
+    if base.settings.watch:
+        keep, step = service.watching.keep_app, service.watching.step
+        run(PeriodicTask(keep, period_s=watching.PERIOD_S, is_due=True, what="keeping its app"))
+        run(PeriodicTask(step, period_s=service.watching.pause_s, what="watching workers"))
+
+
+def _start_following_tasks(base: Base, service: Service) -> None:
+    """Learn the schedules of applications, and the tasks that other branches have cancelled."""
+    run = base.lifetimes.run
+    run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
+    learn = service.task_cancelling.learn
+    run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))
+
+
+def _start_checking_reach(base: Base, service: Service) -> None:
+    """Look for brokers and branches that this branch cannot reach."""
+    run = base.lifetimes.run
+    period_s = reachability.PERIOD_S
+    run(PeriodicTask(service.contacts.check, period_s=period_s, what="checking lost brokers"))
+    run(PeriodicTask(service.partitions.check, period_s=period_s, what="looking for partitions"))
+    if (after_s := base.settings.takeover_s) is not None:
+        lend = partial(service.lending.step, after_s)
+        run(PeriodicTask(lend, period_s=period_s, what="lending instances"))

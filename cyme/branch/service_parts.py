@@ -1,0 +1,181 @@
+"""Gathers the parts of a running branch that its use cases work with."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from functools import partial
+
+import psutil
+
+from cyme.application.known import KnownApplications
+from cyme.branch.access import AnyInspections, AnyLimitReader, AnySurveys
+from cyme.branch.alerting import sender_of
+from cyme.branch.base import Base
+from cyme.branch.broker_access import BrokerParts
+from cyme.branch.circles import OpenAlerts
+from cyme.branch.cluster_setup import ClusterSetup
+from cyme.branch.directory import (
+    ADOPTIONS_FILE,
+    ALERT_TARGETS_FILE,
+    CANCELLED_TASKS_FILE,
+    CLUSTER_TOKENS_FILE,
+    LIMITS_DIR,
+    MUTES_FILE,
+    TASKS_FILE,
+    WORKERS_DIR,
+)
+from cyme.branch.watched import watched_parameters
+from cyme.brokers.keys import NamespaceOf
+from cyme.brokers.queues.browser import KombuBrowser
+from cyme.features.adoption.file import AdoptionFile
+from cyme.features.adoption.foreign_workers import LocalForeignWorkers
+from cyme.features.alerts.targets import AlertTargets
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.limits.duty import LimitFiles
+from cyme.features.mutes.shared import SharedMutes
+from cyme.features.schedules.unsent import UnsentRuns
+from cyme.features.tokens.shared import SharedTokens
+from cyme.models.names import WATCHED_APP
+from cyme.monitoring.history.writer import DAY_S, HistoryWriter
+from cyme.monitoring.queues import QueueMonitor, QueuePollers
+from cyme.service.parts import Parts
+from cyme.supervisor.celery_multi.logs import WorkerLogFiles
+from cyme.supervisor.celery_multi.machine import LocalMachine
+from cyme.supervisor.celery_multi.stacks import read_stacks
+from cyme.supervisor.supervisor import Supervisor
+
+
+@dataclass(frozen=True, slots=True)
+class FeatureFiles:
+    """The files of features that must be read before any worker starts."""
+
+    cancelled_tasks: CancelledTasks
+    adoptions: AdoptionFile
+
+
+def open_feature_files(base: Base) -> FeatureFiles:
+    """Read the cancelled tasks and the adoptions, and begin to write the limits for workers."""
+    cancelled_tasks = CancelledTasks(base.directory / CANCELLED_TASKS_FILE, base.clock)
+    base.lifetimes.step("", cancelled_tasks.load)
+    adoptions = AdoptionFile(base.directory / ADOPTIONS_FILE)
+    base.lifetimes.step("", adoptions.load)
+    base.lifetimes.run(LimitFiles(base.directory / LIMITS_DIR, base.records))
+    return FeatureFiles(cancelled_tasks, adoptions)
+
+
+def service_parts(
+    base: Base,
+    cluster: ClusterSetup,
+    *,
+    applications: KnownApplications,
+    namespace_of: NamespaceOf,
+    broker_parts: BrokerParts,
+    files: FeatureFiles,
+    supervisor: Supervisor,
+    unsent_runs: UnsentRuns,
+    open_alerts: OpenAlerts,
+    alert_secret: bytes | None,
+) -> Parts:
+    """Return the parts of a ``Service``. Nothing is started."""
+    settings, access_to = base.settings, broker_parts.access_to
+    inspections, pollers = AnyInspections(access_to), QueuePollers()
+    new_queue_monitor = partial(
+        QueueMonitor,
+        pollers=pollers,
+        probe_of=broker_parts.probe_of,
+        records=base.records,
+        find_application=applications,
+        namespace_of=namespace_of,
+        clock=base.clock,
+        default_broker=base.default.broker,
+        inspections=inspections,
+    )
+    return Parts(
+        # The records and the cluster.
+        records=base.records,
+        find_application=applications,
+        namespace_of=namespace_of,
+        journal=base.journal,
+        clock=base.clock,
+        members=cluster.members,
+        peers=cluster.peers,
+        default_broker=base.default.broker,
+        default_result_backend=base.default.result_backend,
+        not_joined=cluster.driver.not_joined,
+        unheard=cluster.driver.unheard,
+        credentials=cluster.credentials,
+        endpoints=(cluster.links.calls_at, cluster.links.heartbeats_at),
+        watched_app=WATCHED_APP if settings.watch else None,
+        watched_parameters=watched_parameters(settings) if settings.watch else None,
+        # This machine and its workers.
+        supervisor=supervisor,
+        known_applications=applications,
+        machine=LocalMachine(),
+        interpreter=base.interpreter,
+        log_files=WorkerLogFiles(base.directory / WORKERS_DIR),
+        read_stacks=read_stacks,
+        foreign_workers=LocalForeignWorkers(),
+        load=lambda: os.getloadavg()[0],
+        hub_lag_s=lambda: cluster.driver.node.lag_s,
+        memory_bytes=lambda: int(psutil.Process().memory_info().rss),
+        # The brokers.
+        brokers=broker_parts.brokers,
+        gateway=broker_parts.gateway,
+        event_listeners=lambda broker, sink: access_to(broker).listener_of(broker, sink),
+        new_queue_monitor=new_queue_monitor,
+        polled_queues=pollers.known,
+        inspections=inspections,
+        surveys=AnySurveys(access_to),
+        browser=KombuBrowser(base.branch_id),
+        limit_reader=AnyLimitReader(access_to),
+        load_probe_of=broker_parts.load_probe_of,
+        # What the features keep.
+        token_store=base.tokens,
+        cluster_tokens=_shared_tokens(base, cluster),
+        cancelled=files.cancelled_tasks,
+        adoption_file=files.adoptions,
+        alert_targets=_alert_targets(base, cluster, alert_secret),
+        mutes=_shared_mutes(base, cluster),
+        task_history=_task_history(base),
+        alerts=open_alerts.firing,
+        on_run_by_hand=unsent_runs.forget_refusal,
+    )
+
+
+def _shared_tokens(base: Base, cluster: ClusterSetup) -> SharedTokens:
+    return SharedTokens(
+        base.directory / CLUSTER_TOKENS_FILE,
+        own=base.tokens,
+        members=cluster.members,
+        peers=cluster.peers,
+        clock=base.clock,
+    )
+
+
+def _alert_targets(base: Base, cluster: ClusterSetup, secret: bytes | None) -> AlertTargets:
+    return AlertTargets(
+        base.directory / ALERT_TARGETS_FILE,
+        urls=base.settings.alert_urls,
+        sender_of=partial(sender_of, secret=secret),
+        peers=cluster.peers,
+        cluster=base.settings.cluster,
+        clock=base.clock,
+    )
+
+
+def _shared_mutes(base: Base, cluster: ClusterSetup) -> SharedMutes:
+    path = base.directory / MUTES_FILE
+    return SharedMutes(path, records=base.records, peers=cluster.peers, clock=base.clock)
+
+
+def _task_history(base: Base) -> HistoryWriter | None:
+    """Return the writer of the task history; None if the settings leave no time or room for it."""
+    settings = base.settings
+    if not settings.task_history_days or not settings.task_history_bytes:
+        return None
+    return HistoryWriter(
+        base.directory / TASKS_FILE,
+        kept_s=settings.task_history_days * DAY_S,
+        bytes_max=settings.task_history_bytes,
+    )
