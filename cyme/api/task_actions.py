@@ -209,7 +209,7 @@ class TaskActionsResource(Resource):
     @operation("Run a failed task again", "POST /cluster/tasks/{task}/retry", statuses=(202,))
     def retry(self, req: ApiRequest, task: str) -> RetriedReply:
         """Run a failed task again, or the failed tasks of the group with that id."""
-        retries = self._service.workflows.retry(task, **req.call)
+        retries = self._service.retries_by_id.retry(task, **req.call)
         return RetriedReply(task, [reply(TaskRetryReply, each) for each in retries])
 
     @operation(

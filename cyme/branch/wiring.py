@@ -274,7 +274,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         load=lambda: os.getloadavg()[0],
         hub_lag_s=lambda: cluster.driver.node.lag_s,
         memory_bytes=lambda: int(psutil.Process().memory_info().rss),
-        watching=queues,
+        queue_monitor=queues,
         log_files=WorkerLogFiles(base.directory / WORKERS_DIR),
         token_store=base.tokens,
         cluster_tokens=SharedTokens(

@@ -57,7 +57,7 @@ class Vitals(UseCases):
     _statuses: InstanceStatuses
     _telemetry: TaskMonitor
     _supervisor: Supervision
-    _watching: QueueMonitor
+    _queue_monitor: QueueMonitor
     _alerts: Callable[[], tuple[Alert, ...]]
 
     def __post_init__(self) -> None:
@@ -144,7 +144,7 @@ class Vitals(UseCases):
         return BranchShare(
             branch=self._branches.vitals_here(),
             instances=tuple(map(self._with_slots, self._supervisor.vitals())),
-            queues=self._watching.rows(),
+            queues=self._queue_monitor.rows(),
             tasks=merged_totals(each.totals(now) for each in ledgers.values()),
             busy={
                 worker.node: worker.active
@@ -179,7 +179,7 @@ class Vitals(UseCases):
         self, broker: Broker, app: str, queue: str, *, timeout_s: float
     ) -> QueueVitals:
         broker = self._reached(broker, app, queue, timeout_s)
-        return self._watching.ask(broker, app, queue, timeout_s=timeout_s)
+        return self._queue_monitor.ask(broker, app, queue, timeout_s=timeout_s)
 
     def purge_queue(
         self, app: str, queue: str, *, expect: int, caller: Caller, timeout_s: float
@@ -207,7 +207,7 @@ class Vitals(UseCases):
     ) -> int:
         require(caller, Role.OPERATOR, "purge queues")
         broker = self._reached(broker, app, queue, timeout_s)
-        count = self._watching.purge(broker, queue, count_max=count_max, timeout_s=timeout_s)
+        count = self._queue_monitor.purge(broker, queue, count_max=count_max, timeout_s=timeout_s)
         action = f"{counted(count, 'message')} of queue {queue!r} removed"
         self._writes.record("queue.purged", caller, action, app=app, queue=queue, count=count)
         return count
@@ -231,7 +231,7 @@ class Vitals(UseCases):
         self, broker: Broker, app: str, queue: str, count: int, *, timeout_s: float
     ) -> tuple[WaitingTask, ...]:
         broker = self._reached(broker, app, queue, timeout_s)
-        return tuple(self._watching.waiting(broker, queue, count=count, timeout_s=timeout_s))
+        return tuple(self._queue_monitor.waiting(broker, queue, count=count, timeout_s=timeout_s))
 
     def _reached(self, broker: Broker, app: str, queue: str, timeout_s: float) -> Broker:
         """Return the broker that another branch named, with the application's options for it."""
@@ -276,7 +276,7 @@ class Vitals(UseCases):
             branch=self._branches.vitals_here(),
             states=states,
             workers=tuple((owned[name].app, workers[name]) for name in workers if name in owned),
-            queues=self._watching.known(),
+            queues=self._queue_monitor.known(),
             members=Counter(str(info.state) for info in self._peers.infos()),
             fenced=self._branches.is_fenced(),
             alerts=Counter(str(alert.kind) for alert in self._alerts()),

@@ -66,7 +66,7 @@ class Parts:
     brokers: Brokers
     gateway: TaskGateway
     event_listeners: ListenerOf
-    watching: QueueMonitor
+    queue_monitor: QueueMonitor
     inspections: Inspections
     surveys: WorkerSurveys
     browser: QueueBrowser

@@ -40,6 +40,7 @@ from cyme.features.diagnosis.facts.progress import ProgressFactFinder
 from cyme.features.diagnosis.facts.queues import QueueFactFinder
 from cyme.features.diagnosis.facts.servers import ServerFactFinder
 from cyme.features.diagnosis.facts.stacks import StackFactFinder
+from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.features.joining.use_cases import Joining
 from cyme.features.limits.per_worker import TaskLimits
@@ -48,9 +49,10 @@ from cyme.features.mutes.use_cases import Mutes
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.features.reachability.lending import Lending
 from cyme.features.reachability.partitions import Partitions
+from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.duty import ReleaseDriver
-from cyme.features.releases.facts import ReleaseChecks
+from cyme.features.releases.facts import ReleaseFacts
 from cyme.features.releases.gate import Gate
 from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.links import Links
@@ -60,9 +62,14 @@ from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.use_cases import Releases
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.retrying.by_id import RetriesById
+from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
 from cyme.features.scaling.duty import Scaler
+from cyme.features.scaling.expiry import Expiry
 from cyme.features.scaling.facts import ScalingFacts
+from cyme.features.scaling.marks import Marks
+from cyme.features.scaling.steps import ScalingSteps
 from cyme.features.scaling.use_cases import Scalings
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.beat import BeatSchedules
@@ -132,7 +139,7 @@ class Service:
             workers=LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes),
             late_tasks=lambda app, names: self.tasks.late(app, names),  # noqa: PLW0108 - made later
             history=parts.task_history,
-            queues=parts.watching.known,
+            queues=parts.queue_monitor.known,
             watched_app=parts.watched_app,
         )
         self.context = Context(
@@ -220,7 +227,7 @@ class Service:
             statuses,
             telemetry,
             supervisor,
-            parts.watching,
+            parts.queue_monitor,
             parts.alerts,
         )
 
@@ -247,13 +254,15 @@ class Service:
         self.task_cancelling = TaskCancelling(
             context, applications, reports, parts.brokers, parts.surveys, cancelled, new_run
         )
-        self.task_retries = TaskRetries(
-            context, reports, telemetry, gateway, cancelled, parts.watched_app
-        )
+        retry_facts = RetryFacts(context, reports, telemetry, cancelled, parts.watched_app)
+        self.task_retries = TaskRetries(context, retry_facts, telemetry, gateway)
         facts = WorkflowFacts(context, reports, telemetry)
         self.workflow_lists = WorkflowLists(context, facts, reports, telemetry)
         self.workflows = Workflows(
             context, facts, self.task_retries, applications, gateway, cancelled
+        )
+        self.retries_by_id = RetriesById(
+            context, self.task_retries, retry_facts, self.workflows, reports, cancelled
         )
         self.application_runs = runs = ApplicationRuns(
             context, applications, gateway, parts.machine
@@ -269,10 +278,13 @@ class Service:
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
         self._build_shipping(parts, context)
         self._build_releases(parts, context)
-        self.scaling = Scalings(context, applications, self.branches, instances)
+        self.scaling_marks = marks = Marks(context)
+        self.scaling = Scalings(context, applications, marks)
+        expiry = Expiry(context, instances, marks)
+        steps = ScalingSteps(context, self.branches, instances, marks, brokers)
         new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
         self.scaler = Scaler(
-            context, applications, instances, self.scaling, brokers, parts.load_probe_of, new_facts
+            context, applications, self.scaling, expiry, steps, parts.load_probe_of, new_facts
         )
         self.watching = Watching(
             context,
@@ -321,14 +333,15 @@ class Service:
             parts.gateway,
             machine,
         )
+        facts = ReleaseFacts(context, reports, parts.supervisor, brokers)
         self.release_checks = checks = ReleaseChecks(
-            context, checker, gate, reports, parts.supervisor, brokers, known
+            context, facts, checker, gate, parts.supervisor, known
         )
         references = References(
             context, self.limits, reports, parts.browser, self.unmanaged_workers
         )
         stand_ins = StandIns(context, self.branches, self.instances)
-        tasks = TrialTasks(context, checks, reports, brokers)
+        tasks = TrialTasks(context, facts, reports, brokers)
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
             context,
@@ -364,7 +377,7 @@ class Service:
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:
         reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
         cluster = ClusterFactFinder(context, statuses, self.vitals, self.feed, parts.not_joined)
-        queues = QueueFactFinder(context, parts.watching, parts.inspections)
+        queues = QueueFactFinder(context, parts.queue_monitor, parts.inspections)
         outcomes = OutcomeFactFinder(
             context, self.application_runs, self.limits, reports, telemetry
         )
@@ -396,14 +409,13 @@ class Service:
             broker,
             cluster,
             limits,
-            ProgressFactFinder(context, telemetry, parts.watching),
+            ProgressFactFinder(context, telemetry, parts.queue_monitor),
+            SubjectFinder(context, self.running_tasks, reports, self.unmanaged_workers),
             self.limits,
-            self.running_tasks,
             self.schedule_runs,
-            reports,
             self.unmanaged_workers,
             self.vitals,
-            parts.watching,
+            parts.queue_monitor,
         )
         self.alerting = Alerting(context, parts.alert_targets)
         self.mutes = Mutes(context, parts.mutes)

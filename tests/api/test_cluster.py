@@ -105,7 +105,7 @@ def test_vitals_report_branches_instances_queues_and_tasks(branch):
     branch.supervisor.instance_vitals = [InstanceVitals(name="w1", **worker | {"cpu": 0.12345})]
     queue = {"app": "shop", "name": "mails", "broker": "redis://h/0", "depth": 3, "consumers": 1}
     mails = QueueVitals(**queue, oldest_s=9.87654, in_rate=1.0)
-    branch.watching.queue_vitals = (
+    branch.queue_monitor.queue_vitals = (
         mails,
         replace(mails, name="orders", depth=None, error="it is away"),
     )

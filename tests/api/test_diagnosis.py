@@ -27,7 +27,7 @@ def worker(client, branch):
 
 
 def test_the_cause_comes_with_its_evidence_and_what_mends_it(client, branch):
-    branch.watching.depths["orders"] = 5
+    branch.queue_monitor.depths["orders"] = 5
     answer = client.get("/cluster/why/?subject=orders").json
     assert answer["stuck"] is True
     assert answer["summary"] == answer["findings"][0]["reason"]

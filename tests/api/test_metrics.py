@@ -71,7 +71,7 @@ def filled(branch, ledger, monkeypatch):
     monkeypatch.setattr(branch.service, "leads_events_of", lambda _: True)
     worker = InstanceVitals(name="w1", cpu=0.5, memory_bytes=100_000_000, processes=2)
     branch.supervisor.instance_vitals = [worker]
-    branch.watching.queue_vitals = (
+    branch.queue_monitor.queue_vitals = (
         QueueVitals(
             app="shop", name="mails", broker=BROKER.masked_url, depth=3, consumers=1, oldest_s=9.0
         ),
@@ -215,9 +215,9 @@ def test_requests_are_counted_by_route_and_never_by_path(branch):
 
 
 def test_a_queue_is_one_however_its_apps_log_in_to_the_broker(branch, filled):
-    (row,) = branch.watching.queue_vitals
+    (row,) = branch.queue_monitor.queue_vitals
     other = replace(row, app="mail", broker=f"{row.broker}?heartbeat=30")
-    branch.watching.queue_vitals = (row, other)
+    branch.queue_monitor.queue_vitals = (row, other)
     scraped = samples(filled)
     assert value(scraped, "celery_queue_length", queue_name="mails", broker=KEY) == 3
 
@@ -227,9 +227,9 @@ def test_beyond_a_bound_the_rest_is_counted_together(branch, filled, ledger, mon
         monkeypatch.setattr(collector, bound, 1)
     for name in ("w2", "w3"):
         branch.client.put(f"/shop/instances/{name}/")
-    (first,), (row,) = branch.supervisor.instance_vitals, branch.watching.queue_vitals
+    (first,), (row,) = branch.supervisor.instance_vitals, branch.queue_monitor.queue_vitals
     branch.supervisor.instance_vitals = [replace(first, name=name) for name in ("w1", "w2", "w3")]
-    branch.watching.queue_vitals = tuple(replace(row, name=name) for name in "abc")
+    branch.queue_monitor.queue_vitals = tuple(replace(row, name=name) for name in "abc")
     ledger.take(event(TaskEventKind.RECEIVED, "u8", "w2@b1"), branch.clock.wall() - WAIT_S)
     ledger.take(WorkerEvent("w1@b1", 1.0, online=True), branch.clock.wall())
     scraped = samples(filled)

@@ -59,13 +59,13 @@ def test_a_queue_that_the_application_declares_can_be_declared_here(branch):
 def test_a_queue_is_asked_at_once_and_purged_with_its_count(branch):
     client, purge = branch.client, "/foo/queues/mails/purge/"
     client.put("/foo/queues/mails/")
-    branch.watching.depths["mails"] = 12
+    branch.queue_monitor.depths["mails"] = 12
     stats = client.get("/foo/queues/mails/stats/").json
     assert (stats["name"], stats["depth"]) == ("mails", 12)
     assert client.post(purge).status_code == 400
     assert client.post(purge, params={"expect": "-1"}).status_code == 400
     assert client.post(purge, params={"expect": "12"}).json == {"purged": 12}
-    branch.watching.depths["mails"] = 1000
+    branch.queue_monitor.depths["mails"] = 1000
     assert client.post(purge, params={"expect": "12"}).status_code == 409
 
 

@@ -271,7 +271,7 @@ def test_depths_are_watched_and_a_branch_that_is_away_is_asked_again(
             app="shop", name="orders", broker="amqp://h//", depth=number // 4, oldest_s=number,
             age_s=number * 3.0,
         )  # fmt: skip
-        branch.watching.queue_vitals = (vitals,)
+        branch.queue_monitor.queue_vitals = (vitals,)
         branch.clock.advance(60.0)
         return rows_of(*words)
 

@@ -79,7 +79,7 @@ def test_a_fleet_file_declares_limits(cli, tmp_path):
 
 def test_a_queue_is_not_empty_while_its_tasks_wait_for_a_limit(cli, branch):
     cli("create queue orders mails -a shop")
-    branch.watching.depths.update(orders=0, mails=0)
+    branch.queue_monitor.depths.update(orders=0, mails=0)
     cli("limit shop.call -a shop --at-once 2")
     wait = "wait queue orders -a shop --wait-timeout 0.2"
     assert "an unknown number" in cli(wait, code=Exit.TIMED_OUT).err
@@ -107,7 +107,7 @@ def test_status_and_queues_count_the_tasks_that_wait_for_a_limit(cli):
 @pytest.mark.usefixtures("seven_wait")
 @pytest.mark.parametrize("depth", [0, 1])
 def test_a_purge_counts_the_tasks_that_wait_for_a_limit(cli, branch, depth):
-    branch.watching.depths.update(orders=depth, mails=0)
+    branch.queue_monitor.depths.update(orders=depth, mails=0)
     ran = cli("purge orders -a shop -o json")
     assert "7 tasks of the queue orders wait for a limit" in ran.err
     assert "is empty" not in ran.err
@@ -141,7 +141,7 @@ def test_an_app_is_deleted_even_if_its_broker_gives_no_figures(cli):
 
 @pytest.mark.usefixtures("seven_wait")
 def test_top_counts_the_tasks_that_wait_for_a_limit(cli, branch):
-    branch.watching.queue_vitals = (
+    branch.queue_monitor.queue_vitals = (
         QueueVitals(app="shop", name="orders", broker="redis://b", depth=0),
     )
     lines = [line.split() for line in cli("top").lines]

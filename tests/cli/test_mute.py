@@ -15,7 +15,7 @@ def others_have_no_mutes(branch):
 def test_a_muted_finding_stays_listed_and_fails_nothing_until_it_is_unmuted(cli, branch, url):
     branch.client.put("/shop/")
     branch.client.put("/shop/queues/orders/")
-    branch.watching.depths["orders"] = 5
+    branch.queue_monitor.depths["orders"] = 5
     cli("status", code=Exit.FAILED)
     assert cli("mute").lines[1].split()[:3] == ["no-consumer", "orders", "shop"]
     assert "No finding or alert has this name" in cli("mute no-consumer order").err

@@ -140,7 +140,7 @@ def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(b
 
 
 def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):
-    branch.watching.queue_vitals = (
+    branch.queue_monitor.queue_vitals = (
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7, consumers=2),
         QueueVitals(app="shop", name="orders", broker="redis://h/0", depth=0, consumers=1),
     )
@@ -150,7 +150,7 @@ def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):
 
 
 def test_describes_one_thing(cli, branch):
-    branch.watching.queue_vitals = (
+    branch.queue_monitor.queue_vitals = (
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7),
     )
     out = cli("describe instance w1").out
@@ -165,7 +165,7 @@ def test_describes_one_thing(cli, branch):
 
 
 def test_a_queue_beyond_the_watched_ones_is_asked_for_by_itself(cli, branch):
-    branch.watching.depths["orders"] = 7
+    branch.queue_monitor.depths["orders"] = 7
     assert "ask for it by name with 'cyme get queue'" in cli("get queues -a shop").out
     assert cli("get queue orders").lines[1].split() == [
         "orders",
@@ -178,7 +178,7 @@ def test_a_queue_beyond_the_watched_ones_is_asked_for_by_itself(cli, branch):
         "0",
         "-",
     ]
-    branch.watching.failure = Unavailable("it is away")
+    branch.queue_monitor.failure = Unavailable("it is away")
     assert "it is away" in cli("get queue orders").lines[1]
 
 
@@ -246,7 +246,7 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
     assert "start it on its machine" in out
     assert "'cyme get instances --branch branch2'" in out
     assert re.search(r"^  heard +12.50s$", out, re.MULTILINE)
-    branch.watching.queue_vitals = (
+    branch.queue_monitor.queue_vitals = (
         QueueVitals(
             app="shop", name="orders", broker="amqp://h//", depth=7, oldest_s=75.0, in_rate=0.5
         ),
@@ -298,11 +298,11 @@ def test_status_and_why_give_one_verdict(cli, branch):
 
     branch.supervisor.runs("w3")
     assert causes(0) == []
-    branch.watching.depths = {"orders": 3}
+    branch.queue_monitor.depths = {"orders": 3}
     cli("delete consumer w1 orders")
     assert causes(1) == ["no-consumer"]
     assert "consumes from orders" in cli("status", code=1).out
-    branch.watching.depths = {}
+    branch.queue_monitor.depths = {}
     late = Alert(
         id="a", kind=AlertKind.SCHEDULE_LATE, subject="nightly", app="shop", reason="so", since=1.0
     )

@@ -80,7 +80,7 @@ def test_a_purge_reports_how_many_tasks_workers_have_taken_already(cli, branch, 
     branch.supervisor.runs("w1", 7)
     branch.surveys.held["w1@branch1"] = Holdings(tasks=(OpenTask("d", "shop.add", "orders"),))
     for depth in (0, 5):
-        branch.watching.depths["orders"] = depth
+        branch.queue_monitor.depths["orders"] = depth
         assert "Workers have reserved 1 more" in cli("purge foo orders --yes").err
 
 

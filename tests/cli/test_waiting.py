@@ -191,7 +191,7 @@ def test_pauses_a_queue_until_it_is_resumed(cli, branch):
 def test_a_queue_of_the_application_may_have_a_slash_in_its_name(cli, branch):
     odd = Declaration(name="a/b", exchange="e", exchange_type="direct", routing_key="k")
     branch.records.application = lambda *_: Application(queues=(odd,))
-    branch.watching.depths["a/b"] = 3
+    branch.queue_monitor.depths["a/b"] = 3
     for command in ("get queue", "describe queue", "pause", "resume", "purge --yes", "wait queue"):
         cli(f"{command} a/b -a shop")
     printed = cli("set queue a/b -a shop routing_key=x", code=Exit.CONFLICT).err
@@ -201,15 +201,15 @@ def test_a_queue_of_the_application_may_have_a_slash_in_its_name(cli, branch):
 
 
 def test_purges_after_showing_how_many(cli, branch):
-    branch.watching.depths["orders"] = 3
+    branch.queue_monitor.depths["orders"] = 3
     ran = cli("purge orders -a shop", code=Exit.REFUSED)
     assert "Delete 3 messages of the queue orders of the app shop?" in ran.err
     ran = cli("purge queue/orders -a shop --yes")
     assert ran.err == "Deleted 3 messages.\n"
-    branch.watching.depths["orders"] = 0
+    branch.queue_monitor.depths["orders"] = 0
     assert "is empty" in cli("purge orders -a shop").err
     cli("wait queue orders -a shop")
-    branch.watching.depths["orders"] = 2
+    branch.queue_monitor.depths["orders"] = 2
     ran = cli("wait queue orders -a shop --wait-timeout 0.2", code=7)
     assert "still has 2 messages" in ran.err
 

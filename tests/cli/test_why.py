@@ -32,7 +32,7 @@ def worker(branch, url):
 
 
 def test_gives_the_cause_first_then_what_speaks_for_it_and_what_mends_it(cli, branch):
-    branch.watching.depths["orders"] = 5
+    branch.queue_monitor.depths["orders"] = 5
     lines = cli("why orders", code=Exit.FAILED).lines
     assert lines[:4] == [
         "The only slot is busy with mail for 6 min, and 5 more wait.",
@@ -62,7 +62,7 @@ def test_what_could_not_be_asked_is_not_taken_for_well(cli, branch, monkeypatch)
 
 def test_what_is_only_concluded_is_labelled_so(cli, branch):
     branch.client.simulate_put("/shop/queues/lonely/")
-    branch.watching.depths["lonely"] = 5
+    branch.queue_monitor.depths["lonely"] = 5
     lines = cli("why lonely", code=Exit.FAILED).lines
     assert lines[0].startswith("Probably: No worker consumes from lonely")
     assert any(line.startswith("Not known: whether unmanaged workers") for line in lines)

@@ -147,7 +147,7 @@ class House:
         self.controls = FakeControls(self.workers)
         self.tasks = FakeTaskGateway()
         self.listeners = FakeEventListeners()
-        self.watching = FakeWatching()
+        self.queue_monitor = FakeWatching()
         self.logs = FakeWorkerLogs()
         self.machine = FakeMachine()
         self.inspections = FakeInspections()
@@ -190,7 +190,7 @@ class House:
             hub_lag_s=lambda: 0.25,
             event_listeners=self.listeners.listener,
             memory_bytes=lambda: 90_000_000,
-            watching=self.watching,
+            queue_monitor=self.queue_monitor,
             log_files=self.logs,
             token_store=self.kept_tokens,
             machine=self.machine,

@@ -10,7 +10,7 @@ import pytest
 from cyme.errors import Conflict, DeadlineExceeded, InvalidRequest, NotFound
 from cyme.features.cancelling.file import KEPT_S
 from cyme.features.retrying import use_cases as task_retries
-from cyme.features.retrying.run import RetryState
+from cyme.features.retrying.rules import RetryState
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
@@ -182,7 +182,7 @@ def test_failed_tasks_that_match_run_again_once(town):
     assert kept.resent == ["a", "b"]
     assert [each.id for each in kept.kept] == ["x", "b"], "what failed again stays"
     with pytest.raises(Conflict, match="was not kept"):
-        town["b1"].operator.task_retries.retry("gone")
+        town["b1"].operator.retries_by_id.retry("gone")
 
 
 def test_a_retry_of_a_group_applies_the_other_filters_to_the_history(remembering):
@@ -202,11 +202,11 @@ def test_a_retry_of_a_group_applies_the_other_filters_to_the_history(remembering
 def test_one_failed_task_runs_again(town):
     send_events(town, ("a", TaskEventKind.FAILED), ("b", TaskEventKind.STARTED))
     kept = keep(town, "x", "a", "b", "old")
-    town["b1"].operator.task_retries.retry("a")
-    town["b2"].operator.task_retries.retry("old")
+    town["b1"].operator.retries_by_id.retry("a")
+    town["b2"].operator.retries_by_id.retry("old")
     assert kept.resent == ["a", "old"]
     with pytest.raises(Conflict, match="has not failed: it is STARTED"):
-        town["b1"].operator.task_retries.retry("b")
+        town["b1"].operator.retries_by_id.retry("b")
 
 
 def test_a_task_that_failed_while_no_branch_listened_runs_again(town):
@@ -214,9 +214,9 @@ def test_a_task_that_failed_while_no_branch_listened_runs_again(town):
     kept = keep(town, "a")
     (before,) = kept.kept
     with pytest.raises(Conflict, match="has not failed: it is RECEIVED"):
-        town["b1"].operator.task_retries.retry("a")
+        town["b1"].operator.retries_by_id.retry("a")
     kept.kept = [replace(before, failed_at=WALL_S + 1)]
-    town["b1"].operator.task_retries.retry("a")
+    town["b1"].operator.retries_by_id.retry("a")
     assert kept.resent == ["a"]
 
 
@@ -293,7 +293,7 @@ def test_a_task_that_may_have_run_again_is_not_sent_on_a_guess(remembering, doub
 def test_without_a_history_a_task_without_events_is_retried_only_by_its_id(town):
     ended = retry_unheard(town)
     assert (ended.sent, ended.reason.endswith(": unheard")) == (0, True)
-    assert [each.sent for each in town["b1"].operator.task_retries.retry("unheard")] == [1]
+    assert [each.sent for each in town["b1"].operator.retries_by_id.retry("unheard")] == [1]
 
 
 def test_a_retry_reports_that_its_limit_left_tasks_out(town):
@@ -315,7 +315,7 @@ def test_the_result_of_an_earlier_run_is_none_of_the_next_one(town):
         return town["b1"].operator.tasks.outcome("shop", uuid).state
 
     assert state() is TaskState.FAILURE
-    town["b1"].operator.task_retries.retry(uuid)
+    town["b1"].operator.retries_by_id.retry(uuid)
     assert state() is TaskState.PENDING
     send_events(town, (uuid, TaskEventKind.STARTED))
     assert state() is TaskState.STARTED
@@ -403,7 +403,7 @@ def test_a_cancelled_task_is_known_to_all_branches_and_to_workers_once(town):
     assert "'task_id': ['a']" in expected
     assert all("a" in house.cancelled for house in town)
     with pytest.raises(Conflict, match="was cancelled"):
-        town["b1"].operator.task_retries.retry("a")
+        town["b1"].operator.retries_by_id.retry("a")
     with pytest.raises(InvalidRequest):
         cancel(town["b1"], "a\nb")
 

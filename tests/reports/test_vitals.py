@@ -23,7 +23,7 @@ def town(three):
         vitals = InstanceVitals(name=f"w{number}", cpu=0.5, processes=2, uptime_s=7.0)
         house.supervisor.instance_vitals = [vitals]
     three.gossip()
-    three["b2"].watching.queue_vitals = (ROW,)
+    three["b2"].queue_monitor.queue_vitals = (ROW,)
     three.asked.clear()
     return three
 
@@ -82,17 +82,17 @@ def test_slots_that_a_worker_did_not_report_are_those_that_it_was_started_with(t
 def leader(town):
     """The branch that watches the broker: the one whose depths are told, whoever is asked."""
     for number, house in enumerate(town.houses.values(), start=1):
-        house.watching.depths["mails"] = number * 1000
+        house.queue_monitor.depths["mails"] = number * 1000
     depths = {house.operator.vitals.queue("shop", "mails").depth for house in town}
     return town[f"b{depths.pop() // 1000}"] if len(depths) == 1 else None
 
 
 def test_a_queue_is_purged_by_the_leader_unless_it_has_grown(town, leader):
-    leader.watching.depths["mails"] = 111
+    leader.queue_monitor.depths["mails"] = 111
     asked = next(each for each in town if each is not leader)
     with pytest.raises(Conflict):
         asked.operator.vitals.purge_queue("shop", "mails", expect=5)
-    leader.watching.depths["mails"] = 110
+    leader.queue_monitor.depths["mails"] = 110
     assert asked.operator.vitals.purge_queue("shop", "mails", expect=5) == 110
     event = leader.last_event()
     assert (event.kind, event.app) == ("queue.purged", "shop")
@@ -107,7 +107,7 @@ def test_only_queues_that_are_known_are_asked_after(town, leader):
         with pytest.raises(NotFound):
             vitals.purge_queue(app, queue, expect=0)
     assert vitals.queue("shop", "dq.w2").name == "dq.w2"
-    leader.watching.failure = BrokerUnavailable("The broker cannot be reached.")
+    leader.queue_monitor.failure = BrokerUnavailable("The broker cannot be reached.")
     with pytest.raises(BrokerUnavailable):
         vitals.queue("shop", "mails")
 
@@ -121,7 +121,7 @@ def test_figures_are_of_what_is_ones_own_and_nobody_is_asked(town):
     assert [(app, each.name) for app, each in figures.workers] == [("shop", "w2")]
     assert (figures.states, figures.members) == ({"running": 1}, {"alive": 3})
     assert (figures.queues, figures.alerts) == ((ROW,), {})
-    assert (town.asked, town["b2"].watching.asked) == ([], 0)
+    assert (town.asked, town["b2"].queue_monitor.asked) == ([], 0)
 
 
 def test_what_somebody_should_look_at_is_reported_once_the_newest_first(town):

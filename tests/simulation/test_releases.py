@@ -8,6 +8,7 @@ from cyme.features.releases.rules import code, rollout
 from cyme.models import records, releases
 from cyme.models.changes import next_version
 from cyme.models.records import ReleaseState
+from cyme.models.releases import meaning, steps
 from cyme.testing.__main__ import main
 from cyme.testing.simulation import releases as simulated
 from cyme.testing.simulation.release_scenario import violation_of
@@ -49,7 +50,7 @@ def passes_everything(release, fleet):
 @pytest.mark.parametrize(
     ("module", "name", "mistake", "rule"),
     [
-        (releases, "STARTED_WITH", ("workdir",), "no worker has half a release"),
+        (meaning, "STARTED_WITH", ("workdir",), "no worker has half a release"),
         (releases, "released", follows_the_app, "one release runs at a time"),
         (simulated, "next_step", passes_everything, "broken code stays with the trial"),
         (simulated, "next_step", never_ends, "everything settles"),
@@ -92,11 +93,11 @@ def writes_with_a_fresh_stamp(app, spec, writer):
 @pytest.mark.parametrize(
     ("module", "name", "mistake", "rule"),
     [
-        (releases, "STARTED_WITH", ("workdir",), "no worker has half a release"),
-        (releases, "LIMITS", (), "no worker keeps half a release"),
+        (meaning, "STARTED_WITH", ("workdir",), "no worker has half a release"),
+        (meaning, "LIMITS", (), "no worker keeps half a release"),
         (releases, "released", follows_the_app, "one release runs at a time"),
-        (releases, "_is_everywhere", lambda _: True, "broken code stays with the trial"),
-        (releases, "_with_spec", writes_with_a_fresh_stamp, "the last request wins"),
+        (meaning, "is_everywhere", lambda _: True, "broken code stays with the trial"),
+        (steps, "_with_spec", writes_with_a_fresh_stamp, "the last request wins"),
         (records, "_progress", takes_the_last_record, "a release only moves forward"),
         (rollout, "next_step", never_ends, "everything settles"),
         (rollout._Rollout, "_untried", lambda _: [], "broken code stays with the trial"),
@@ -111,6 +112,6 @@ def test_the_fast_scenario_finds_a_mistake(monkeypatch, module, name, mistake, r
 def test_the_command_runs_a_range_of_seeds_and_names_those_that_fail(monkeypatch, capsys):
     assert main(["--releases", "--seed", "5", "--seeds", "3"]) == 0
     assert capsys.readouterr().out == "seeds 5 to 7: 0 broke a rule\n"
-    monkeypatch.setattr(releases, "STARTED_WITH", ("workdir",))
+    monkeypatch.setattr(meaning, "STARTED_WITH", ("workdir",))
     assert main(["--releases", "--seed", "0"]) == 1
     assert "seed 0: VIOLATION: no worker has half a release" in capsys.readouterr().out

@@ -4,7 +4,7 @@ from tests.supervisor.world import running
 
 
 def mark_and_restart(world, **changes):
-    world.service.scaling.write_mark(world.record("w1"), timeout_s=5, **changes)
+    world.service.scaling_marks.change_for_scaler(world.record("w1"), timeout_s=5, **changes)
     world.pass_time(2)
     old = world.workers.of("w1")
     world.supervisor.restart("w1")

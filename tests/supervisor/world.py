@@ -145,7 +145,7 @@ class World:
             peers=peers,
             clock=self.clock,
             default_broker=BROKER,
-            watching=FakeWatching(),
+            queue_monitor=FakeWatching(),
         )
         self.service = Service(parts)
         self.supervisor.start()

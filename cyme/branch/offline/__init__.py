@@ -200,7 +200,7 @@ def _served(
         brokers=nobody,
         gateway=nobody,
         event_listeners=nobody,
-        watching=cast(Any, OfflineQueues()),
+        queue_monitor=cast(Any, OfflineQueues()),
         inspections=unsupported("asks workers"),
         surveys=unsupported("asks workers"),
         browser=unsupported("reads the tasks in queues"),

@@ -28,6 +28,9 @@ logger = logging.getLogger(__name__)
 COUNT_MAX: Final = 50_000
 KEPT_S: Final = 30 * 24 * 3600.0
 
+#: A cancelled task may stay in a queue this long, so forgetting its id earlier gives a warning.
+RECENT_S: Final = 24 * 3600.0
+
 _DIGEST_BYTES: Final = 8
 _NUMBER: Final = re.compile(r"[0-9]+(\.[0-9]+)?")
 
@@ -57,15 +60,19 @@ class CancelledTasks:
         except OSError as exc:
             logger.warning("cannot read the list of cancelled tasks: %s", exc)
             return
-        entries = (line.partition(" ") for line in lines)
-        moments = {each: float(at) for at, _, each in entries if each and _NUMBER.fullmatch(at)}
+        moments = {}
+        for line in lines:
+            at, _, task_id = line.partition(" ")
+            if task_id and _NUMBER.fullmatch(at):
+                moments[task_id] = float(at)
         self._know(self._kept(moments))
         self._file_has_more = len(moments) > len(self._moments)
 
     def expire(self) -> None:
         """Drop the ids that are older than ``KEPT_S``. Raises like ``add``."""
         oldest = self._clock.wall() - KEPT_S
-        if self._file_has_more or min(self._moments.values(), default=oldest) < oldest:
+        has_expired = any(at < oldest for at in self._moments.values())
+        if self._file_has_more or has_expired:
             self.add({})
 
     def add(self, moments: Mapping[str, float], *, renews: bool = False) -> list[str]:
@@ -77,18 +84,19 @@ class CancelledTasks:
         """
         with self._writing:
             new = {each: at for each, at in moments.items() if each not in self._moments}
-            known = self._kept({**self._moments, **(moments if renews else new)})
-            if (known != self._moments or self._file_has_more) and self._path is not None:
+            kept = self._kept({**self._moments, **(moments if renews else new)})
+            is_file_stale = kept != self._moments or self._file_has_more
+            if is_file_stale and self._path is not None:
                 path = self._path
                 try:
-                    in_thread(lambda: replace_shared_file(path, _lines(known)))
+                    in_thread(lambda: replace_shared_file(path, _lines(kept)))
                 except OSError as exc:
                     raise StorageUnavailable(
                         f"The list of cancelled tasks cannot be written to {path}: {exc}."
                     ) from exc
-            self._know(known)
+            self._know(kept)
             self._file_has_more = False
-        return [each for each in new if each in known]
+        return [each for each in new if each in kept]
 
     @property
     def count(self) -> int:
@@ -114,10 +122,10 @@ class CancelledTasks:
         return {task_id: at for task_id, at in by_age[-COUNT_MAX:] if at >= oldest}
 
     def _know(self, moments: Mapping[str, float]) -> None:
+        # The digest is the XOR of all ids' hashes, so one operation adds an id or removes it.
         for task_id in moments.keys() ^ self._moments.keys():
-            self._digest ^= int.from_bytes(
-                blake2b(task_id.encode(), digest_size=_DIGEST_BYTES).digest()
-            )
+            hashed = blake2b(task_id.encode(), digest_size=_DIGEST_BYTES).digest()
+            self._digest ^= int.from_bytes(hashed)
         self._moments = moments
 
 

@@ -43,11 +43,11 @@ class CancelRequest:
     @property
     def includes_queues(self) -> bool:
         """Whether a task that no worker has taken can match."""
-        wanted = self.wanted
-        is_on_worker = wanted.instances or wanted.workers or wanted.releases
-        return not is_on_worker and (
-            wanted.states is None or not _IN_QUEUES.isdisjoint(wanted.states)
-        )
+        task_filter = self.wanted
+        is_on_worker = task_filter.instances or task_filter.workers or task_filter.releases
+        if is_on_worker:
+            return False
+        return task_filter.states is None or not _IN_QUEUES.isdisjoint(task_filter.states)
 
 
 class Match(NamedTuple):
@@ -62,7 +62,7 @@ class CancelSearch:
     """Collects the matches.
 
     Attributes:
-        known: The open tasks that match according to their events, ignoring the time range.
+        by_events: The open tasks that match according to their events, ignoring the time range.
         cancelled: The ids that are cancelled already.
         heard_of: Returns the latest events of any task.
 
@@ -75,17 +75,17 @@ class CancelSearch:
     request: CancelRequest
     plan: BrokerPlan
     _: KW_ONLY
-    known: Mapping[str, TaskSighting]
+    by_events: Mapping[str, TaskSighting]
     cancelled: Container[str]
     heard_of: Callable[[str], TaskSighting | None]
     locate: Callable[[str], WorkerLocation]
 
     def __post_init__(self) -> None:
-        wanted = self.request.wanted
-        self._is_timed = wanted.since is not None or wanted.until is not None
-        self._fits = matcher(replace(timeless(wanted), apps=None, group=None), self.locate)
+        task_filter = self.request.wanted
+        self._is_timed = task_filter.since is not None or task_filter.until is not None
+        self._fits = matcher(replace(timeless(task_filter), apps=None, group=None), self.locate)
         self._is_in_time = matcher(
-            TaskFilter(since=wanted.since, until=wanted.until), lambda _: NOWHERE
+            TaskFilter(since=task_filter.since, until=task_filter.until), lambda _: NOWHERE
         )
         self.matches: dict[str, Match] = {}
         self.undated: set[str] = set()
@@ -94,8 +94,8 @@ class CancelSearch:
 
     def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
         for task in tasks:
-            known = self.known.get(task.uuid)
-            if known is not None and known.state == TaskState.STARTED:
+            seen = self.by_events.get(task.uuid)
+            if seen is not None and seen.state == TaskState.STARTED:
                 continue  # Redis shows a running task until its worker acknowledges it
             self._add(task, "", TaskState.RETRY if task.is_retry else TaskState.PENDING)
 
@@ -111,12 +111,12 @@ class CancelSearch:
         """Return the tasks that match by their events and were in no queue and at no worker."""
         return [
             each
-            for each in self.known.values()
+            for each in self.by_events.values()
             if each.uuid not in self._seen and self._is_in_time(each)
         ]
 
     def _add(self, task: OpenTask, node: str, state: str) -> None:
-        if task.uuid in self.known:
+        if task.uuid in self.by_events:
             self._seen.add(task.uuid)
         is_cancelled = any(each in self.cancelled for each in (task.uuid, *task.groups))
         if is_cancelled and not task.runs:
@@ -125,30 +125,34 @@ class CancelSearch:
             self.matches[task.uuid] = Match(task, node)
 
     def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
-        wanted, uuid = self.request.wanted, self.request.uuid
+        uuid, group, apps = self.request.uuid, self.request.wanted.group, self.request.wanted.apps
         if uuid is not None:
             return uuid == task.uuid or uuid in task.groups
         if not (node or task.queue or self._apps_of(task, node)):
             return False  # another application on the same Redis has taken it
-        heard = self.known.get(task.uuid) or self.heard_of(task.uuid)
-        # Events add the URL, the release, a retry's exception, and the group on an old worker.
-        sighting = replace(
-            heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0),
-            name=task.name,
-            queue=task.queue or (heard and heard.queue) or None,
-            worker=node,
-            state=state,
-        )
-        is_chosen = (
-            self._fits(sighting)
-            and (wanted.group is None or wanted.group in (sighting.group, *task.groups))
-            and (wanted.apps is None or not self._apps_of(task, node).isdisjoint(wanted.apps))
-        )
-        if not is_chosen or not self._is_timed:
-            return is_chosen
+        sighting = self._sighting(task, node, state)
+        if not self._fits(sighting):
+            return False
+        if group is not None and group not in (sighting.group, *task.groups):
+            return False
+        if apps is not None and self._apps_of(task, node).isdisjoint(apps):
+            return False
+        return self._passes_time_range(sighting)
+
+    def _passes_time_range(self, sighting: TaskSighting) -> bool:
+        if not self._is_timed:
+            return True
         if not sighting.at:
-            self.undated.add(task.uuid)
-        return bool(sighting.at) and self._is_in_time(sighting)
+            self.undated.add(sighting.uuid)
+            return False
+        return self._is_in_time(sighting)
+
+    def _sighting(self, task: OpenTask, node: str, state: str) -> TaskSighting:
+        heard = self.by_events.get(task.uuid) or self.heard_of(task.uuid)
+        # Events add the URL, the release, a retry's exception, and the group on an old worker.
+        base = heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0)
+        queue = task.queue or base.queue or None
+        return replace(base, name=task.name, queue=queue, worker=node, state=state)
 
     def _apps_of(self, task: OpenTask, node: str) -> frozenset[str]:
         apps = frozenset(self.plan.apps_of(task.queue, task.name))
@@ -156,5 +160,5 @@ class CancelSearch:
         return apps if own is None else frozenset({own})
 
 
-def timeless(wanted: TaskFilter) -> TaskFilter:
-    return replace(wanted, since=None, until=None, cursor=None)
+def timeless(task_filter: TaskFilter) -> TaskFilter:
+    return replace(task_filter, since=None, until=None, cursor=None)

@@ -44,14 +44,17 @@ def tally(
                 "greenlet pool cannot know which task started them, so it does not end them."
             )
             reports.append(shortfall(warning))
+
     waiting = {uuid for uuid, each in matches.items() if not each.task.runs}
     waiting -= terminated | out_of_reach | running.keys()
     # Such a worker may still start its reserved tasks; ``caveats`` counts them as out of reach.
     unsafe = {node for node, each in holdings.items() if each.runs_revoked}
     waiting = {uuid for uuid in waiting if matches[uuid].node not in unsafe}
-    for node, count in Counter(running.values()).items() if request.terminate else ():
-        why = _why_not_ended(holdings.get(node), outcomes.get(node), matches)
-        reports.append(shortfall(f"Not ended: {counted(count, 'task')} on {node}. {why}"))
+
+    if request.terminate:
+        for node, count in Counter(running.values()).items():
+            why = _why_not_ended(holdings.get(node), outcomes.get(node), matches)
+            reports.append(shortfall(f"Not ended: {counted(count, 'task')} on {node}. {why}"))
     if missed := len(waiting & ended):
         reports.append(
             shortfall(f"{counted(missed, 'task')} ran before the cancel reached the workers.")
@@ -97,9 +100,12 @@ def caveats(
         prefetch: The most messages that it reserves; None if Cyme does not manage it.
         broker_shows_taken: Whether its reserved messages were read at the broker.
     """
-    if prefetch is None and holdings is None:
+    is_managed = prefetch is not None
+    # With a lasting id, a worker also recognizes the tasks that it has not listed.
+    needs_list = request.lasting_id is None and request.includes_queues
+    if not is_managed and holdings is None:
         yield shortfall(f"The unmanaged worker {node} does not answer, and may run the tasks.")
-    elif prefetch is None:
+    elif not is_managed:
         yield remark(f"The unmanaged worker {node} discards cancelled tasks until it is restarted.")
     if holdings is not None and holdings.why_not_current:
         yield remark(f"In the worker {node}, {described('cancel', holdings.why_not_current)}.")
@@ -112,7 +118,7 @@ def caveats(
             )
         elif waiting and request.wanted.group is not None and not broker_shows_taken:
             yield shortfall(f"{may_run}: it does not report their groups.", waiting)
-    elif prefetch is not None and request.lasting_id is None and request.includes_queues:
+    elif is_managed and needs_list:
         unlisted = prefetch if holdings is None else holdings.unlisted
         if unlisted and not broker_shows_taken:
             yield shortfall(

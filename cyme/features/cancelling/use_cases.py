@@ -1,6 +1,6 @@
 """Use cases that cancel waiting tasks, on whichever worker receives them, and running tasks.
 
-The event leader of each broker finds the tasks (``cancel_run``). It sends their ids to all workers
+The event leader of each broker finds the tasks (``run``). It sends their ids to all workers
 that listen (``revoke``) and to every branch, whose workers read them before they begin a task.
 """
 
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -93,7 +93,7 @@ class TaskCancelling(UseCases):
 
     def cancel_all(
         self,
-        wanted: TaskFilter,
+        task_filter: TaskFilter,
         *,
         terminate: bool = False,
         dry_run: bool = False,
@@ -105,11 +105,11 @@ class TaskCancelling(UseCases):
         ``terminate`` also ends running tasks, if their pools can. ``dry_run`` only counts.
         """
         require(caller, Role.OPERATOR, "cancel tasks")
-        if wanted.group is not None:
-            _check_id("group", wanted.group)
-        if wanted.states is not None and set(UNDER_WAY).isdisjoint(wanted.states):
+        if task_filter.group is not None:
+            _check_id("group", task_filter.group)
+        if task_filter.states is not None and set(UNDER_WAY).isdisjoint(task_filter.states):
             return Cancelled()
-        request = CancelRequest(wanted=wanted, terminate=terminate, dry_run=dry_run)
+        request = CancelRequest(wanted=task_filter, terminate=terminate, dry_run=dry_run)
         return self._cancel(request, caller, timeout_s)
 
     def _will_run_again(self, task: TaskSighting) -> bool:
@@ -127,41 +127,53 @@ class TaskCancelling(UseCases):
         return self._cancel(CancelRequest(wanted=held, dry_run=True), caller, timeout_s).count > 0
 
     def _cancel(self, request: CancelRequest, caller: Caller, timeout_s: float) -> Cancelled:
-        apps = request.wanted.apps
-        unknown = self._learn_queues(request, timeout_s)
-        plans = [
-            plan
-            for plan in broker_plans(self._records, self._default_broker)
-            if apps is None or not plan.tasks.keys().isdisjoint(apps)
-        ]
-        call = self.cancel_on_broker_here
-        ask = partial(self._leaders.ask, request=request, caller=caller, timeout_s=timeout_s)
-        brokers = [plan.broker for plan in plans]
-        results = for_all(brokers, lambda each: ask(each, call, broker=each), timeout_s=timeout_s)
-        parts = list(results.values())
-        for broker in (each for each in brokers if each not in results):
-            error = results.errors.get(broker)
-            why = "took too long." if error is None else f"failed. {error.detail}"
-            parts.append(shortfall(f"The cancel on {broker.masked_url} {why}"))
-        parts.append(unknown)
+        unloaded = self._learn_queues(request, timeout_s)
+        results, failures = self._ask_leaders(request, caller, timeout_s)
+        parts = [*results.values(), *failures, unloaded]
         if request.dry_run:
             return combined(parts)
+        # If no leader has stored the id, it still has to reach the workers of this cluster.
         if request.lasting_id is not None and request.lasting_id not in self._cancelled:
             parts.append(self._keep([request.lasting_id], caller))
         done = combined(parts)
+        is_by_id = request.uuid is not None
         is_found = done.count or done.running or done.out_of_reach
-        if request.uuid is not None and done.unread and not is_found:
-            # Searching for one id would flag every message of those queues as redelivered.
-            kinds = {broker.kind.name for broker, part in results.items() if part.unread}
-            warning = (
-                f"{' and '.join(sorted(kinds))}'s queues were not searched for this id. Workers "
-                "discard its task, or the tasks of its group, when they receive them."
-            )
-            done = combined([done, Cancelled(count=1), remark(warning)])
-        if request.uuid is not None or done.count or done.running:
-            what = counted(done.count, "task") if request.uuid is None else f"task {request.uuid}"
+        if is_by_id and done.unread and not is_found:
+            done = combined([done, _unsearched(results)])
+        if is_by_id or done.count or done.running:
+            what = f"task {request.uuid}" if is_by_id else counted(done.count, "task")
             self._writes.record("tasks.cancelled", caller, f"{what} cancelled")
         return done
+
+    def _ask_leaders(
+        self, request: CancelRequest, caller: Caller, timeout_s: float
+    ) -> tuple[Mapping[Broker, Cancelled], list[Cancelled]]:
+        """Return the result of each broker that has one, and a warning for each other broker."""
+        apps = request.wanted.apps
+        brokers = [
+            plan.broker
+            for plan in broker_plans(self._records, self._default_broker)
+            if apps is None or not plan.tasks.keys().isdisjoint(apps)
+        ]
+
+        def ask(broker: Broker) -> Cancelled:
+            return self._leaders.ask(
+                broker,
+                self.cancel_on_broker_here,
+                broker=broker,
+                request=request,
+                caller=caller,
+                timeout_s=timeout_s,
+            )
+
+        results = for_all(brokers, ask, timeout_s=timeout_s)
+        failures = []
+        for broker in brokers:
+            if broker not in results:
+                error = results.errors.get(broker)
+                why = "took too long." if error is None else f"failed. {error.detail}"
+                failures.append(shortfall(f"The cancel on {broker.masked_url} {why}"))
+        return results, failures
 
     @remote(writes=True, is_idempotent=True)
     def cancel_on_broker_here(
@@ -169,14 +181,14 @@ class TaskCancelling(UseCases):
     ) -> Cancelled:
         """Cancel the tasks on one broker, or count them."""
         require(caller, Role.OPERATOR, "cancel tasks")
-        unknown = self._learn_queues(request, timeout_s)
+        unloaded = self._learn_queues(request, timeout_s)
         plans = broker_plans(self._records, self._default_broker)
         plan = next((each for each in plans if each.is_of(broker)), None)
         if plan is None:
             raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")
         publish = partial(self._publish, plan, request.terminate, caller)
         run = self._new_run(plan, request, publish)
-        return combined([run.run(timeout_s), unknown])
+        return combined([run.run(timeout_s), unloaded])
 
     def _learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:
         """Wait for applications that are not loaded yet; they name their brokers and queues."""
@@ -210,7 +222,8 @@ class TaskCancelling(UseCases):
         kept = self._keep([*earlier, *uuids], caller)
         # A worker understands only the serializers that its application accepts.
         ways = {each.options.accepts: each for each in plan.variants}.values()
-        if all([self._revoke(broker, uuids, terminate) for broker in ways]):  # noqa: C419 - each is tried
+        reached = [self._revoke(broker, uuids, terminate) for broker in ways]
+        if all(reached):
             return kept
         url = plan.broker.masked_url
         warning = f"The broker {url} does not answer. Only Cyme's own workers know of the cancel."
@@ -278,13 +291,14 @@ class TaskCancelling(UseCases):
         if not others:
             return
         branch = random.choice(others)  # noqa: S311 - spreads load, not for security
-        digest, after, learnt = self._cancelled.digest, (0.0, ""), list[str]()
+        digest, after = self._cancelled.digest, (0.0, "")
+        learnt: list[str] = []
         try:
             while page := self._peers.ask(
                 branch, self.cancelled_tasks_here, digest=digest, after=after, timeout_s=SHARE_S
             ):
                 learnt += self._cancelled.add({uuid: at for at, uuid in page})
-                digest, after = "", page[-1]
+                digest, after = "", page[-1]  # only the first page depends on the digests
         except CymeError as exc:
             logger.debug("cannot fetch the cancelled tasks from %s: %s", branch, exc.detail)
         if learnt:
@@ -345,7 +359,19 @@ def _check_id(parameter: str, uuid: str) -> None:
         raise InvalidRequest.of(parameter, f"must be 1 to {TASK_ID_CHARS_MAX} characters")
 
 
+def _unsearched(results: Mapping[Broker, Cancelled]) -> Cancelled:
+    """Count a task whose id was cancelled although it was not found."""
+    # Searching for one id would flag every message of those queues as redelivered.
+    kinds = {broker.kind.name for broker, part in results.items() if part.unread}
+    warning = (
+        f"{' and '.join(sorted(kinds))}'s queues were not searched for this id. Workers "
+        "discard its task, or the tasks of its group, when they receive them."
+    )
+    return Cancelled(count=1, warnings=(warning,))
+
+
 def _in_calls(uuids: Sequence[str]) -> Iterator[tuple[str, ...]]:
-    step = CHARS_A_CALL // max(map(len, uuids))
-    step = min(step, 5 * IDS_A_CALL)
+    """Divide ids into parts that fit into one call each."""
+    longest = max(map(len, uuids))
+    step = min(CHARS_A_CALL // longest, 5 * IDS_A_CALL)
     return (tuple(uuids[start : start + step]) for start in range(0, len(uuids), step))

@@ -25,11 +25,15 @@ class DiagnosisWatch(PeriodicTask):
     """
 
     def __init__(
-        self, diagnoses: Diagnoses, watching: QueueMonitor, collecting: Collecting, clock: Clock
+        self,
+        diagnoses: Diagnoses,
+        queue_monitor: QueueMonitor,
+        collecting: Collecting,
+        clock: Clock,
     ) -> None:
         super().__init__(self.look, period_s=PERIOD_S, what="diagnosing the brokers")
         self._diagnoses = diagnoses
-        self._watching = watching
+        self._queue_monitor = queue_monitor
         self._collecting = collecting
         self._clock = clock
         self._has_looked = False
@@ -58,6 +62,6 @@ class DiagnosisWatch(PeriodicTask):
         now = self._clock.wall()
         ledgers = self._collecting.ledgers().values()
         return not (
-            any(row.waiting for row in self._watching.known())
+            any(row.waiting for row in self._queue_monitor.known())
             or any(ledger.is_busy(now) for ledger in ledgers)
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.known import KnownApplications
@@ -29,6 +29,7 @@ from cyme.models.application import Application, ApplicationSource
 from cyme.models.parameters import check_options
 from cyme.models.records import (
     App,
+    Broker,
     Instance,
     Release,
     ReleaseKind,
@@ -48,65 +49,78 @@ LOST_MAX = 200
 REASON_CHARS_MAX = 4000
 
 
+@dataclass(slots=True, kw_only=True)
+class _Loaded:
+    """What a check has loaded so far, for all own settings of the instances."""
+
+    targets: dict[str, str] = field(default_factory=dict)  # by link
+    packages: dict[tuple[str, str], str] = field(default_factory=dict)  # by directory and name
+    digest: str = ""
+    changes: Changes = field(default_factory=Changes)
+    old_tasks: set[str] = field(default_factory=set)
+    new_tasks: set[str] = field(default_factory=set)
+    lost_arguments: set[tuple[str, str]] = field(default_factory=set)
+
+
 class CodeChecker(UseCases):
     _limits: AppLimits
     _brokers: Brokers
     _machine: Machine
-    _known: KnownApplications
+    _known_applications: KnownApplications
 
     def check(self, app: App, release: Release) -> tuple[CodeCheck, ApplicationSource | None]:
         """Return the check of a release, and the code that does not load if there is any."""
-        targets: dict[str, str] = {}
-        packages: dict[tuple[str, str], str] = {}
-        changes = Changes()
-        digest, old_tasks, new_tasks, lost_arguments = (
-            "",
-            set[str](),
-            set[str](),
-            set[tuple[str, str]](),
-        )
+        loaded = _Loaded()
         for own in self.specs(app, release):
             spec = own.over(release.after.spec)
             deployed = deployed_targets(spec, release.after, self._peers.here)
-            found = dict(self._machine.targets_of(spec)) | {
-                link: to for link, to in deployed.items() if to
-            }
-            targets |= found
+            loaded.targets.update(self._machine.targets_of(spec))
+            loaded.targets.update({link: to for link, to in deployed.items() if to})
             if not releases.affects(release, own):
                 continue
+
             old = replace(app, spec=own.over(release.before.spec))
             earlier = self._earlier(old, release, own)
             try:
                 application = self._try_out(old, release, own) or Application()
                 digests = package_digests(application)
-                if release.kind is ReleaseKind.ROLLBACK and None in deployed.values():
+                is_directory_gone = None in deployed.values()
+                if release.kind is ReleaseKind.ROLLBACK and is_directory_gone:
                     _check_restored(release.after, deployed, code_digest(digests))
             except CymeError as exc:
-                source = self._known.source(self.new_spec(release, own))
-                failed = CodeCheck(has_ended=True, error=without_secrets(exc.detail, release))
-                return failed, source if self._known.has_failed(source) else None
-            directory = next(
-                iter(named_directories(WorkerSpec(workdir=spec.workdir))), spec.python or ""
-            )
-            packages |= {(directory, name): each for name, each in digests.items()}
-            digest = digest or ("" if has_own_code(own) else code_digest(digests))
-            if not has_own_code(own):
-                changes = self._changes(old, self.new_spec(release, own), earlier, application)
-            old_tasks.update(earlier.tasks)
-            new_tasks.update(application.tasks)
-            lost_arguments.update(self._lost_arguments(app, application))
-        check = CodeCheck(
+                return self._failed(release, own, exc)
+
+            directory = _directory_of(spec)
+            loaded.packages |= {(directory, name): each for name, each in digests.items()}
+            if not has_own_code(own):  # only the app's own code speaks for the release
+                loaded.digest = loaded.digest or code_digest(digests)
+                new_spec = self.new_spec(release, own)
+                loaded.changes = self._changes(old, new_spec, earlier, application)
+            loaded.old_tasks.update(earlier.tasks)
+            loaded.new_tasks.update(application.tasks)
+            loaded.lost_arguments.update(self._lost_arguments(app, application))
+        return self._passed(app, loaded), None
+
+    def _failed(
+        self, release: Release, own: WorkerSpec, error: CymeError
+    ) -> tuple[CodeCheck, ApplicationSource | None]:
+        source = self._known_applications.source(self.new_spec(release, own))
+        check = CodeCheck(has_ended=True, error=without_secrets(error.detail, release))
+        return check, source if self._known_applications.has_failed(source) else None
+
+    def _passed(self, app: App, loaded: _Loaded) -> CodeCheck:
+        lost_tasks: set[str] = set()
+        if loaded.new_tasks:  # otherwise no application was loaded, and nothing can be compared
+            lost_tasks = (loaded.old_tasks | self._named(app)) - loaded.new_tasks
+        return CodeCheck(
             has_ended=True,
-            targets=tuple(sorted(targets.items())),
-            digest=digest,
-            packages=tuple((*key, each) for key, each in packages.items()),
-            lost_tasks=tuple(sorted((old_tasks | self._named(app)) - new_tasks)[:LOST_MAX])
-            if new_tasks
-            else (),
-            lost_arguments=tuple(sorted(lost_arguments)),
-            changes=changes,
+            targets=tuple(sorted(loaded.targets.items())),
+            digest=loaded.digest,
+            packages=tuple((*key, each) for key, each in loaded.packages.items()),
+            lost_tasks=tuple(sorted(lost_tasks)[:LOST_MAX]),
+            lost_arguments=tuple(sorted(loaded.lost_arguments)),
+            changes=loaded.changes,
         )
-        return check, None
 
     def specs(self, app: App, release: Release) -> frozenset[WorkerSpec]:
         """Return the own settings of the instances for which this branch loads a release."""
@@ -121,43 +135,42 @@ class CodeChecker(UseCases):
         """Check everything about a worker's start that can be checked without starting it."""
         spec = self.new_spec(release, own)
         if release.kind is not ReleaseKind.CHANGE:
-            self._known.doubt_password_of(spec)
-        application = self._known.check_for(spec)
+            self._known_applications.doubt_password_of(spec)
+        application = self._known_applications.check_for(spec)
         if lacks := self._machine.lacks(spec.python, spec.workdir):
             raise Conflict(lacks)
         check_options(spec, application)
         if release.gate and application and release.gate not in application.tasks:
             slip = suggestion(release.gate, application.tasks)
             raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
-        broker = broker_of(
-            None, replace(old, spec=spec), self._default_broker, lambda *_: application
-        )
-        if broker != self._find.broker_of(old):
+        broker = self._broker_with(replace(old, spec=spec), application)
+        if broker != self._find.broker_of(old):  # an empty poll shows that the new one answers
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
         return application
 
+    def _broker_with(self, app: App, application: Application | None) -> Broker:
+        """Return the broker that an app has if it runs some application."""
+        return broker_of(None, app, self._default_broker, lambda *_: application)
+
     def _earlier(self, old: App, release: Release, own: WorkerSpec) -> Application:
         """Return the application that a release replaces."""
-        known = self._find_application(None, old) or Application()
+        last_loaded = self._find_application(None, old) or Application()
         spec = in_revision(self._records, old.spec, release.before)
-        if (
-            spec != old.spec
-            and not self._known.is_here(spec)
-            and spec != self.new_spec(release, own)
-        ):
-            # Before the first deploy, the known application may be that of the moved link.
-            with suppress(CymeError):
-                return self._known.check_for(spec) or known
-        return known
+        if spec == old.spec or self._known_applications.is_here(spec):
+            return last_loaded
+        if spec == self.new_spec(release, own):
+            return last_loaded  # loading that directory now would give the new code
+        # Before the first deploy, the last loaded application may be that of the moved link.
+        with suppress(CymeError):
+            return self._known_applications.check_for(spec) or last_loaded
+        return last_loaded
 
     def _changes(
         self, old: App, spec: WorkerSpec, earlier: Application, application: Application
     ) -> Changes:
         changes = between(earlier, application, self._records.schedules_of(old.name))
-        before = broker_of(None, old, self._default_broker, lambda *_: earlier)
-        after = broker_of(
-            None, replace(old, spec=spec), self._default_broker, lambda *_: application
-        )
+        before = self._broker_with(old, earlier)
+        after = self._broker_with(replace(old, spec=spec), application)
         if not earlier.tasks or shares_queues(before, after, self._namespace_of):
             return changes
         return replace(changes, brokers=(before.masked_url, after.masked_url))
@@ -171,26 +184,34 @@ class CodeChecker(UseCases):
         return {name for name in names if not name.startswith(("celery.", "cyme."))}
 
     def _lost_arguments(self, app: App, application: Application) -> list[tuple[str, str]]:
+        """Return the tasks that no longer take the argument by which their limit counts."""
         arguments = dict(application.arguments)
+        counted_by = [(each.task, each.per) for each in self._limits.all(app.name) if each.per]
+        # A task whose arguments are not known is assumed to have it.
         return [
-            (limit.task, limit.per)
-            for limit in self._limits.all(app.name)
-            if limit.per and limit.per not in arguments.get(limit.task, limit.per).split()
+            (task, per) for task, per in counted_by if per not in arguments.get(task, per).split()
         ]
+
+
+def _directory_of(spec: WorkerSpec) -> str:
+    """Return the directory that names the code of a spec: its workdir, or else its interpreter."""
+    workdirs = named_directories(WorkerSpec(workdir=spec.workdir))
+    return next(iter(workdirs), spec.python or "")
 
 
 def _check_restored(revision: Revision, targets: Mapping[str, str | None], digest: str) -> None:
     """Refuse a link in place of a missing directory, unless it leads to the same code."""
     deployed = revision.deployed or ()
-    if not digest or all(each.digest != digest for each in deployed):
-        missing = (
-            to for each in deployed for link, to in each.targets if targets.get(link, to) is None
-        )
-        raise Conflict(f"its directory {named(missing)} is gone")
+    if digest and any(each.digest == digest for each in deployed):
+        return
+    links = (pair for each in deployed for pair in each.targets)
+    missing = (target for link, target in links if targets.get(link, target) is None)
+    raise Conflict(f"its directory {named(missing)} is gone")
 
 
 def without_secrets(text: str, release: Release, instances: Iterable[Instance] = ()) -> str:
     """Mask and shorten an application's text for a reason, which every caller can read."""
     for spec in {release.before.spec, release.after.spec, *(each.spec for each in instances)}:
         text = masked_text(text, spec.secrets)
-    return text[:REASON_CHARS_MAX].replace("\0", "").encode(errors="replace").decode()
+    text = text[:REASON_CHARS_MAX].replace("\0", "")
+    return text.encode(errors="replace").decode()  # a lone surrogate cannot be stored

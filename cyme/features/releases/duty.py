@@ -14,8 +14,8 @@ from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
+from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.code_check import without_secrets
-from cyme.features.releases.facts import ReleaseChecks
 from cyme.features.releases.groups import enabled, loading
 from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.references import References
@@ -49,8 +49,10 @@ logger = logging.getLogger(__name__)
 STEP_S = 0.25
 STANDBY_S = timer_s(2.0)
 
-#: Timeouts for a branch's answer and for writing a step, in seconds.
-ASK_S = 1.5
+#: Timeouts for a branch's report or record, for a worker's answer, and for writing a step, in
+#: seconds.
+BRANCH_ANSWER_S = 1.5
+WORKER_ANSWER_S = 1.5
 WRITE_S = 10.0
 
 #: A release names this as its author when an earlier Cyme, or a concurrent write, changed the app.
@@ -107,12 +109,13 @@ class ReleaseDriver(UseCases):
     def _left_behind(self, name: str) -> list[Release]:
         """Return releases left behind when an earlier Cyme deleted an app. They have secrets."""
         app = self._records.app_or_tombstone(name)
-        return [
-            each
-            for each in self._records.releases_of(name)
-            if app and app.stamp > each.app_stamp
-            if app.deleted or app.created_at != each.app_created_at
-        ]
+        if app is None:
+            return []
+        # A release that is newer than the app's record may belong to an app that is on its way.
+        older = [each for each in self._records.releases_of(name) if app.stamp > each.app_stamp]
+        if app.deleted:
+            return older
+        return [each for each in older if each.app_created_at != app.created_at]
 
     def _forget(self, app: str) -> None:
         self._overtaken.discard(app)
@@ -121,7 +124,9 @@ class ReleaseDriver(UseCases):
         self._release_checks.forget(app)
 
     def _check_drives(self, branch: BranchId, app: str) -> None:
-        latest = self._peers.ask(branch, self.latest_release_here, app=app, timeout_s=ASK_S)
+        latest = self._peers.ask(
+            branch, self.latest_release_here, app=app, timeout_s=BRANCH_ANSWER_S
+        )
         self._owners.merge([latest])
 
     @remote(writes=False)
@@ -149,7 +154,9 @@ class ReleaseDriver(UseCases):
             if was_overtaken:
                 self._start_again(app, release, UNKNOWN_AUTHOR)
             return STANDBY_S
-        return self._advance(app, release) if self._ship(app, release) else STEP_S
+        if not self._ship(app, release):
+            return STEP_S
+        return self._advance(app, release)
 
     def _ship(self, app: App, release: Release) -> bool:
         """Take a step on the way of a release's bundle; return whether none was left."""
@@ -178,21 +185,37 @@ class ReleaseDriver(UseCases):
         return STEP_S
 
     def _step(self, app: App, release: Release, fleet: Fleet) -> None:
-        if release.state is ReleaseState.CHECKING and fleet.reports and is_loaded(fleet):
-            warnings, objection = self._references.review(app, release, fleet.checks.values())
-            fleet = replace(fleet, warnings=warnings, objection=objection)
+        fleet = self._with_review(app, release, fleet)
         noted = replace(release, known_findings=self._inquiries.known_findings(release))
         tasks = self._trial_tasks.compared(release, fleet)
         fleet = replace(fleet, tasks=tasks, health=self._inquiries.health(noted, tasks))
         step = next_step(noted, fleet)
+        # The last step has to name the workers of absent branches. Asking them takes time, so the
+        # rules first show that it is the last step, and then decide it again.
         if step.state is ReleaseState.DONE and (behind := self._behind(app, release, fleet)):
             step = next_step(noted, replace(fleet, behind=behind))
         if step.state not in OPEN and (lost := stranded(release, fleet)):
-            ended = tuple(each.name for each in lost if self._shut_down(app, release, each))
-            step = next_step(replace(release, tried=ended, trial=None), fleet)
-            step = replace(step, tried=release.tried, trial=release.trial)
+            step = self._end_without(lost, app, release, fleet)
         if step != release:
             self._write(app, release, step)
+
+    def _with_review(self, app: App, release: Release, fleet: Fleet) -> Fleet:
+        """Add the warnings about the new code, once all branches have loaded it."""
+        if release.state is not ReleaseState.CHECKING:
+            return fleet
+        if not fleet.reports or not is_loaded(fleet):
+            return fleet
+        warnings, objection = self._references.review(app, release, fleet.checks.values())
+        return replace(fleet, warnings=warnings, objection=objection)
+
+    def _end_without(
+        self, lost: Sequence[Instance], app: App, release: Release, fleet: Fleet
+    ) -> Release:
+        """Shut stranded workers down, and return the last step of their release."""
+        ended = tuple(each.name for each in lost if self._shut_down(app, release, each))
+        # The reason names only those that were shut down, and the record keeps all that were tried.
+        step = next_step(replace(release, tried=ended, trial=None), fleet)
+        return replace(step, tried=release.tried, trial=release.trial)
 
     def _write(self, app: App, release: Release, step: Release) -> None:
         deadline = self._deadlines.after(WRITE_S)
@@ -203,7 +226,8 @@ class ReleaseDriver(UseCases):
 
     def _behind(self, app: App, release: Release, fleet: Fleet) -> tuple[str, ...]:
         """Return the instances of absent branches whose earlier workers are still at work."""
-        old, age_s = replace(app, spec=release.before.spec), self._clock.wall() - release.created_at
+        old = replace(app, spec=release.before.spec)
+        age_s = self._clock.wall() - release.created_at
         nodes: dict[Broker, dict[str, str]] = {}
         for each in fleet.instances:
             if fleet.is_away(each.owner) and releases.affects(release, each.spec):
@@ -213,13 +237,13 @@ class ReleaseDriver(UseCases):
         for broker, names in nodes.items():
             stats: Mapping[str, object] = {}
             with suppress(CymeError):
-                stats = self._brokers.control(broker).ask([*names], "stats", {}, timeout_s=ASK_S)
+                control = self._brokers.control(broker)
+                stats = control.ask([*names], "stats", {}, timeout_s=WORKER_ANSWER_S)
             behind.update(names[node] for node in stats if _is_older(stats[node], age_s))
             # Some pools do not answer while they run a task.
             silent = {names[node] for node in names.keys() - stats.keys()}
-            behind |= self._trial_tasks.at_work(
-                release, silent.difference(releases.on_trial(release))
-            )
+            silent -= set(releases.on_trial(release))
+            behind |= self._trial_tasks.at_work(release, silent)
         return tuple(sorted(behind))
 
     def _shut_down(self, app: App, release: Release, instance: Instance) -> bool:
@@ -229,17 +253,17 @@ class ReleaseDriver(UseCases):
         control = self._brokers.control(broker)
         with suppress(CymeError):  # a worker that hangs does not answer
             age_s = self._clock.wall() - release.created_at
-            if _is_older(control.stats(instance.node, timeout_s=ASK_S), age_s):
+            if _is_older(control.stats(instance.node, timeout_s=WORKER_ANSWER_S), age_s):
                 return False
         try:
-            control.shutdown([instance.node], timeout_s=ASK_S)
+            control.shutdown([instance.node], timeout_s=WORKER_ANSWER_S)
         except CymeError as exc:
             logger.warning("worker %s was not shut down: %s", instance.node, exc.detail)
         return True
 
     def _is_unchanged(self, app: App, release: Release) -> bool:
-        known = self._records.app(app.name), self._records.release(app.name)
-        return known == (app, release) and self._can_write()
+        stored = self._records.app(app.name), self._records.release(app.name)
+        return stored == (app, release) and self._can_write()
 
     def _start_again(self, app: App, release: Release, by: str) -> None:
         """Start a release for app settings that the workers do not have yet."""
@@ -251,28 +275,30 @@ class ReleaseDriver(UseCases):
 
     def _catch_up(self, app: str) -> None:
         others = self._peers.others()
-        known = self._peers.ask_all(others, self.latest_release_here, app=app, timeout_s=ASK_S)
-        self._owners.merge(known.values())
+        latest = self._peers.ask_all(
+            others, self.latest_release_here, app=app, timeout_s=BRANCH_ANSWER_S
+        )
+        self._owners.merge(latest.values())
 
     def _fleet(self, app: App, release: Release) -> Fleet:
-        every = self._records.instances_of(app.name)
-        owners = loading(app, release, every)
+        instances = self._records.instances_of(app.name)
+        owners = loading(app, release, instances)
         present = {each for each in owners if not self._peers.is_absent(each)}
         report_here = self._release_checks.release_report_here
         reports = self._peers.ask_all(
-            sorted(present), report_here, app=app, release=release, timeout_s=ASK_S
+            sorted(present), report_here, app=app, release=release, timeout_s=BRANCH_ANSWER_S
         )
         if reports.failed_with(Conflict):  # those branches know a later step
             self._catch_up(app.name)
         older = reports.failed_with(NotSupported)
         return Fleet(
             driver=self._records.branch_id,
-            instances=enabled(app, every),
+            instances=enabled(app, instances),
             reports=dict(reports),
             silent=frozenset(present - reports.keys() - older),
             older=older,
             retiring=frozenset(
-                each.name for each in every if mark_of(self._records, each).is_retiring
+                each.name for each in instances if mark_of(self._records, each).is_retiring
             ),
             groups=self._stand_ins.groups(app),
         )

@@ -25,8 +25,8 @@ from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import WorkerCommands
 from cyme.errors import CymeError
 from cyme.features.releases.code_check import CodeChecker
+from cyme.features.releases.rules.faults import GATE_WAITS_S
 from cyme.features.releases.rules.fleet import GateRun
-from cyme.features.releases.rules.rollout import GATE_WAITS_S
 from cyme.features.sending.use_cases import Tasks
 from cyme.models.names import node_name
 from cyme.models.records import (
@@ -70,11 +70,13 @@ class Gate(UseCases):
         broker, began_at = self._find.broker_of(instance), self._clock.monotonic()
         while True:
             view = self._brokers.view_of(broker)
-            for run in () if view.up is False else self._attempt(app, release, instance):
-                for _ in range(CONFIRMING_POLLS if run.error else 0):
-                    gevent.sleep(POLL_S)
+            attempt = () if view.up is False else self._attempt(app, release, instance)
+            for run in attempt:
+                if run.error:
+                    for _ in range(CONFIRMING_POLLS):
+                        gevent.sleep(POLL_S)
                 if self._brokers.view_of(broker).since != view.since:
-                    break
+                    break  # the broker was down meanwhile, so this attempt shows nothing
                 yield replace(run, waits_s=self._clock.monotonic() - began_at)
                 if run.has_ended:
                     return
@@ -98,13 +100,17 @@ class Gate(UseCases):
                     why = "" if state is TaskState.SUCCESS else error or f"it ended as {state}"
                     yield GateRun(has_ended=True, error=why)
                     return
-            now, has_begun = self._clock.monotonic(), TaskState.STARTED in states
+            now = self._clock.monotonic()
+            has_begun = TaskState.STARTED in states
             tasks = self._workers.running_tasks(instance.name, app.name)
             is_idle = tasks is not None and not tasks.count
             if not (has_begun or is_idle):
-                free_at = now
-            if (is_idle or not has_begun) and now - sent_at >= AGAIN_S and len(ids) < GATES_MAX:
-                ids, sent_at = [*ids, self._send(app, release, instance)], now
+                free_at = now  # other tasks keep it waiting, which is not its own run time
+            may_be_lost = is_idle or not has_begun
+            is_overdue = now - sent_at >= AGAIN_S
+            if may_be_lost and is_overdue and len(ids) < GATES_MAX:
+                ids.append(self._send(app, release, instance))
+                sent_at = now
             yield GateRun(runs_s=now - free_at)
 
     def _send(self, app: App, release: Release, instance: Instance) -> str:
@@ -153,5 +159,8 @@ def _error_of(outcome: TaskOutcome) -> str:
     """Return the exception of a failed task. A traceback from events does not end with it."""
     if outcome.state is not TaskState.FAILURE or not isinstance(outcome.result, Mapping):
         return (outcome.traceback or "").strip().rpartition("\n")[2]
-    kind, message = (str(outcome.result.get(each) or "") for each in ("exc_type", "exc_message"))
-    return message if message.startswith(kind) else ": ".join(filter(None, (kind, message)))
+    kind = str(outcome.result.get("exc_type") or "")
+    message = str(outcome.result.get("exc_message") or "")
+    if message.startswith(kind):
+        return message
+    return f"{kind}: {message}" if message else kind

@@ -30,18 +30,21 @@ def loading(
     Without an enabled instance, a deploy is loaded where a worker may start later.
     """
     chosen = enabled(app, instances)
-    found: dict[BranchId, set[WorkerSpec]] = {}
-    if release.kind is ReleaseKind.DEPLOY and all(
-        is_stand_in(each.name, each.queues) for each in chosen
-    ):
-        chosen = list(instances)
-        if release.trial and all(is_stand_in(each.name, each.queues) for each in chosen):
-            found = {BranchId(name): {WorkerSpec()} for name in by_name(release.after.deployed)}
+    specs: dict[BranchId, set[WorkerSpec]] = {}
+    if release.kind is ReleaseKind.DEPLOY and _only_stand_ins(chosen):
+        chosen = list(instances)  # the stopped ones too
+        # Without any, the app's defaults are loaded on the branches that have the code.
+        if release.trial and _only_stand_ins(chosen):
+            specs = {BranchId(name): {WorkerSpec()} for name in by_name(release.after.deployed)}
         if release.shipment and not chosen:
-            found = {BranchId(each.branch): {WorkerSpec()} for each in release.shipment.builds}
+            specs = {BranchId(each.branch): {WorkerSpec()} for each in release.shipment.builds}
     for each in chosen:
-        found.setdefault(each.owner, set()).add(each.spec)
-    return found
+        specs.setdefault(each.owner, set()).add(each.spec)
+    return specs
+
+
+def _only_stand_ins(instances: Iterable[Instance]) -> bool:
+    return all(is_stand_in(each.name, each.queues) for each in instances)
 
 
 def group_name(instance: Instance, queues: Iterable[str]) -> str:

@@ -91,24 +91,27 @@ class Inquiries(UseCases):
         return health
 
     def _period_s(self, release: Release, inquiry: _Inquiry) -> float:
-        is_watching = release.state is ReleaseState.FIRST or (
-            release.warnings and release.reached == EVERYONE
-        )
-        if is_watching or inquiry.is_unsettled or release.waits_for:
+        is_trial = release.state is ReleaseState.FIRST
+        # What the check has warned of may show only when the last old worker is gone.
+        is_last_look = bool(release.warnings) and release.reached == EVERYONE
+        has_sign = inquiry.is_unsettled or bool(release.waits_for)
+        if is_trial or is_last_look or has_sign:
             return PERIOD_S
         return max(PERIOD_S, PERIOD_S_EACH * len(self._records.instances_of(release.app)))
 
     def _inquiry(self, release: Release) -> _Inquiry:
         """Return the diagnoses so far, and start the next one if it is due."""
-        inquiry, identity = self._inquiries.get(release.app), (release.name, release.created_at)
+        identity = release.name, release.created_at
+        inquiry = self._inquiries.get(release.app)
         if inquiry is None or inquiry.release != identity:
             inquiry = self._inquiries[release.app] = _Inquiry(release=identity)
-        now, is_before = self._clock.monotonic(), release.state is ReleaseState.CHECKING
+        now = self._clock.monotonic()
+        is_before = release.state is ReleaseState.CHECKING
         if is_before:
             is_due = inquiry.known_findings() is None
         else:
             is_due = not inquiry.since or now - inquiry.asked_at >= self._period_s(release, inquiry)
-        if is_due and not inquiry.asking:
+        if is_due and not inquiry.asking:  # a greenlet is false once it has ended
             inquiry.asked_at = now
             inquiry.asking = self._pool.spawn(self._ask, release.app, inquiry, is_before=is_before)
             inquiry.asking.join(timeout=QUICK_S)
@@ -124,4 +127,7 @@ class Inquiries(UseCases):
             logger.exception("diagnosing %s for its release failed", app)
         took_s = self._clock.monotonic() - inquiry.asked_at
         inquiry.gaps_s = 0.0 if diagnosis.is_whole else inquiry.gaps_s + took_s
-        (inquiry.before if is_before else inquiry.since).append(diagnosis)
+        if is_before:
+            inquiry.before.append(diagnosis)
+        else:
+            inquiry.since.append(diagnosis)

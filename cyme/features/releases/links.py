@@ -29,33 +29,33 @@ from cyme.peers.remote import remote
 from cyme.supervisor.interfaces import Machine
 
 #: Timeout for a branch to report its links, in seconds.
-ASK_S = 3.0
+LINKS_S = 3.0
 
 
 class Links(UseCases):
     _supervisor: Supervision
     _machine: Machine
-    _known: KnownApplications
+    _known_applications: KnownApplications
 
     # --- before a deploy ------------------------------------------------------------------------
 
     def locations(self, app: App, spec: WorkerSpec) -> CodeLocations:
         """Ask the branches where the workers run from, and where ``spec`` would start them."""
         owners = {each.owner for each in self._records.instances_of(app.name)}
-        found = self._peers.ask_all(
+        answers = self._peers.ask_all(
             sorted(owners or self._peers.present()),
             self.code_places_here,
             app=app.name,
             spec=spec,
-            timeout_s=ASK_S,
+            timeout_s=LINKS_S,
         ).values()
+        running = releases.by_name(code for each in answers for code in each.running)
+        linked = releases.by_name(code for each in answers for code in each.linked)
         return CodeLocations(
-            links=tuple(sorted({pair for each in found for pair in each.links})),
-            has_unmoved=any(each.has_unmoved for each in found),
-            running=releases.grouped(
-                releases.by_name(one for each in found for one in each.running)
-            ),
-            linked=releases.grouped(releases.by_name(one for each in found for one in each.linked)),
+            links=tuple(sorted({pair for each in answers for pair in each.links})),
+            has_unmoved=any(each.has_unmoved for each in answers),
+            running=releases.grouped(running),
+            linked=releases.grouped(linked),
         )
 
     @remote(writes=False)
@@ -65,15 +65,17 @@ class Links(UseCases):
         instances = self._here(record)
         running: dict[str, str] = {}
         linked: dict[str, str] = {}
-        users: Sequence[Instance | None] = [*instances] or [None]
+        users: Sequence[Instance | None] = [*instances] or [None]  # None has the app's defaults
         for instance in users:
             own = instance.spec if instance else WorkerSpec()
             linked.update(self._machine.targets_of(own.over(spec)))
             for link, target in self._running(own.over(revision.spec), revision, instance).items():
-                if running.get(link) in (None, linked.get(link)):  # workers may differ
+                # Workers may differ. One that has not followed the link counts, as it must move.
+                if running.get(link) in (None, linked.get(link)):
                     running[link] = target
-        if not (revision.deployed or revision.links or self._has_released(app)):
-            first = self._known.first_targets.of(record)
+        is_first_deploy = not (revision.deployed or revision.links or self._has_released(app))
+        if is_first_deploy:
+            first = self._known_applications.first_targets.of(record)
             running |= {link: first[link] for link in running.keys() & first.keys()}
         moved = {
             (linked[link], old) for link, old in running.items() if linked.get(link, old) != old
@@ -100,8 +102,8 @@ class Links(UseCases):
         self, spec: WorkerSpec, revision: Revision, instance: Instance | None
     ) -> dict[str, str]:
         """Return where the links of a spec led when its code was deployed, or else last started."""
-        source = self._known.source(spec)
-        loaded = source and self._known.known(source)
+        source = self._known_applications.source(spec)
+        loaded = source and self._known_applications.known(source)
         targets = dict(self._machine.targets_of(spec, revision.links))
         targets.update(loaded.targets if loaded else ())
         pids = self._supervisor.status(instance.name).pids if instance else ()
@@ -126,9 +128,9 @@ class Links(UseCases):
         instances = self._records.instances_of(app)
         owners = sorted({each.owner for each in instances} or {self._peers.here})
         branches: dict[str, list[str]] = {}
-        answers = self._peers.ask_all(owners, self.code_doubts_here, app=app, timeout_s=ASK_S)
-        for branch, found in answers.items():
-            for doubt in found:
+        answers = self._peers.ask_all(owners, self.code_doubts_here, app=app, timeout_s=LINKS_S)
+        for branch, of_branch in answers.items():
+            for doubt in of_branch:
                 branches.setdefault(doubt, []).append(branch)
         doubts = [f"On {named(sorted(some))}, {doubt}." for doubt, some in branches.items()]
         for each in revision.restarted or ():
@@ -148,7 +150,8 @@ class Links(UseCases):
             spec = own.over(revision.spec)
             deployed = deployed_targets(spec, revision, self._peers.here)
             for link, target in self._machine.targets_of(spec):
-                if (kept := deployed.get(link, target)) is None:
+                kept = deployed.get(link, target)
+                if kept is None:
                     doubts[link] = (
                         f"the deployed directory is missing, and {link} leads to {target}"
                     )
@@ -165,8 +168,10 @@ class Links(UseCases):
 
     def _changed_files(self, app: App, revision: Revision) -> list[str]:
         digests = {each.digest for each in revision.deployed or ()} - {""}
-        application = self._known.of_spec(wanted_spec(self._records, None, app))
-        digest = code_digest(package_digests(application)) if application and digests else ""
+        application = self._known_applications.of_spec(wanted_spec(self._records, None, app))
+        if not application or not digests:
+            return []
+        digest = code_digest(package_digests(application))
         if not digest or digest in digests:
             return []
         return ["the files differ from the deployed ones. A worker that starts there loads them"]

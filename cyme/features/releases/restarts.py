@@ -40,7 +40,7 @@ from cyme.peers.remote import remote
 from cyme.supervisor.interfaces import Machine
 
 #: Timeouts for a branch to report its links, and to note a restart, in seconds.
-ASK_S = 3.0
+LINKS_S = 3.0
 WRITE_S = 5.0
 
 
@@ -49,7 +49,7 @@ class Restarts(UseCases):
 
     _release_writer: ReleaseWriter
     _machine: Machine
-    _known: KnownApplications
+    _known_applications: KnownApplications
 
     def moved(self, instance: Instance) -> WorkerSpec | None:
         targets = self._followed(instance)
@@ -63,7 +63,8 @@ class Restarts(UseCases):
         app, release = self._records.app(instance.app), self._records.release(instance.app)
         if app is None or release is None or releases.needs_driver(app, release):
             return ()
-        revision, spec = releases.common_revision(release), named_spec(self._records, instance, app)
+        revision = releases.common_revision(release)
+        spec = named_spec(self._records, instance, app)
         deployed = deployed_targets(spec, revision, self._peers.here, instance.name)
         targets = self._machine.targets_of(spec, revision.links)
         has_moved = any(deployed.get(link, target) != target for link, target in targets)
@@ -71,22 +72,25 @@ class Restarts(UseCases):
 
     def follow(self, instance: Instance, spec: WorkerSpec, by: str) -> None:
         app = self._find.app(instance.app)
-        first = self._known.first_targets
-        if not first.of(app).items() <= set(self._machine.targets_of(app.spec)):
+        first = self._known_applications.first_targets
+        has_link_moved = not first.of(app).items() <= set(self._machine.targets_of(app.spec))
+        if has_link_moved:
             first.drop(app)
         if spec != self.moved(instance):
             return
-        application = None if has_own_code(instance.spec) else self._known.of_spec(spec)
+        application = (
+            None if has_own_code(instance.spec) else self._known_applications.of_spec(spec)
+        )
         targets = self._followed(instance)
         digest = code_digest(package_digests(application or Application()))
         arguments = {"instance": instance, "targets": targets, "digest": digest, "by": by}
 
         def note(branch: BranchId) -> None:
-            self._owners.merge(
-                [self._peers.ask(branch, self.note_restart_here, timeout_s=WRITE_S, **arguments)]
-            )
+            noted = self._peers.ask(branch, self.note_restart_here, timeout_s=WRITE_S, **arguments)
+            self._owners.merge([noted])
 
         # One branch writes for all, so that restarts on several branches do not undo each other.
+        # The search for that branch calls ``note`` on each candidate, except on this branch.
         if self._peers.in_charge(f"releases of {instance.app}", note) == self._peers.here:
             note(self._peers.here)
 
@@ -107,7 +111,8 @@ class Restarts(UseCases):
                 (each.name, each.owner)
                 for each in enabled(app, self._records.instances_of(app.name))
             ]
-            if (after := code.after_restarts(followed, owners)) is None:
+            after = code.after_restarts(followed, owners)
+            if after is None:  # some instances have other code still
                 return self._release_writer.note_restarts(release, followed.restarted, deadline)
             before = replace(running, restarted=None)
             new = self._release_writer.new(
@@ -123,7 +128,7 @@ class Restarts(UseCases):
         if any(link != target for each in deployed for link, target in each.targets):
             with suppress(CymeError):
                 return self._peers.ask(
-                    instance.owner, self.note_of_restart_here, name=instance.name, timeout_s=ASK_S
+                    instance.owner, self.note_of_restart_here, name=instance.name, timeout_s=LINKS_S
                 )
         return ""
 
@@ -133,9 +138,8 @@ class Restarts(UseCases):
         app = self._find.app(instance.app)
         spec, revision = named_spec(self._records, instance, app), self._revision(app.name)
         deployed = deployed_targets(spec, revision, self._peers.here)
-        taken = deployed_targets(spec, revision, self._peers.here, name) | dict(
-            self._followed(instance)
-        )
+        own = deployed_targets(spec, revision, self._peers.here, name)
+        taken = own | dict(self._followed(instance))
         for link, target in self._machine.targets_of(spec):
             if deployed.get(link) in (None, target):
                 continue

@@ -6,6 +6,7 @@ queue, so it runs the gate and no other task. The driver deletes it when the tri
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -24,6 +25,7 @@ from cyme.models.records import (
     ReleaseState,
     WorkerSpec,
 )
+from cyme.models.scaling import Queues
 from cyme.models.worker_options import own_without_beat
 from cyme.peers.remote import remote
 from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
@@ -46,23 +48,35 @@ class StandIns(UseCases):
 
         A user who has stopped the workers of an app gets none, unless the deploy has a gate.
         """
-        records, groups = self._records, self.groups(app)
+        if app.spec.is_enabled is False:
+            return ()
+        records = self._records
         instances = [each for each in records.instances_of(app.name) if not _stands_in(each)]
-        working = {groups[each.name] for each in enabled(app, instances)}
-        stopped = {groups[each.name]: str(each.name) for each in instances}
-        models = sorted(name for group, name in stopped.items() if group not in working)
-        scaled = [each.queues for _, each in group_scalings_of(records, app.name)]
-        consumed = {queue for each in instances for queue in self._find.queues_consumed(each)}
-        if not instances or any(consumed.isdisjoint(queues) for queues in scaled):
-            models.append(app.name)  # the scaler starts such workers from the app's defaults
-        has_policy = bool(scaled or scaling_of(records, app.name))
+        scaled_groups = [each.queues for _, each in group_scalings_of(records, app.name)]
+        has_policy = bool(scaled_groups or scaling_of(records, app.name))
         is_scaled = has_policy and not pause_of(records, app.name, self._clock.wall())
         was_emptied = not (instances or has_policy) and records.had_instances(app)
-        is_at_zero = not working and (has_gate or was_emptied)
-        if app.spec.is_enabled is False or not (is_scaled or is_at_zero):
+        is_at_zero = not enabled(app, instances) and (has_gate or was_emptied)
+        if not (is_scaled or is_at_zero):
             return ()
-        names = map(stand_in_name, models[: STAND_INS_MAX if is_scaled else 1])
-        return tuple(name for name in dict.fromkeys(names) if self._is_free(app, name))
+        models = self._models(app, instances, scaled_groups)
+        count_max = STAND_INS_MAX if is_scaled else 1
+        names = dict.fromkeys(map(stand_in_name, models[:count_max]))
+        return tuple(name for name in names if self._is_free(app, name))
+
+    def _models(
+        self, app: App, instances: Sequence[Instance], scaled_groups: Sequence[Queues]
+    ) -> list[str]:
+        """Return an instance of each group without a worker. The app's name means its defaults."""
+        groups = self.groups(app)
+        working = {groups[each.name] for each in enabled(app, instances)}
+        one_of_each = {groups[each.name]: str(each.name) for each in instances}
+        models = sorted(name for group, name in one_of_each.items() if group not in working)
+        consumed = {queue for each in instances for queue in self._find.queues_consumed(each)}
+        has_empty_group = any(consumed.isdisjoint(queues) for queues in scaled_groups)
+        if not instances or has_empty_group:
+            models.append(app.name)  # the scaler starts such workers from the app's defaults
+        return models
 
     def _is_free(self, app: App, name: str) -> bool:
         taken = self._records.instance(name)
@@ -90,7 +104,9 @@ class StandIns(UseCases):
                     self._instances.delete(
                         each.name, app.name, force=True, caller=RELEASE, timeout_s=WRITE_S
                     )
-        for name in needed if release.state is ReleaseState.CHECKING else ():
+        if release.state is not ReleaseState.CHECKING:
+            return
+        for name in needed:
             if self._records.instance(name) is None:
                 self._create(app, release, name)
 
@@ -105,13 +121,11 @@ class StandIns(UseCases):
         home = [model.owner] if model and not self._peers.is_absent(model.owner) else []
         older: list[str] = []
         while True:  # placing raises when no branch is left
-            branch = (
-                home.pop()
-                if home
-                else self._branches.place(
-                    name, spec.over(release.after.spec), wanted=None, without=older
-                )
-            )
+            if home:
+                branch = home.pop()
+            else:
+                with_release = spec.over(release.after.spec)
+                branch = self._branches.place(name, with_release, wanted=None, without=older)
             try:
                 instance = self._peers.ask(
                     branch,
@@ -135,8 +149,8 @@ class StandIns(UseCases):
         deadline = self._deadlines.after(timeout_s)
         self._owners.merge([app, release])  # so that its worker starts with the release
         with self._writes.holding("instance", app.name, name, deadline):
-            if (known := self._records.instance(name)) is not None:
-                return known
+            if (existing := self._records.instance(name)) is not None:
+                return existing
             blank = self._instances.new_instance(app.name, name)
             instance = replace(blank, spec=spec, queues=(QueueName(direct_queue(name)),))
             with self._branches.room_for(name):

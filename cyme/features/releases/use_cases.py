@@ -10,8 +10,8 @@ from cyme.controller.proposals import Judge, allow_change
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, NotSupported
+from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.duty import ReleaseDriver
-from cyme.features.releases.facts import ReleaseChecks
 from cyme.features.releases.groups import enabled, loading
 from cyme.features.releases.links import Links
 from cyme.features.releases.references import References
@@ -27,7 +27,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
 from cyme.models.parameters import check_changes
 from cyme.models.records import App, Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import STRANDING, RolloutOptions
+from cyme.models.releases import STRANDING, CodeLocations, RolloutOptions
 from cyme.models.trust import changed_connections
 from cyme.peers.remote import remote
 
@@ -59,7 +59,9 @@ class Releases(UseCases):
         """Return the instances that a release has not reached, because their branches are away."""
         instances = self._records.instances_of(release.app)
         away = {str(each.name) for each in instances if self._peers.is_absent(each.owner)}
-        return away if release.state in releases.OPEN else away.intersection(release.behind or ())
+        if release.state in releases.OPEN:
+            return away
+        return away.intersection(release.behind or ())
 
     # --- deploy ---------------------------------------------------------------------------------
 
@@ -111,35 +113,44 @@ class Releases(UseCases):
         self._owners.merge([app])
         self._applications.learn_serializers(app.name, None, changes, caller.role)
         app = self._find.app(app.name)
+        # This asks other branches, so it happens before the app is locked.
         locations = self._links.locations(app, self._judge.app_spec(app.spec, changes))
         with self._writes.holding_app(app.name, deadline, alone=True):
             app = self._find.app(app.name)
             check_match("app", app, if_match)
-            running, number = (
-                releases.current(app, self._records.release(app.name)),
-                self._release_writer.next_number(app),
-            )
-            spec = self._judge.app_spec(app.spec, changes)
-            named = changed_connections(app.spec, spec)
-            spec = self._judge.connected_by(caller, app, spec, named)
-            revisions = releases.deployed(running, spec, number, locations)
-            if spec.broker != app.spec.broker:  # a caller who names a broker moves on purpose
-                options = replace(options, waived=tuple(sorted({*options.waived, STRANDING})))
-            release = self._release_writer.new(
-                app, revisions, ReleaseKind.DEPLOY, caller.name, options
-            )
-            is_same_spec = not releases.restarts_workers(running.spec, spec)
-            release = replace(
-                release,
-                is_in_place=is_same_spec and locations.has_unmoved and spec.bundle is None,
-                shipment=self._shipments.planned(release, options),
-                trial=self._stand_ins.needed(replace(app, spec=spec), has_gate=bool(options.gate))
-                or None,
-            )
+            release = self._new_deploy(app, changes, options, locations, caller)
             self._check(app, release, caller)
             if not dry_run:
                 return self._deploy(app, release, deadline)
         return self._previewed(app, release, LOAD_PART * self._deadlines.left_s(deadline))
+
+    def _new_deploy(
+        self,
+        app: App,
+        changes: Mapping[str, object],
+        options: RolloutOptions,
+        locations: CodeLocations,
+        caller: Caller,
+    ) -> Release:
+        """Return the record of a deploy, which is not written yet."""
+        writer = self._release_writer
+        running = releases.current(app, self._records.release(app.name))
+        spec = self._judge.app_spec(app.spec, changes)
+        spec = self._judge.connected_by(caller, app, spec, changed_connections(app.spec, spec))
+        if spec.broker != app.spec.broker:  # a caller who names a broker moves on purpose
+            options = replace(options, waived=tuple(sorted({*options.waived, STRANDING})))
+        revisions = releases.deployed(running, spec, writer.next_number(app), locations)
+        release = writer.new(app, revisions, ReleaseKind.DEPLOY, caller.name, options)
+
+        is_same_spec = not releases.restarts_workers(running.spec, spec)
+        shipment = self._shipments.planned(release, options)
+        stand_ins = self._stand_ins.needed(replace(app, spec=spec), has_gate=bool(options.gate))
+        return replace(
+            release,
+            is_in_place=is_same_spec and locations.has_unmoved and spec.bundle is None,
+            shipment=shipment,
+            trial=stand_ins or None,
+        )
 
     def _previewed(self, app: App, release: Release, timeout_s: float) -> Release:
         """Return a dry run with what the branches find when they load its code."""
@@ -148,23 +159,29 @@ class Releases(UseCases):
         owners = loading(app, release, self._records.instances_of(app.name))
         present = sorted(each for each in owners if not self._peers.is_absent(each))
         check = self._release_checks.check_code_here
-        found = self._peers.ask_all(present, check, app=app, release=release, timeout_s=timeout_s)
-        older = found.failed_with(NotSupported)
-        checks = {each: found.get(each, CodeCheck()) for each in present if each not in older}
-        return code.previewed(
-            release, checks, *self._references.review(app, release, checks.values())
-        )
+        answers = self._peers.ask_all(present, check, app=app, release=release, timeout_s=timeout_s)
+        older = answers.failed_with(NotSupported)
+        checks = {each: answers.get(each, CodeCheck()) for each in present if each not in older}
+        warnings, objection = self._references.review(app, release, checks.values())
+        return code.previewed(release, checks, warnings, objection)
 
     def _deploy(self, app: App, release: Release, deadline: float) -> Release:
         """Start a release. Without a worker to restart or code to load, it is done at once."""
-        release, app = self._release_writer.start(app, release, deadline), self._find.app(app.name)
-        instances = self._records.instances_of(app.name)
-        specs = (each for some in loading(app, release, instances).values() for each in some)
-        has_code = any(each.over(release.after.spec).application_name for each in specs)
-        if release.trial or release.shipment or has_code or enabled(app, instances):
+        release = self._release_writer.start(app, release, deadline)
+        app = self._find.app(app.name)  # the start may have changed it
+        if self._has_work(app, release):
             return release
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
         return self._release_writer.take_step(app, release, next_step(release, nobody), deadline)
+
+    def _has_work(self, app: App, release: Release) -> bool:
+        if release.trial or release.shipment:
+            return True
+        instances = self._records.instances_of(app.name)
+        if enabled(app, instances):
+            return True
+        specs = (each for some in loading(app, release, instances).values() for each in some)
+        return any(each.over(release.after.spec).application_name for each in specs)
 
     def _check(self, app: App, release: Release, caller: Caller) -> None:
         self._allow_urls(caller, app, release.before, release.after)
@@ -219,7 +236,7 @@ class Releases(UseCases):
         self._owners.merge([app])
         latest = self._records.release(app.name)
         if latest is not None and releases.is_undone(latest) and number in (None, latest.number):
-            return latest
+            return latest  # it has failed and gone back by itself
         if last := self.undoable(app.name):
             names = what_changed(last.before.spec, last.after.spec)
             self._applications.learn_serializers(app.name, None, names, caller.role)
@@ -228,13 +245,15 @@ class Releases(UseCases):
             undone = self._undoable(app, number)
             if undone.state is ReleaseState.REVERTING:
                 return undone
-            if undone.state is ReleaseState.DONE:
-                release = self._rollback(app, undone, at_a_time or undone.at_a_time, caller)
+            at_a_time = at_a_time or undone.at_a_time
+            if undone.state is ReleaseState.DONE:  # a new release undoes it
+                release = self._rollback(app, undone, at_a_time, caller)
                 self._check(app, release, caller)
                 return release if dry_run else self._deploy(app, release, deadline)
+            # A release that is not done turns round itself.
             _allow(caller, undone.after, undone.before)
             self._allow_urls(caller, app, undone.after, undone.before)
-            step = releases.taken_back(undone, caller.name, at_a_time or undone.at_a_time)
+            step = releases.taken_back(undone, caller.name, at_a_time)
             return step if dry_run else self._release_writer.take_step(app, undone, step, deadline)
 
     def undoable(self, app: str) -> Release | None:

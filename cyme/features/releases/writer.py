@@ -38,29 +38,29 @@ class ReleaseWriter(UseCases):
     def all(self, app: str) -> list[Release]:
         """Return the releases of an app, the latest first."""
         record = self._find.app(app)
-        known = self._records.releases_of(app)
-        return [each for each in known if each.app_created_at == record.created_at]
+        stored = self._records.releases_of(app)
+        return [each for each in stored if each.app_created_at == record.created_at]
 
     def get(self, app: str, number: str) -> Release:
-        found = next((each for each in self.all(app) if each.name == number), None)
-        if found is None:
+        release = next((each for each in self.all(app) if each.name == number), None)
+        if release is None:
             raise NotFound.of("release", number, f"An app keeps its latest {KEPT_MAX} releases.")
-        return found
+        return release
 
     # --- changes of the app ---------------------------------------------------------------------
 
     def of_change(self, before: App, after: App, by: str) -> Release | None:
         """Return the release for a change of an app; None if the change restarts no worker."""
-        if not releases.restarts_workers(before.spec, after.spec) and not self._resizes(
-            before, after
-        ):
+        restarts = releases.restarts_workers(before.spec, after.spec)
+        if not restarts and not self._resizes(before, after):
             return None
         latest = self._records.release(after.name)
         release = self.of_changed(after, releases.current(before, latest), by)
         instances = self._records.instances_of(after.name)
         affected = [each for each in instances if releases.affects(release, each.spec)]
         states = {self._statuses.of(each).status.state for each in affected}
-        if states & _WORKING or (latest is not None and latest.state in OPEN):
+        replaces_open_one = latest is not None and latest.state in OPEN
+        if states & _WORKING or replaces_open_one:
             return release
         return replace(release, state=ReleaseState.DONE, reason="no running worker had to restart")
 
@@ -73,25 +73,21 @@ class ReleaseWriter(UseCases):
         """Return whether a change resizes a pool that can only be resized by a restart."""
         if before.spec.max_concurrency == after.spec.max_concurrency:
             return False
-        return any(
-            each.spec.max_concurrency is None
-            and not pool_of(effective_spec(each, after, None, self._find_application)).can_autoscale
-            for each in self._records.instances_of(after.name)
-        )
+        instances = self._records.instances_of(after.name)
+        following = (each for each in instances if each.spec.max_concurrency is None)
+        specs = (effective_spec(each, after, None, self._find_application) for each in following)
+        return any(not pool_of(spec).can_autoscale for spec in specs)
 
     # --- writing; the caller has the app's lock -------------------------------------------------
 
     def start(self, app: App, release: Release, deadline: float, *more: Record) -> Release:
         """Write a new release, and other records with it."""
         records = releases.starting(app, self._records.release(app.name), release, self._writer())
-        old = map(self._writes.tombstone, self._records.releases_of(app.name)[KEPT_MAX - 1 :])
-        self._writes.commit([*more, *old, *records], deadline)
-        for record in records[:-1]:
+        too_old = self._records.releases_of(app.name)[KEPT_MAX - 1 :]
+        self._writes.commit([*more, *map(self._writes.tombstone, too_old), *records], deadline)
+        for record in records[:-1]:  # the last is the release itself
             self._record_step(record, release)
-        names = what_changed(release.before.spec, release.after.spec)
-        what = f"undoes release {release.undoes}" if release.undoes else "deploys new code"
-        what = f"changes {', '.join(names)}" if names and not release.undoes else what
-        reason = f"release {release.number} by {release.by} {what}"
+        reason = f"release {release.number} by {release.by} {_purpose(release)}"
         self._record("release.started", reason, release)
         if release.state not in OPEN:
             self._record_step(release, release)
@@ -122,16 +118,18 @@ class ReleaseWriter(UseCases):
             reason = f"{', '.join(names)} changed by release {cause.number}"
             self._record("app.changed", reason, cause)
             return
-        reason = record.reason
-        for warning in (record.warnings or ()) if cause.warnings is None else ():
-            self._record("release.warning", f"release {record.number}: {warning}", record)
-        has_notes = _notes(record) != _notes(cause)
-        if has_notes and _position(record) == _position(cause):
+        if cause.warnings is None:  # only the step that brings the warnings records them
+            for warning in record.warnings or ():
+                self._record("release.warning", f"release {record.number}: {warning}", record)
+        has_new_notes = _notes(record) != _notes(cause)
+        has_moved = _position(record) != _position(cause)
+        if has_new_notes and not has_moved:
             if record.waits_for not in (None, cause.waits_for):
                 self._record(
                     "release.waiting", f"release {record.number}: {record.waits_for}", record
                 )
             return
+        reason = record.reason
         if record.state is cause.state and record.reached != cause.reached:
             instances = self._records.instances_of(record.app)
             count = sum(releases.is_admitted(record, each.name) for each in instances)
@@ -164,3 +162,11 @@ class ReleaseWriter(UseCases):
 
     def _writer(self) -> Writer:
         return Writer(stamp=self._records.next_stamp(), now=self._clock.wall())
+
+
+def _purpose(release: Release) -> str:
+    if release.undoes:
+        return f"undoes release {release.undoes}"
+    if names := what_changed(release.before.spec, release.after.spec):
+        return f"changes {', '.join(names)}"
+    return "deploys new code"

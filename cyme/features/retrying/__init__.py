@@ -1,1 +1,5 @@
-"""Runs failed tasks again."""
+"""Runs failed tasks again.
+
+A retry by id enters at ``by_id``, and a retry by filter at ``use_cases``. ``facts`` finds the tasks
+and their brokers, ``rules`` decides which are sent, and ``run`` sends them.
+"""

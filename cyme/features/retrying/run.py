@@ -11,8 +11,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from enum import StrEnum
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final
 
@@ -47,54 +46,17 @@ LATE_S_MAX: Final = 1.0
 LOOKED_UP_AT_A_TIME: Final = 100
 
 
-class RetryState(StrEnum):
-    """Whether a retry is still running, or how it ended."""
-
-    RUNNING = "running"
-    DONE = "done"
-    STOPPED = "stopped"
-    FAILED = "failed"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TaskRetry:
-    """The progress of a retry of failed tasks on one broker, or of its dry run."""
-
-    id: str
-    branch: str
-    broker: str  # the broker's URL, its password masked
-    by: str
-    dry_run: bool
-    rate: float
-    began_at: float
-    ended_at: float | None = None
-    state: RetryState = RetryState.RUNNING
-    reason: str = ""  # why it failed, or other notes
-    matched: int = 0  # failed tasks that match
-    kept: int = 0  # those of them that were found at the broker so far
-    sent: int = 0  # those that were sent again
-    succeeded: int = 0  # tasks that have succeeded since they failed; they are left out
-    refused: int = 0  # tasks that no queue accepts any more; their messages are kept
-    #: Tasks that the broker may have accepted before the connection was lost. Their messages are
-    #: kept, and this retry does not send them again.
-    unsure: int = 0
-    #: Matching tasks whose message was not kept; None until that is known.
-    not_kept: int | None = None
-    in_chord: int = 0  # kept tasks of a chord that has failed; its callback will not run
-    cancelled: int = 0  # tasks that match and were cancelled; they are left out
-
-
 @dataclass(eq=False, repr=False, kw_only=True)
 class RetryRun:
     """One retry of one or many tasks. ``TaskRetry`` documents the counters.
 
     Attributes:
-        wanted: The ids of the tasks to run again.
+        selected: The ids of the tasks to run again.
         unreported: Given kept tasks, returns those whose failure no event has reported, each with
             whether it certainly has not run since. The uncertain ones become ``in_doubt``.
-        is_wanted: Decides from its message whether to retry such a task too.
+        message_matches: Decides from its message whether to retry such a task too.
         since: Tasks that failed before this Unix time are skipped.
-        has_succeeded: Returns whether a task outside ``wanted`` has succeeded since it failed.
+        has_succeeded: Returns whether a task outside ``selected`` has succeeded since it failed.
         rate: Tasks per second; 0 only counts them.
         on_sent: Called before a task is sent, and again with False if no queue accepted it.
         are_chords_open: Whether the chords of the tasks wait for them again.
@@ -103,10 +65,10 @@ class RetryRun:
     tasks: TaskGateway
     broker: Broker
     clock: Clock
-    wanted: set[str]
-    unreported: Callable[[Sequence[FailedTask]], Mapping[str, bool]] | None
-    is_wanted: Callable[[FailedTask, KeptDetails], bool]
-    since: float
+    selected: set[str] = field(default_factory=set)
+    unreported: Callable[[Sequence[FailedTask]], Mapping[str, bool]] | None = None
+    message_matches: Callable[[FailedTask, KeptDetails], bool]
+    since: float = 0.0
     has_succeeded: Callable[[str], bool]
     rate: float
     on_sent: Callable[[str, bool], None]
@@ -134,7 +96,8 @@ class RetryRun:
 
     @property
     def sent(self) -> int:
-        return len(self._sent) + (len(self._pass.sent) if self._pass is not None else 0)
+        in_this_pass = 0 if self._pass is None else len(self._pass.sent)
+        return len(self._sent) + in_this_pass
 
     def run(self) -> None:
         """Process all kept messages, and return when that is done.
@@ -147,27 +110,29 @@ class RetryRun:
             try:
                 self._go_through()
             except BrokerUnavailable:
-                now = self.clock.monotonic()
-                if self._moved_at is None or now - self._moved_at > AWAY_S_MAX:
+                if self._moved_at is None:
+                    raise  # the broker has never answered, so nobody should wait for it
+                if self.clock.monotonic() - self._moved_at > AWAY_S_MAX:
                     raise
+                # The next pass must meet the tasks that did not reach the broker as new ones.
                 dealt_with = self._sent | self.refused | self.unsure
                 self._seen = {each: at for each, at in self._seen.items() if each in dealt_with}
                 gevent.sleep(AWAY_RETRY_S)
 
     def details(self) -> dict[str, KeptDetails]:
-        """Return the details of the wanted tasks that are kept, and change nothing."""
-        found: dict[str, KeptDetails] = {}
+        """Return the details of the selected tasks that are kept, and change nothing."""
+        by_id: dict[str, KeptDetails] = {}
         began = self.clock.monotonic()
         with self.tasks.failed_tasks(self.broker) as kept:
             for task in kept:
-                if task.id in self.wanted:
-                    found[task.id] = kept.details(task)
-                if len(found) == len(self.wanted):
+                if task.id in self.selected:
+                    by_id[task.id] = kept.details(task)
+                if len(by_id) == len(self.selected):
                     break
                 if self.clock.monotonic() - began >= SLICE_S:
                     gevent.sleep(PAUSE_S)
                     began = self.clock.monotonic()
-        return found
+        return by_id
 
     def _go_through(self) -> None:
         ends_at = self.clock.monotonic() + PASS_S_MAX
@@ -193,7 +158,7 @@ class RetryRun:
         for task in self._with_unreported(kept):
             self._deal_with(task, kept)
             self._moved_at = self.clock.monotonic()
-            if self.unreported is None and len(self._seen) == len(self.wanted) and not self._queues:
+            if self._has_met_all():
                 return True
             if self._moved_at >= ends_at:
                 return False
@@ -202,21 +167,32 @@ class RetryRun:
                 began = self.clock.monotonic()
         return True
 
+    def _has_met_all(self) -> bool:
+        """Return whether no further message can concern this retry."""
+        if self.unreported is not None:
+            return False  # any message may be an unreported failure
+        if self._queues:
+            return False  # a task may have failed in a further queue
+        return len(self._seen) == len(self.selected)
+
     def _with_unreported(self, kept: FailedTasks) -> Iterator[FailedTask]:
-        """Yield the kept tasks, and add unreported failures that match to the wanted tasks."""
+        """Yield the kept tasks, and select the unreported failures that match."""
         tasks = iter(kept)
-        while some := list(islice(tasks, LOOKED_UP_AT_A_TIME)):
-            others = [each for each in some if each.id not in self.wanted]
-            unreported = self.unreported(others) if self.unreported and others else {}
-            for task in some:
-                if task.id in unreported and self.is_wanted(task, kept.details(task)):
-                    (self.wanted if unreported[task.id] else self.in_doubt).add(task.id)
+        while batch := list(islice(tasks, LOOKED_UP_AT_A_TIME)):
+            others = [each for each in batch if each.id not in self.selected]
+            is_certain = self.unreported(others) if self.unreported and others else {}
+            for task in batch:
+                if task.id in is_certain and self.message_matches(task, kept.details(task)):
+                    if is_certain[task.id]:
+                        self.selected.add(task.id)
+                    else:
+                        self.in_doubt.add(task.id)
                 yield task
 
     def _deal_with(self, task: FailedTask, kept: FailedTasks) -> None:
         if task.id in self._seen:
             self._meet_again(task, kept)
-        elif task.id in self.wanted and task.failed_at >= self.since:
+        elif task.id in self.selected and task.failed_at >= self.since:
             self._seen[task.id] = task.failed_at
             if not self.are_chords_open and kept.details(task).is_in_chord:
                 self.in_chord.add(task.id)
@@ -238,10 +214,17 @@ class RetryRun:
     def _meet_again(self, task: FailedTask, kept: FailedTasks) -> None:
         """Drop a message that was already sent. Keep a message from a newer failure."""
         is_sent = task.id in self._sent or task.id in kept.sent
-        if is_sent and task.failed_at == self._seen[task.id]:
+        is_same_failure = task.failed_at == self._seen[task.id]
+        if is_sent and is_same_failure:
             kept.drop(task)
-        elif task.queue and task.queue not in self._queues.get(task.id, {task.queue}):
+        elif self._has_failed_in_further_queue(task):
             self._send(task, kept)
+
+    def _has_failed_in_further_queue(self, task: FailedTask) -> bool:
+        sent_to = self._queues.get(task.id)
+        if not task.queue or sent_to is None:
+            return False
+        return task.queue not in sent_to
 
     def _wait_for_turn(self, kept: FailedTasks) -> None:
         now = self.clock.monotonic()

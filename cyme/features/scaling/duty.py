@@ -10,27 +10,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
-from itertools import count
 from math import inf
 from typing import Any, Final
 
 from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.interfaces import LoadProbe
-from cyme.brokers.monitor import Brokers
 from cyme.controller.applications import Applications
-from cyme.controller.instances import Instances
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, DeadlineExceeded, Unavailable
-from cyme.features.scaling.facts import Question, ScalingFacts
+from cyme.features.scaling.expiry import Expiry
+from cyme.features.scaling.facts import ScalingFacts
+from cyme.features.scaling.question import Question
 from cyme.features.scaling.rules.inputs import Group, GroupReport, ScalingAction, Step
 from cyme.features.scaling.rules.plan import Memory, ScalingPlan, plan, retirements
-from cyme.features.scaling.use_cases import SCALER, Scalings
+from cyme.features.scaling.steps import WRITE_S, ScalingSteps
+from cyme.features.scaling.use_cases import Scalings
 from cyme.models.alerts import AlertKey, AlertKind, Condition
-from cyme.models.names import NAME_CHARS_MAX
-from cyme.models.records import App, BranchId, Broker, Instance, Policy, Record
-from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds, Queues
+from cyme.models.records import App, BranchId, Broker, Policy, Record
+from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds
 from cyme.peers.duty import Duty
 from cyme.peers.remote import remote
 from cyme.store.scaling import group_scalings_of, mark_of, pause_of, scaling_of
@@ -44,10 +42,10 @@ IDLE_S: Final = timer_s(4.0)
 #: An app without a policy is measured for this long after the last question about it, in seconds.
 ASKED_S: Final = 900.0
 
-#: A branch has this long to answer, and a step to be written, in seconds.
-ASK_S: Final = 1.5
-WRITE_S: Final = 10.0
-
+#: Timeouts for a branch to confirm that it scales an app, and for an application to load before a
+#: look, in seconds.
+IN_CHARGE_S: Final = 1.5
+APPLICATION_S: Final = 1.5
 
 #: With these bounds, the scaler removes what it has added.
 _ENDED: Final = Bounds(min=0, max=0, max_concurrency=1)
@@ -91,16 +89,21 @@ class _AppState:
 
     def rest(self) -> None:
         """Forget the app's figures, and close the connections."""
-        probe, self.probe, self.memory, self.status = self.probe, None, {}, None
+        probe, self.probe = self.probe, None
+        self.memory = {}
+        self.status = None
         if probe is not None:
             probe[1].close()
+
+    def has_answered(self, question: Question | None) -> bool:
+        return self.status is not None and self.status_of == question
 
 
 class Scaler(UseCases):
     _applications: Applications
-    _instances: Instances
     _scaling: Scalings
-    _brokers: Brokers
+    _expiry: Expiry
+    _steps: ScalingSteps
     _load_probe_of: Callable[[Broker], LoadProbe]
     _new_facts: Callable[[], ScalingFacts]
 
@@ -154,7 +157,8 @@ class Scaler(UseCases):
         state = self._state(app)
         with state.looking:
             self.scale(app)
-        return IDLE_S if all(each.demand.is_idle for each in state.memory.values()) else BUSY_S
+        is_idle = all(each.demand.is_idle for each in state.memory.values())
+        return IDLE_S if is_idle else BUSY_S
 
     def _stand_by(self, app: str) -> None:
         state = self._state(app)
@@ -165,7 +169,7 @@ class Scaler(UseCases):
         self._apps.pop(app).rest()
 
     def _check_scales(self, branch: BranchId, app: str) -> None:
-        self._peers.ask(branch, self.check_scales_here, app=app, timeout_s=ASK_S)
+        self._peers.ask(branch, self.check_scales_here, app=app, timeout_s=IN_CHARGE_S)
 
     @remote(writes=False)
     def check_scales_here(self, app: str) -> None:
@@ -188,13 +192,14 @@ class Scaler(UseCases):
         deadline = self._deadlines.after(timeout_s)
         records = self._records
         self._find.app(app)
-        known = [records.policy_or_tombstone(app, each) for each in (SCALING, PAUSE)]
+        # The policies travel with the question, because the caller may have just changed them.
+        of_app = [records.policy_or_tombstone(app, each) for each in (SCALING, PAUSE)]
         return self._peers.ask(
             self.duty.in_charge(app),
             self.scaling_figures_here,
             self._status_of_older,
             app=app,
-            policies=(*filter(None, known), *records.policies_of(app, GROUP_SCALING)),
+            policies=(*filter(None, of_app), *records.policies_of(app, GROUP_SCALING)),
             wait_under_s=wait_under_s,
             queue=queue,
             timeout_s=self._deadlines.left_s(deadline),
@@ -206,7 +211,8 @@ class Scaler(UseCases):
         policy = next((each for each in policies if each.kind == SCALING), None)
         call = self.scaling_status_here
         status = self._peers.ask(branch, call, app=app, policy=policy, **arguments)
-        if status.is_blind or all(each.deleted or each is policy for each in policies):
+        knows_all = all(each.deleted or each is policy for each in policies)
+        if status.is_blind or knows_all:
             return status
         obstacle = (
             f"the branch {branch} scales the app with an earlier Cyme, which ignores pauses and "
@@ -241,17 +247,15 @@ class Scaler(UseCases):
         self._owners.merge(policies)
         record, state = self._find.app(app), self._state(app)
         if self._scaling.find(app) is None:
-            bounds = replace(_UNBOUNDED, wait_under_s=wait_under_s or _UNBOUNDED.wait_under_s)
-            queues = state.asked.queues if state.asked else frozenset[str]()
-            state.asked = Question(bounds, True, queues | {queue} if queue else queues)
-            state.asked_at = self._clock.monotonic()
+            self._note_question(state, wait_under_s, queue)
         self.duty.watch(app)
-        if state.status is None or state.status_of != self._question(app, state):
+        if not state.has_answered(self._question(app, state)):
             if not state.looking.acquire(timeout=timeout_s):
                 raise DeadlineExceeded(f"The load of {app!r} was not measured in time. Try again.")
             try:
+                # The look that had the lock may have answered it, or the policies have changed.
                 question = self._question(app, state)
-                if question and (state.status is None or state.status_of != question):
+                if question and not state.has_answered(question):
                     self._look(record, question, state, may_act=False)
             finally:
                 state.looking.release()
@@ -260,6 +264,17 @@ class Scaler(UseCases):
                 f"The scaling of {app!r} was just changed by another request. Try again."
             )
         return state.status
+
+    def _note_question(
+        self, state: _AppState, wait_under_s: float | None, queue: str | None
+    ) -> None:
+        """Have an app without a policy measured, also in the queues of earlier questions."""
+        bounds = replace(_UNBOUNDED, wait_under_s=wait_under_s or _UNBOUNDED.wait_under_s)
+        queues = state.asked.queues if state.asked else frozenset[str]()
+        if queue:
+            queues |= {queue}
+        state.asked = Question(bounds, is_advice=True, queues=queues)
+        state.asked_at = self._clock.monotonic()
 
     def statuses_here(self) -> Iterator[tuple[str, ScalingStatus]]:
         """Yield the status of each app that this branch measures."""
@@ -273,48 +288,53 @@ class Scaler(UseCases):
                 continue
             scaled = [each for each in status.groups if not question.advises(each.queues)]
             obstacles = [*filter(None, [status.obstacle, *(each.obstacle for each in scaled)])]
-            if obstacles and (question.policies or not question.is_advice):
+            has_policy = bool(question.policies) or not question.is_advice
+            if obstacles and has_policy:
                 key = AlertKey(AlertKind.SCALING_LIMITED, app, app)
                 yield Condition(key, "; ".join(obstacles))
 
     # --- one look -------------------------------------------------------------------------------
 
     def _question(self, app: str, state: _AppState) -> Question | None:
+        """Return what to measure of an app; None if it has no policy and nobody has asked."""
         records, now = self._records, self._clock.wall()
         scaling, groups = scaling_of(records, app), group_scalings_of(records, app)
         if scaling is None and not groups:
             return state.asked
         bounds = None if scaling is None else scaling.at(now).bounds
         policies = {each.queues: own for _, each in groups if (own := each.at(now).bounds)}
-        if not (bounds or policies):
+        if not (bounds or policies):  # all have expired
             return Question(_ENDED)
         if pause_of(records, app, now):
-            applying = [each.over(bounds) for each in policies.values()] + [*filter(None, [bounds])]
-            return Question(replace(_ENDED, wait_under_s=max(it.wait_under_s for it in applying)))
+            waits_s = [each.over(bounds).wait_under_s for each in policies.values()]
+            if bounds is not None:
+                waits_s.append(bounds.wait_under_s)
+            return Question(replace(_ENDED, wait_under_s=max(waits_s)))
         if bounds is not None:
             return Question(bounds, policies=policies)
-        return replace(state.asked or Question(_UNBOUNDED, True), policies=policies)
+        # Only groups have policies. The other groups are measured, and left alone.
+        return replace(state.asked or Question(_UNBOUNDED, is_advice=True), policies=policies)
 
     def scale(self, name: str) -> None:
         """Look at an app, and take the steps that are due."""
-        state, scaling = self._state(name), self._scaling
-        scaling.end_what_has_expired(name, timeout_s=WRITE_S)
+        state = self._state(name)
+        self._expiry.end_what_has_expired(name, timeout_s=WRITE_S)
         app, question = self._find.app(name), self._question(name, state)
         if question is not None:
             self._look(app, question, state, may_act=True)
-            return
-        now, marks = (
-            self._clock.wall(),
-            map(partial(mark_of, self._records), self._find.instances_of(name)),
-        )
-        if any(each.is_retiring or (each.until or inf) <= now for each in marks):
+        elif self._has_leaving_instance(name):  # temporary instances need no policy
             groups = self._measure(app, Question(_ENDED), state)
-            self._take(app, Question(_ENDED), list(retirements(groups)), state)
+            self._steps.take(app, Question(_ENDED), list(retirements(groups)), state.facts)
         else:
             state.rest()
 
+    def _has_leaving_instance(self, app: str) -> bool:
+        now = self._clock.wall()
+        marks = (mark_of(self._records, each) for each in self._find.instances_of(app))
+        return any(each.is_retiring or (each.until or inf) <= now for each in marks)
+
     def _measure(self, app: App, question: Question, state: _AppState) -> list[Group]:
-        self._applications.insist_on(app, ASK_S)
+        self._applications.insist_on(app, APPLICATION_S)
         broker = self._find.broker_of(app)
         if state.probe is None or state.probe[0] != broker:
             state.rest()
@@ -332,22 +352,21 @@ class Scaler(UseCases):
         try:
             groups = self._measure(app, question, state)
         except CymeError as exc:
-            obstacle, state.status_of = f"its load is not known: {exc.detail}", question
+            obstacle = f"its load is not known: {exc.detail}"
+            state.status_of = question
             state.status = replace(status, obstacle=obstacle, is_blind=True)
             return
         planned = self._plan(app, question, groups, state)
-        obstacle = (
-            "" if planned.reports else "it has no queue; create one, or an instance with queues"
-        )
-        steps = planned.steps
+        steps, obstacle = planned.steps, ""
         if app.spec.is_enabled is False:
-            steps, obstacle = tuple(retirements(groups)), ""
-        elif not question.bounds.max:
-            obstacle = ""
+            steps = tuple(retirements(groups))  # a stopped app does not grow
+        elif question.bounds.max and not planned.reports:
+            obstacle = "it has no queue; create one, or an instance with queues"
         if may_act:
             state.memory = planned.memory
+            # Measuring takes time, in which a caller may have changed the policies.
             if self._can_write() and self._question(app.name, state) == question:
-                obstacle = self._take(app, question, steps, state) or obstacle
+                obstacle = self._steps.take(app, question, steps, state.facts) or obstacle
         state.status_of = question
         state.status = replace(status, groups=planned.reports, obstacle=obstacle)
 
@@ -366,104 +385,21 @@ class Scaler(UseCases):
             steps += self._retiring(advised, "its group has no policy")
         elif not question.bounds.max and not is_releasing:  # the plan leaves stopped ones alone
             taken = {each.instance for each in steps}
-            steps += (
-                it for it in self._retiring(groups, "scaling has ended") if it.instance not in taken
-            )
+            retiring = self._retiring(groups, "scaling has ended")
+            steps += [each for each in retiring if each.instance not in taken]
         reports = [*planned.reports, *map(_as_advice, advised, advice.reports)]
         return ScalingPlan(tuple(steps), tuple(reports), {**planned.memory, **advice.memory})
 
     def _retiring(self, groups: Sequence[Group], reason: str) -> Iterator[Step]:
         """Yield the steps that remove all added workers from some groups."""
         for group in groups:
-            for instance in filter(None, (self._records.instance(w.name) for w in group.workers)):
+            for worker in group.workers:
+                instance = self._records.instance(worker.name)
+                if instance is None:
+                    continue  # it is unmanaged, or was just deleted
                 mark = mark_of(self._records, instance)
                 if mark.is_added and not mark.is_retiring:
                     yield Step(ScalingAction.RETIRE, group.queues, instance.name, reason)
-
-    # --- steps ----------------------------------------------------------------------------------
-
-    def _take(self, app: App, question: Question, steps: Sequence[Step], state: _AppState) -> str:
-        """Take some steps; return why one of them failed, if one did."""
-        obstacle = ""
-        for step in steps:
-            bounds = question.bounds_of(step.queues)
-            try:
-                if step.action is not ScalingAction.ADD:
-                    self._change(app, bounds, step, state)
-                elif not obstacle:
-                    self._add(app, bounds, step, state)
-            except CymeError as exc:
-                what = (
-                    f"{step.instance} cannot be changed"
-                    if step.instance
-                    else "no worker can be added"
-                )
-                obstacle = obstacle or f"{what}: {exc.detail}"
-        return obstacle
-
-    def _add(self, app: App, bounds: Bounds, step: Step, state: _AppState) -> None:
-        facts, queues = state.facts, step.queues
-        model = facts.model(app, queues)
-        self._scaling.add_instance(
-            app,
-            next(name for name in _names(app.name) if self._records.instance(name) is None),
-            model,
-            queues=self._named_queues(app, queues, model, facts),
-            concurrency=facts.raised(app, model, bounds) if step.is_raised else None,
-            reason=step.reason,
-            timeout_s=WRITE_S,
-        )
-
-    def _named_queues(
-        self, app: App, queues: Queues, model: Instance | None, facts: ScalingFacts
-    ) -> Queues:
-        """Return the queues that a new worker names, in its model's order. It may name none."""
-        if model is None:
-            follows = app.spec.application_name is not None and queues == facts.usual_queues(app)
-            return () if follows else queues
-        consumed = self._find.queues_consumed(model)
-        own = tuple(each for each in consumed if each in queues)
-        return model.queues if own == consumed else own
-
-    def _change(self, app: App, bounds: Bounds, step: Step, state: _AppState) -> None:
-        instance = self._find.instance(step.instance, app.name)
-        mark = mark_of(self._records, instance)
-        write = partial(self._scaling.write_mark, instance, timeout_s=WRITE_S)
-        record = partial(self._journal.record, app=app.name, instance=instance.name)
-        match step.action:
-            case ScalingAction.RAISE_POOL:
-                size = state.facts.raised(app, instance, bounds)
-                write(concurrency=size)
-                record("scaling.pool", f"its pool may run {size} tasks at a time: {step.reason}")
-            case ScalingAction.LOWER_POOL:
-                write(concurrency=None)
-                record("scaling.pool", f"its pool has its own limit again: {step.reason}")
-            case ScalingAction.RECALL:
-                write(is_retiring=False)
-                record("scaling.up", f"it returns to its queues: {step.reason}")
-            case ScalingAction.RETIRE if mark.is_transient:
-                write(is_retiring=True)
-                record(
-                    "scaling.down", f"it leaves its queues and finishes its tasks: {step.reason}"
-                )
-            case ScalingAction.DELETE if mark.is_retiring:
-                if self._peers.is_absent(instance.owner):
-                    # Its worker would go on consuming, and nothing would list or count it.
-                    control = self._brokers.control(self._find.broker_of(instance))
-                    control.shutdown([instance.node], timeout_s=ASK_S)
-                self._instances.delete(
-                    instance.name,
-                    app.name,
-                    force=True,
-                    caller=SCALER,
-                    if_match=instance.version,
-                    timeout_s=WRITE_S,
-                )
-
-
-def _names(app: str) -> Iterator[str]:
-    prefix = app[: NAME_CHARS_MAX - len(f"-auto-{WORKERS_MAX}0")]
-    return (f"{prefix}-auto-{number}" for number in count(1))
 
 
 def _as_advice(group: Group, report: GroupReport) -> GroupReport:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from math import inf
 from typing import Final
 
@@ -15,6 +15,7 @@ from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.scaling.question import Question
 from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
@@ -23,7 +24,7 @@ from cyme.models.names import direct_queue, is_stand_in
 from cyme.models.pools import pool_named
 from cyme.models.records import App, Instance, ReleaseState, WorkerSpec
 from cyme.models.releases import OPEN, is_admitted
-from cyme.models.scaling import Bounds, GroupBounds, Queues, WorkerLoad, concurrency_max, group_of
+from cyme.models.scaling import Bounds, Queues, WorkerLoad, concurrency_max, group_of
 from cyme.models.status import InstanceState
 from cyme.models.tasks import TaskState
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
@@ -57,40 +58,6 @@ _STARTING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 _UP: Final = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE, InstanceState.STOPPING})
 
 
-@dataclass(frozen=True, slots=True)
-class Question:
-    """What is measured of an app.
-
-    Attributes:
-        bounds: They apply to the groups that have no policy.
-        is_advice: Whether the app has no policy, so that another program scales those groups. All
-            their workers then count, also those that Cyme does not manage, and any of them may go.
-        queues: Queues that get a group even if no worker consumes from them.
-        policies: The bounds of the groups that have a policy.
-    """
-
-    bounds: Bounds
-    is_advice: bool = False
-    queues: frozenset[str] = frozenset()
-    policies: Mapping[Queues, GroupBounds] = field(default_factory=dict)
-
-    @property
-    def of_app(self) -> Bounds | None:
-        return None if self.is_advice else self.bounds
-
-    def advises(self, queues: Queues) -> bool:
-        """Return whether a group is only measured."""
-        return self.is_advice and queues not in self.policies
-
-    def bounds_of(self, queues: Queues) -> Bounds:
-        policy = self.policies.get(queues)
-        return self.bounds if policy is None else policy.over(self.of_app)
-
-    def about(self, queues: Queues) -> Question:
-        """Return the question as it applies to one group."""
-        return Question(self.bounds_of(queues), self.advises(queues))
-
-
 class ScalingFacts(UseCases):
     """Looks at one app again and again."""
 
@@ -104,7 +71,8 @@ class ScalingFacts(UseCases):
         self._loads: Mapping[str, WorkerLoad] = {}
         self._restarts: dict[str, int] = {}  # of each instance, when it was last seen running
         self._scheduled_at = -inf
-        self._unmanaged: tuple[float, Sequence[UnmanagedWorker]] = (-inf, ())
+        self._unmanaged: Sequence[UnmanagedWorker] = ()
+        self._surveyed_at = -inf
 
     def members(self, app: App) -> dict[Queues, list[Instance]]:
         """Return the instances by their queues on the app's broker, the oldest first."""
@@ -124,11 +92,11 @@ class ScalingFacts(UseCases):
         A group without instances copies one that consumes from its queues among others.
         """
         records, members = self._records, self.members(app)
-        found = members.get(queues, [])
-        if not found and records.policy(app.name, group_policy_name(queues)):
+        candidates = members.get(queues, [])
+        if not candidates and records.policy(app.name, group_policy_name(queues)):
             wider = sorted((each for each in members if set(queues) < set(each)), key=len)
-            found = [each for group in wider for each in members[group]]
-        return min(found, key=lambda each: mark_of(records, each).is_transient, default=None)
+            candidates = [each for group in wider for each in members[group]]
+        return min(candidates, key=lambda each: mark_of(records, each).is_transient, default=None)
 
     def is_releasing(self, app: App) -> bool:
         release = self._records.release(app.name)
@@ -152,60 +120,60 @@ class ScalingFacts(UseCases):
         members = self.members(app)
         instances = [each for group in members.values() for each in group]
         self._restarts = {each.name: self._restarts.get(each.name, 0) for each in instances}
-        unmanaged = [
-            each
-            for each in (self._unmanaged_of(app) if question.is_advice else ())
-            if question.advises(group_of(each.shared_queues))
-        ]
+        surveyed = self._unmanaged_of(app) if question.is_advice else ()
+        unmanaged = [each for each in surveyed if question.advises(group_of(each.shared_queues))]
         names = self._group_names(app, members, unmanaged, question)
-        records = self._records
-        added = (each for each in instances if mark_of(records, each).is_transient)
-        watched = {name for group in names for name in group} - set(app.paused_queues)
-        depths = probe.depths(
-            sorted(watched | {direct_queue(each.name) for each in added}), timeout_s=QUEUES_S
-        )
-        if missed := watched - depths.keys():
-            raise BrokerUnavailable(f"The broker does not report the queue {min(missed)!r}.")
+        unpaused = {name for group in names for name in group} - set(app.paused_queues)
+
+        depths = self._depths(probe, unpaused, instances)
         calm_s = min(question.bounds_of(each).calm_s for each in [(), *names])
         loads = self._ask(probe, instances, unmanaged, calm_s)
-        # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
         due = self._due_queues(app, names)
         try:
             limited = self._limits.usage(app.name, timeout_s=QUEUES_S)
         except CymeError:  # the event leader is away or older, so such tasks may wait unseen
-            limited, due = (), due | watched
+            limited, due = (), due | unpaused
+        # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
         due = due.union(*(each.waiting for each in limited))
+
+        # The narrowest group answers for a queue that several share.
+        group_of_queue = {queue: _narrowest(names, queue, question) for queue in unpaused}
         groups = []
         for queues in names:
-            # The narrowest group answers for a queue that several share.
-            own = [
-                it for it in watched if it in queues and _narrowest(names, it, question) == queues
-            ]
+            own = [queue for queue, group in group_of_queue.items() if group == queues]
             asked = question.about(queues)
             workers = [
                 self._worker(app, each, loads, depths, asked) for each in members.get(queues, ())
             ]
-            workers += [
-                _unmanaged_worker(each, loads.get(each.node))
-                for each in unmanaged
-                if tuple(sorted(each.shared_queues)) == queues
-                if each.node in loads or each.state is Presence.SILENT
-            ]
-            new_slots = self._slots(app, self.model(app, queues), asked)[1]
-            is_foreign = asked.is_advice and bool(unmanaged)
+            workers += _unmanaged_in(queues, unmanaged, loads)
+            _, new_slots = self._slots(app, self.model(app, queues), asked)
+            if workers and unmanaged and asked.is_advice:
+                new_slots = workers[-1].slots_max  # another program adds workers like its own
+            in_queues = sum(depths[each] for each in own)
+            in_lines = sum(each.ready_in(own) for each in limited)
             groups.append(
                 Group(
                     queues=queues,
                     policy=question.policies.get(queues),
                     workers=tuple(workers),
-                    depth=sum(depths[each] for each in own)
-                    + sum(it.ready_in(own) for it in limited),
-                    new_slots=workers[-1].slots_max if workers and is_foreign else new_slots,
+                    depth=in_queues + in_lines,
+                    new_slots=new_slots,
                     stays_awake=not due.isdisjoint(own),
                     outcomes=self._outcomes(app, workers) if queues in with_outcomes else (),
                 )
             )
         return groups
+
+    def _depths(
+        self, probe: LoadProbe, queues: set[str], instances: Iterable[Instance]
+    ) -> Mapping[str, int]:
+        """Return the depths of some queues, and of the direct queues of workers that may retire."""
+        transient = (each for each in instances if mark_of(self._records, each).is_transient)
+        direct = {direct_queue(each.name) for each in transient}
+        depths = probe.depths(sorted(queues | direct), timeout_s=QUEUES_S)
+        if missed := queues - depths.keys():
+            raise BrokerUnavailable(f"The broker does not report the queue {min(missed)!r}.")
+        return depths
 
     def _group_names(
         self,
@@ -216,19 +184,14 @@ class ScalingFacts(UseCases):
     ) -> list[Queues]:
         records = self._records
         names = [*members, *(tuple(sorted(each.shared_queues)) for each in unmanaged)]
-        has_model = any(
-            not mark_of(records, each).is_transient
-            for queues, group in members.items()
-            for each in group
-            if queues
-        )
+        in_groups = (each for queues, group in members.items() if queues for each in group)
+        has_model = any(not mark_of(records, each).is_transient for each in in_groups)
         # A group may only seem to be empty, because its instances are not recognized for a moment.
         if not any(self._is_in_transit(app, each) for each in members.get((), ())):
             usual = () if has_model else self._without_policy(app, question)
             names += filter(None, [usual, *question.policies])
-        names += [
-            (each,) for each in sorted(question.queues) if not any(each in group for group in names)
-        ]
+        covered = {queue for group in names for queue in group}
+        names += [(queue,) for queue in sorted(question.queues - covered)]
         return list(dict.fromkeys(names))
 
     def _without_policy(self, app: App, question: Question) -> Queues:
@@ -310,8 +273,10 @@ class ScalingFacts(UseCases):
         records, now = self._records, self._clock.wall()
         mark, record = mark_of(records, instance), mark_record(records, instance)
         load, phase = loads.get(instance.node), self._phase(instance)
-        if phase is None:  # another branch takes the instance over, unless it is pinned
-            phase = Phase.RUNNING if load else Phase.FAILING if instance.pinned else Phase.STARTING
+        if phase is None and load:
+            phase = Phase.RUNNING  # it outlives its branch
+        elif phase is None:  # another branch takes the instance over, unless it is pinned
+            phase = Phase.FAILING if instance.pinned else Phase.STARTING
         slots_min, slots_max = self._slots(app, instance, question)
         return Worker(
             name=instance.name,
@@ -345,13 +310,14 @@ class ScalingFacts(UseCases):
 
     def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
         now = self._clock.monotonic()
-        if now - self._unmanaged[0] >= SURVEY_S:
-            found = self._unmanaged_workers.list()
-            live = [each for each in found if app.name in each.apps and each.state != Presence.GONE]
+        if now - self._surveyed_at >= SURVEY_S:
+            of_app = [each for each in self._unmanaged_workers.list() if app.name in each.apps]
+            live = {each.node: each for each in of_app if each.state != Presence.GONE}
             # A busy worker can miss a survey, so it stays while it answers the scaler.
-            known = {each.node: each for each in self._unmanaged[1] if each.node in self._loads}
-            self._unmanaged = now, list((known | {each.node: each for each in live}).values())
-        return self._unmanaged[1]
+            answering = {each.node: each for each in self._unmanaged if each.node in self._loads}
+            self._unmanaged = list((answering | live).values())
+            self._surveyed_at = now
+        return self._unmanaged
 
     # --- tasks ----------------------------------------------------------------------------------
 
@@ -364,20 +330,20 @@ class ScalingFacts(UseCases):
             with suppress(InvalidRequest):  # a newer Cyme may have written it
                 run = recurrence(schedule).after(now) if schedule.is_enabled else None
                 if run is not None and run - now <= AHEAD_S:
-                    queue = queue_of(schedule)
+                    queue = queue_of(schedule)  # without one, the task may be routed to any
                     due |= {queue} if queue else {name for group in names for name in group}
         return due
 
     def _outcomes(self, app: App, workers: Sequence[Worker]) -> tuple[Outcome, ...]:
         clock = self._clock
-        wanted = TaskFilter(
+        ended = TaskFilter(
             apps=(app.name,),
             instances=tuple(each.name for each in workers),
             states=(TaskState.SUCCESS, *_FAILED),
             limit=OUTCOMES_MAX,
         )
         try:
-            tasks = self._task_reports.recent(wanted, timeout_s=QUEUES_S)
+            tasks = self._task_reports.recent(ended, timeout_s=QUEUES_S)
         except CymeError:
             return ()
         offset_s = clock.monotonic() - clock.wall()
@@ -395,6 +361,18 @@ def _narrowest(names: Iterable[Queues], queue: str, question: Question) -> Queue
 
 def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:
     return any((given.max_concurrency, application.concurrency, *application.autoscale))
+
+
+def _unmanaged_in(
+    queues: Queues, unmanaged: Iterable[UnmanagedWorker], loads: Mapping[str, WorkerLoad]
+) -> list[Worker]:
+    """Return the unmanaged workers of a group that have answered, or may be too busy to."""
+    return [
+        _unmanaged_worker(each, loads.get(each.node))
+        for each in unmanaged
+        if tuple(sorted(each.shared_queues)) == queues
+        if each.node in loads or each.state is Presence.SILENT
+    ]
 
 
 def _unmanaged_worker(worker: UnmanagedWorker, load: WorkerLoad | None) -> Worker:

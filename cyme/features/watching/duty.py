@@ -60,10 +60,10 @@ class Watching(UseCases):
         if self.app is None or not self._can_write():
             return
         app = self._records.app(self.app)
-        wanted = {"broker": self._default_broker, **(self._parameters or {})}
+        parameters = {"broker": self._default_broker, **(self._parameters or {})}
         try:
-            if app is None or spec_with(app.spec, wanted) != app.spec:
-                self._apps.put(self.app, wanted, caller=_CALLER, timeout_s=WRITE_S)
+            if app is None or spec_with(app.spec, parameters) != app.spec:
+                self._apps.put(self.app, parameters, caller=_CALLER, timeout_s=WRITE_S)
         except CymeError as exc:
             self._log.warn("cannot watch the workers", exc.detail)
 

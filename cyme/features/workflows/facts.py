@@ -30,8 +30,8 @@ TASKS_MAX: Final = 1_500
 #: A branch of an earlier release answers for one root or group at a time. So many are asked.
 OLD_TIES_MAX: Final = 10
 
-#: The timeout of one call, in seconds.
-ASK_S: Final = 2.0
+#: The timeout for a branch to return one page of tasks, in seconds.
+TASK_PAGE_S: Final = 2.0
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[WorkflowTask]).decode
@@ -61,14 +61,14 @@ class _Leads:
     """The ids that tasks have named, and that the branches are still to be asked for."""
 
     def __init__(self, uuid: str) -> None:
-        self._known: dict[str, set[str]] = {"uuids": set(), "roots": set(), "groups": set()}
-        self._open: dict[str, list[str]] = {kind: [] for kind in self._known}
-        for kind in self._known:
+        self._named: dict[str, set[str]] = {"uuids": set(), "roots": set(), "groups": set()}
+        self._open: dict[str, list[str]] = {kind: [] for kind in self._named}
+        for kind in self._named:
             self.add(kind, [uuid])
 
     def add(self, kind: str, ids: Iterable[str]) -> None:
-        new = set(ids) - self._known[kind] - {""}
-        self._known[kind] |= new
+        new = set(ids) - self._named[kind] - {""}
+        self._named[kind] |= new
         self._open[kind] += new
 
     def __iter__(self) -> Iterator[Ties]:
@@ -92,7 +92,7 @@ class WorkflowFacts(UseCases):
         """
         deadline = self._deadlines.after(timeout_s)
         branches = set(self._members.ids() if among is None else among)
-        found: dict[str, WorkflowTask] = {}
+        by_id: dict[str, WorkflowTask] = {}
         leads, read, is_whole = _Leads(uuid), cache(plan_in), True
         for ties in leads:
             parts = for_all(
@@ -104,18 +104,18 @@ class WorkflowFacts(UseCases):
             branches = set(parts)  # a silent branch costs its timeout only once
             tasks = [task for part in parts.values() for task in part]
             for task in tasks:
-                earlier, later = sorted((found.get(task.uuid, task), task), key=_time_of)
-                found[task.uuid] = later if earlier is later else later.completed(earlier)
-            if len(found) > limit:
-                return Gathered(found, is_whole=False)
+                earlier, later = sorted((by_id.get(task.uuid, task), task), key=_time_of)
+                by_id[task.uuid] = later if earlier is later else later.completed(earlier)
+            if len(by_id) > limit:
+                return Gathered(by_id, is_whole=False)
             named = {step[0] for plan in {task.plan for task in tasks} for step in read(plan)}
             # The error callback of a chord has the id of the unsent callback as its root.
             leads.add("roots", named.union(task.root or task.uuid for task in tasks))
             leads.add("groups", (each for task in tasks for each in (task.group, task.outer_group)))
-            leads.add("uuids", named.union(task.root for task in tasks) - found.keys())
+            leads.add("uuids", named.union(task.root for task in tasks) - by_id.keys())
             if len(branches) > 1:  # a branch that saw only a task's end does not know its ties
                 leads.add("uuids", (task.uuid for task in tasks if task.state != SUCCESS))
-        return Gathered(found, is_whole)
+        return Gathered(by_id, is_whole)
 
     def _tasks_of(
         self, branch: BranchId, ties: Ties, limit: int, deadline: float
@@ -130,7 +130,7 @@ class WorkflowFacts(UseCases):
                 ties=ties,
                 cursor=cursor,
                 limit=limit + 1,
-                timeout_s=min(ASK_S, self._deadlines.left_s(deadline)),
+                timeout_s=min(TASK_PAGE_S, self._deadlines.left_s(deadline)),
             )
             tasks += _decode(page.packed)
             if (cursor := page.cursor) is not None:

@@ -26,7 +26,7 @@ from cyme.monitoring.task_lists import PAGE_MAX, task_list
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, key_of
 from cyme.peers.remote import remote
-from cyme.reports.tasks import ASK_S, PAUSE_S, TaskReports
+from cyme.reports.tasks import PAUSE_S, TaskReports
 
 LIMIT_DEFAULT: Final = 25
 LIMIT_MAX: Final = 200
@@ -36,6 +36,10 @@ ARRANGED_MAX: Final = 200
 
 #: A page begins no further work after this many seconds.
 PAGE_S: Final = 0.6
+
+#: Timeouts for the branches to name their leads, and for one row of the list, in seconds.
+LEADS_S: Final = 2.0
+SUMMARY_S: Final = 2.0
 
 #: One of these states is that of some task in a workflow of a state.
 _TASK_STATES: Final = {listing.FAILURE: tuple(sorted(FAILED)), SUCCESS: (SUCCESS,)}
@@ -71,7 +75,7 @@ class WorkflowLists(UseCases):
             everyone,
             self.workflow_leads_here,
             self._ask_old_branch,
-            timeout_s=ASK_S,
+            timeout_s=LEADS_S,
             wanted=replace(wanted, states=_TASK_STATES.get(state or ""), limit=LIMIT_MAX),
             only_open=state == listing.RUNNING,
         )
@@ -80,7 +84,7 @@ class WorkflowLists(UseCases):
         leads = chain.from_iterable(each.leads for each in parts.values())
         leads_left = sorted(each for each in leads if each.position >= (cursor or 0))
         ends_at = self._clock.monotonic() + PAGE_S
-        found: dict[str, Summary] = {}
+        summaries: dict[str, Summary] = {}
         covered: set[str] = set()
         while leads_left:
             lead = leads_left.pop()
@@ -88,18 +92,20 @@ class WorkflowLists(UseCases):
                 continue
             summary = self._summary(lead.key, list(parts), covered)
             if summary and summary.progress.total > 1 and state in {None, summary.state}:
-                found.setdefault(summary.uuid, summary)
-            if len(found) >= wanted.limit or self._clock.monotonic() > ends_at:
+                summaries.setdefault(summary.uuid, summary)
+            if len(summaries) >= wanted.limit or self._clock.monotonic() > ends_at:
                 if any(each.key not in covered for each in leads_left):
                     cursor = lead.position
                 break
             gevent.sleep(PAUSE_S)
         missing = [each for each in everyone if each not in parts]
-        return WorkflowList(workflows=[*found.values()], cursor=cursor, missing_branches=missing)
+        return WorkflowList(
+            workflows=[*summaries.values()], cursor=cursor, missing_branches=missing
+        )
 
     def _summary(self, key: str, branches: list[BranchId], covered: set[str]) -> Summary | None:
         """Return the row of a lead's workflow, and add the keys of its tasks to ``covered``."""
-        gathered = self._facts.gather(key, limit=ARRANGED_MAX, timeout_s=ASK_S, among=branches)
+        gathered = self._facts.gather(key, limit=ARRANGED_MAX, timeout_s=SUMMARY_S, among=branches)
         tasks = list(gathered.tasks.values())
         ties = listing.ties_of(tasks)
         covered.update((key,), ties.roots, ties.groups)
@@ -109,7 +115,9 @@ class WorkflowLists(UseCases):
         summary = listing.summary_of(tasks, is_whole=is_whole, now=self._clock.wall())
         if len(tasks) <= ARRANGED_MAX:
             return summary
-        parts = self._peers.ask_all(branches, self.workflow_tally_here, timeout_s=ASK_S, ties=ties)
+        parts = self._peers.ask_all(
+            branches, self.workflow_tally_here, timeout_s=SUMMARY_S, ties=ties
+        )
         return listing.with_tallies(summary, chain.from_iterable(parts.values()))
 
     @remote(writes=False)

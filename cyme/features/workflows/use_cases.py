@@ -17,7 +17,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CannotContinue, NotFound, NotSupported
 from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.retrying.run import TaskRetry
+from cyme.features.retrying.rules import TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.rules import continuing
@@ -30,10 +30,13 @@ from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import WorkflowTask, workflow_task
 from cyme.peers.remote import remote
-from cyme.reports.tasks import ASK_S, SELECTED_MAX
+from cyme.reports.tasks import SELECTED_MAX
 
 #: The details of one task count this many of its relatives, because the page polls them.
 RELATIVES_MAX: Final = 1_000
+
+#: The timeout for gathering those, in seconds.
+RELATIVES_S: Final = 2.0
 
 #: The timeouts for gathering a workflow, and for a continue, in seconds. A database needs a query
 #: for each result of a chord.
@@ -97,7 +100,7 @@ class Workflows(UseCases):
         )
 
     def relatives(self, task: TaskSighting) -> Relatives:
-        gathered = self._facts.gather(task.uuid, limit=RELATIVES_MAX, timeout_s=ASK_S)
+        gathered = self._facts.gather(task.uuid, limit=RELATIVES_MAX, timeout_s=RELATIVES_S)
         own = gathered.tasks.setdefault(task.uuid, workflow_task(task, task.app, task.instance))
         return relatives_of(own, list(gathered.tasks.values()), is_whole=gathered.is_whole)
 
@@ -110,18 +113,19 @@ class Workflows(UseCases):
 
     # --- continuing ------------------------------------------------------------------------------
 
-    def retry(self, uuid: str, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
-        """Run a task or a group again; continue if a chord waits for nothing else.
+    def continue_if_awaited(
+        self, uuid: str, *, caller: Caller, timeout_s: float
+    ) -> TaskRetry | None:
+        """Continue a workflow whose chord waits only for this task or group; else return None.
 
-        A plain retry would use up the last message that has the chord's callback.
+        ``retrying.by_id`` asks this first, and has checked the caller's role.
         """
-        require(caller, Role.OPERATOR, "run tasks again")
         tasks = self._facts.gather(uuid, limit=SELECTED_MAX, timeout_s=GATHER_S).tasks
         shape = shape_of(tasks.values())
         if continuing.is_all_that_failed(shape, uuid):
-            with suppress(CannotContinue):
-                return [self._ask_leader(uuid, shape, RATE_DEFAULT, caller, timeout_s).retry]
-        return self._retries.retry(uuid, caller=caller, timeout_s=timeout_s)
+            with suppress(CannotContinue):  # the task itself may still be able to run again
+                return self._ask_leader(uuid, shape, RATE_DEFAULT, caller, timeout_s).retry
+        return None
 
     def continue_(self, uuid: str, *, rate: float, dry_run: bool, caller: Caller) -> Continued:
         """Run the failed tasks of a workflow again, so that the rest follows.

@@ -122,7 +122,7 @@ def _number_after(latest: Release | None) -> int:
     return 1 if latest is None else latest.number + 1
 
 
-# --- code, as ``cyme.features.releases.facts`` reports it ---------------------------------------
+# --- code, as ``cyme.features.releases.checks`` reports it ---------------------------------------
 
 
 def groups_of(instances: Iterable[Instance]) -> dict[str, str]:

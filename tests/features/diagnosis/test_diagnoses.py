@@ -35,7 +35,7 @@ def town(three, monkeypatch):
         status = InstanceStatus(state=InstanceState.RUNNING, reason="it answers", pids=(7, 8))
         house.supervisor.statuses["w1"] = status
         house.members.statuses["w1"] = (status, 0.5)
-        house.watching.depths = {"lonely": 3}
+        house.queue_monitor.depths = {"lonely": 3}
     return three
 
 
@@ -75,8 +75,8 @@ def test_a_paused_queue_is_not_reported_as_one_without_a_consumer(town):
 def test_all_is_looked_at_where_nothing_is_named(town):
     runs(town)
     for house in town:
-        house.watching.queue_vitals = tuple(
-            house.watching.ask(house.service.find.broker_of(house.records.app("shop")),
+        house.queue_monitor.queue_vitals = tuple(
+            house.queue_monitor.ask(house.service.find.broker_of(house.records.app("shop")),
                                "shop", queue, timeout_s=1.0)
             for queue in ("orders", "lonely")
         )  # fmt: skip
@@ -92,7 +92,7 @@ def test_where_nothing_is_named_an_instance_that_is_down_is_reported_though_noth
         status = InstanceStatus(state=state, reason="KeyError: 'KEY'", since=1.0)
         house.supervisor.statuses["w1"] = status
         house.members.statuses["w1"] = (status, 0.5)
-        house.watching.depths = {}
+        house.queue_monitor.depths = {}
     (found,) = town["b1"].service.diagnoses.why().findings
     assert (found.cause, found.instances) == (Cause.INSTANCE_NOT_RUNNING, ("w1",))
 
@@ -155,7 +155,7 @@ def test_a_schedule_is_as_stuck_as_its_queue(town):
 def test_a_queue_that_only_the_broker_knows_is_found(town):
     runs(town)
     for house in town:
-        house.watching.depths["undeclared"] = 2
+        house.queue_monitor.depths["undeclared"] = 2
     assert cause(town["b1"].service.diagnoses.why("undeclared")) is Cause.NO_CONSUMER
 
 
@@ -192,7 +192,7 @@ def test_tasks_that_went_elsewhere_are_looked_for_only_where_a_queue_is_empty(to
 def test_a_queue_that_one_question_found_is_checked_by_the_question_about_everything(town):
     runs(town)
     for house in town:
-        house.watching.depths = {"undeclared": 2}
+        house.queue_monitor.depths = {"undeclared": 2}
         house.inspections.stray_queues = [StrayQueue(name="undeclared", depth=2)]
     diagnoses = town["b1"].service.diagnoses
     assert not diagnoses.why().stuck, "it may be another program's"
@@ -252,7 +252,7 @@ def test_a_queue_is_full_at_the_limit_that_it_is_declared_with(town):
     town.gossip()
     for house in town:
         house.records.application = lambda *_: Application(queues=(limited,))
-        house.watching.depths = {"orders": 20}
+        house.queue_monitor.depths = {"orders": 20}
     assert "orders is full: RabbitMQ rejects" in town["b1"].service.diagnoses.why("orders").summary
 
 
@@ -305,7 +305,7 @@ def test_two_runs_in_each_period_are_a_second_beat_unless_two_entries_send_them(
 
 def watch_of(service):
     parts, collecting = service.parts, service.telemetry.collecting
-    return DiagnosisWatch(service.diagnoses, parts.watching, collecting, parts.clock)
+    return DiagnosisWatch(service.diagnoses, parts.queue_monitor, collecting, parts.clock)
 
 
 def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
@@ -318,7 +318,7 @@ def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
         (AlertKind.QUEUE_UNCONSUMED, "lonely")
     ]
     assert [each.queue for each in watch.findings()] == ["lonely"]
-    leader.watching.depths = {}
+    leader.queue_monitor.depths = {}
     for _ in range(3):
         watch.look()
     assert (watch.conditions(), len(leader.inspections.asked)) == ([], 2)
@@ -333,7 +333,7 @@ def test_a_broker_that_is_away_resolves_none_of_its_alerts(town):
     watch = watch_of(leader.service)
     watch.look()
     (before,) = watch.conditions()
-    leader.watching.depths = {}
+    leader.queue_monitor.depths = {}
     leader.inspections.failure = Failure("Connection refused")
     watch.look()
     assert watch.conditions() == [before]
@@ -348,15 +348,15 @@ def test_a_broker_that_is_away_resolves_none_of_its_alerts(town):
 def test_a_question_opens_and_closes_the_finding_behind_an_alert(town):
     runs(town)
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
-    leader.watching.depths, other = {}, next(house for house in town if house is not leader)
+    leader.queue_monitor.depths, other = {}, next(house for house in town if house is not leader)
     watch = watch_of(leader.service)
     watch.look()
-    leader.watching.depths = {"lonely": 3}
+    leader.queue_monitor.depths = {"lonely": 3}
     (opened,) = other.service.diagnoses.why().findings
     leader.clock.advance(20.0)
     assert [each.since for each in other.service.diagnoses.why("lonely").findings] == [opened.since]
     assert [each.since for each in watch.conditions()] == [opened.since]
-    leader.watching.depths = {}
+    leader.queue_monitor.depths = {}
     assert not other.service.diagnoses.why("lonely").stuck
     assert watch.conditions() == []
 
@@ -392,7 +392,7 @@ def _leads(town, name):
 def test_an_instance_that_has_just_moved_is_not_called_unreachable(town):
     del town["b1"].members.statuses["w1"]
     for house in town:
-        house.watching.depths = {}
+        house.queue_monitor.depths = {}
     (found,) = town["b1"].service.diagnoses.why().findings
     assert found.reason == "w1 has not been reported by its branch yet."
 
@@ -412,8 +412,8 @@ def test_an_undeclared_queue_of_no_app_is_listed_under_one_app_of_its_broker(tow
     town["b1"].admin.instances.put("another", "w2", {"queues": ("other",)})
     town.gossip()
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
-    monkeypatch.setattr(leader.watching, "watch_also", watch_also := Mock())
-    leader.watching.depths["undeclared"] = 2
+    monkeypatch.setattr(leader.queue_monitor, "watch_also", watch_also := Mock())
+    leader.queue_monitor.depths["undeclared"] = 2
     (found,) = leader.service.diagnoses.why("undeclared").findings
     assert found.app == ""
     assert list(watch_also.call_args.args[0].values()) == [{"undeclared": ("another",)}]
@@ -424,8 +424,8 @@ def test_a_queue_that_only_a_finding_names_is_listed_at_once_and_only_once(town,
     town.gossip()
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
     runs(town)
-    monkeypatch.setattr(leader.watching, "watch_also", watch_also := Mock())
-    leader.watching.depths["undeclared"] = 2
+    monkeypatch.setattr(leader.queue_monitor, "watch_also", watch_also := Mock())
+    leader.queue_monitor.depths["undeclared"] = 2
     before = leader.service.vitals.cluster()
     leader.service.diagnoses.why()
     assert leader.service.vitals.cluster() is before  # its findings name declared queues

@@ -28,7 +28,7 @@ def views(town):
 
 def test_a_kept_message_is_retried(views):
     caller, leader = views
-    [retry] = caller.operator.task_retries.retry("failed")
+    [retry] = caller.operator.retries_by_id.retry("failed")
     assert (retry.sent, retry.branch) == (1, leader.records.branch_id)
 
 
@@ -46,14 +46,14 @@ def test_the_caller_retries_what_an_earlier_release_skips(views, town):
 
     caller, _ = views
     caller.members.answer = earlier_release
-    [retry] = caller.operator.task_retries.retry("failed")
+    [retry] = caller.operator.retries_by_id.retry("failed")
     assert (retry.sent, retry.branch) == (1, caller.records.branch_id)
 
 
 def test_the_caller_retries_if_the_leader_is_silent(views, town):
     caller, leader = views
     town.cut.add(leader.records.branch_id)
-    [retry] = caller.operator.task_retries.retry("failed")
+    [retry] = caller.operator.retries_by_id.retry("failed")
     assert (retry.sent, retry.branch) == (1, caller.records.branch_id)
 
 
@@ -67,4 +67,4 @@ def test_a_retry_whose_answer_is_lost_is_not_reported_as_not_kept(views, town):
     caller, _ = views
     caller.members.answer = without_answer
     with pytest.raises(OwnerUnreachable):
-        caller.operator.task_retries.retry("failed")
+        caller.operator.retries_by_id.retry("failed")

@@ -173,7 +173,7 @@ def test_a_worker_that_was_added_during_the_pause_and_stopped_goes_too(shop):
     look(shop)
     shop.operator.scaling.pause("shop")
     late = shop.put("shop-auto-1", is_enabled=False)
-    shop.operator.scaling.write_mark(late, is_retiring=False)
+    shop.operator.scaling_marks.change_for_scaler(late, is_retiring=False)
     look(shop, times=2)
     assert names(shop) == ["m1", "o1"]
 

@@ -248,7 +248,7 @@ def test_a_persons_mark_wins_over_a_concurrent_one_of_the_scaler(town):
     until, put = town["b1"].clock.wall() + 60, town["b1"].service.instances.put
     town["b1"].service.scaling.put_until(until, put, "shop", "extra", {}, **CALL)
     town["b2"].clock.advance(1.0)
-    town["b2"].service.scaling.write_mark(instance, concurrency=4, timeout_s=1.0)
+    town["b2"].service.scaling_marks.change_for_scaler(instance, concurrency=4, timeout_s=1.0)
     town.gossip()
     assert {mark(house, "extra").until for house in town} == {until}
 

@@ -73,8 +73,8 @@ class BackendFactFinder(UseCases):
         failure = None if url is None else self._inspections.backend_fault(url, timeout_s=BACKEND_S)
         application = self._application_of(record)
         has_login = application is not None and not _BACKEND_LOGINS.isdisjoint(application.said)
-        is_excused = failure is not None and failure.kind is FailureKind.NO_PASSWORD and has_login
-        return None if is_excused else failure
+        lacks_password = failure is not None and failure.kind is FailureKind.NO_PASSWORD
+        return None if lacks_password and has_login else failure
 
     @remote(writes=False)
     def backend_fault_here(self, instance: str) -> str:

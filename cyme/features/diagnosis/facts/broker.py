@@ -102,15 +102,15 @@ class BrokerFactFinder(UseCases):
 
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
         """Return the facts for a question about a broker. Facts that come late are left out."""
-        helpers = Group()
+        sources = Group()
         try:
-            return self._gather(asked, helpers, time.monotonic() + GATHER_PART * timeout_s)
+            return self._gather(asked, sources, time.monotonic() + GATHER_PART * timeout_s)
         except BrokerUnavailable as exc:
             return self._without_broker(asked.broker, Failure.of(exc))
         finally:
-            helpers.kill(block=False)
+            sources.kill(block=False)
 
-    def _gather(self, asked: Asked, helpers: Group, deadline: float) -> Facts:
+    def _gather(self, asked: Asked, sources: Group, deadline: float) -> Facts:
         began = time.monotonic()
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         instances = self._instances(asked)
@@ -119,12 +119,14 @@ class BrokerFactFinder(UseCases):
         askable = [each for each in concerned if states[each.name] in ASKABLE]
         running = [each for each in concerned if states[each.name] is InstanceState.RUNNING]
         watched = self._watched_to_ask(asked)
-        inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX], watched)
-        searching = helpers.spawn(self._queue_facts.strays, asked, ledger)
-        checking = helpers.spawn(self._backend_facts.faults, running)
-        measuring = helpers.spawn(self._cluster_facts.recent_memory, running)
-        helpers.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
-        limiting = helpers.spawn(
+
+        # These sources run side by side, while this greenlet reads the queues.
+        inspecting = sources.spawn(self._inspect, asked, askable[:WORKERS_MAX], watched)
+        searching = sources.spawn(self._queue_facts.strays, asked, ledger)
+        checking = sources.spawn(self._backend_facts.faults, running)
+        measuring = sources.spawn(self._cluster_facts.recent_memory, running)
+        sources.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
+        limiting = sources.spawn(
             self._limit_facts.with_trends, asked.apps, ledger.recents, deadline - began
         )
         stopped = [name for name, state in states.items() if state not in ASKABLE]
@@ -132,28 +134,33 @@ class BrokerFactFinder(UseCases):
         inspection, failed = inspecting.get()
         if inspection.failure is not None:
             return self._without_broker(failed, inspection.failure)
+
+        # These need the workers' answers.
         unheard = [each for each in running if each.node not in inspection.workers]
-        locating = helpers.spawn(self._server_facts.servers, unheard if inspection.server else ())
+        locating = sources.spawn(self._server_facts.servers, unheard if inspection.server else ())
         queues = self._queue_facts.second_look(asked, queues, began)
         nodes = [each.node for each in askable]
-        unasked = {*(each.name for each in instances), *asked.watched} - {
-            *map(asked.name_of, (*nodes[:WORKERS_MAX], *watched))
-        }
+        everyone = {*(each.name for each in instances), *asked.watched}
+        inspected = {asked.name_of(node) for node in (*nodes[:WORKERS_MAX], *watched)}
+        unasked = everyone - inspected
         facts = self._of_workers(asked, ledger, instances, inspection, queues, unasked=unasked)
         facts = replace(facts, gaps=(*self._unwatched(asked), *_gaps(nodes, inspection)))
-        reading = helpers.spawn(self._stack_facts.stacks, facts, deadline - time.monotonic())
+        reading = sources.spawn(self._stack_facts.stacks, facts, deadline - time.monotonic())
         workers = self._history_facts.workers(asked, facts, timeout_s=deadline - time.monotonic())
-        helpers.join(timeout=max(0.0, deadline - time.monotonic()))
+        sources.join(timeout=max(0.0, deadline - time.monotonic()))
+
+        # A source that has not ended has no value.
         strays = tuple(searching.value or ())
         stacks: Mapping[str, Sequence[Thread]] = reading.value or {}
+        queues = self._queue_facts.with_strays(
+            asked, facts.queues, strays, facts.known_tasks, ledger
+        )
+        names = self._outcome_facts.names(asked, ledger.outcomes, asked.apps, list(ledger.recents))
+        limits = [each for each in limiting.value or () if asked.includes_any(each.usage.waiting)]
         return replace(
             facts,
             workers=tuple(workers),
-            queues=tuple(
-                self._queue_facts.with_strays(
-                    asked, facts.queues, strays, facts.known_tasks, ledger
-                )
-            ),
+            queues=tuple(queues),
             strays=strays,
             server=inspection.server,
             servers=locating.value or {},
@@ -161,15 +168,9 @@ class BrokerFactFinder(UseCases):
             memory=measuring.value or {},
             awaiting=frozenset(uuid for uuid in stacks if seen.awaits_result(stacks[uuid])),
             receiving=frozenset(uuid for uuid in stacks if seen.awaits_network(stacks[uuid])),
-            names=tuple(
-                self._outcome_facts.names(asked, ledger.outcomes, asked.apps, list(ledger.recents))
-            ),
+            names=tuple(names),
             not_run=self._outcome_facts.not_run(asked, ledger.outcomes),
-            limits=tuple(
-                each
-                for each in limiting.value or ()
-                if asked.queues is None or not asked.queues.isdisjoint(each.usage.waiting)
-            ),
+            limits=tuple(limits),
         )
 
     def _not_cancelled(self, tasks: Iterable[TroubledTask]) -> tuple[TroubledTask, ...]:
@@ -204,16 +205,10 @@ class BrokerFactFinder(UseCases):
         apps, name_of = asked.apps, asked.name_of
         stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of)
         returning = set(leaving(pasts, by_node, now))
-        records = filter(None, map(self._records.app, apps))
-        applications = filter(None, (self._find_application(None, each) for each in records))
-        names = {name for each in applications for name in each.tasks}
-        names |= self._unmanaged_workers.watched_tasks(asked.broker)
+        known_tasks = self._known_tasks(asked, workers)
         others = self._unmanaged_workers.known_here(asked.broker)
         unmanaged = [
-            each
-            for each in others
-            if not each.is_watched
-            and (asked.queues is None or not asked.queues.isdisjoint(each.queues))
+            each for each in others if not each.is_watched and asked.includes_any(each.queues)
         ]
         return Facts(
             now=now,
@@ -234,17 +229,13 @@ class BrokerFactFinder(UseCases):
                 for each in seen.unreceived(tasks, now, ledger.missed_at)
                 if asked.is_about_all or each.queue in (asked.queues or ())
             ),
-            sizes=Counter(  # as 'cyme scale' counts them
-                each.app
-                for each in self._records.instances()
-                if not mark_of(self._records, each).is_added
-            ),
+            sizes=self._app_sizes(),
             usual_s=self._task_reports.usual_s(
                 {task.name for each in workers for task in each.tasks}
             ),
             longest_s=seen.longest_runtimes(tasks),
             parents=seen.parents(tasks),
-            known_tasks=frozenset(names.union(*(each.registered for each in workers))),
+            known_tasks=known_tasks,
             unmanaged=tuple(unmanaged),
             watched_app=watched_app,
             beats=frozenset(each.node for each in others if self._runs_beat(each)),
@@ -252,6 +243,20 @@ class BrokerFactFinder(UseCases):
             periodic=self._outcome_facts.periodic(apps),
             doubled=tuple(self._outcome_facts.doubled(asked, apps, tasks)),
         )
+
+    def _known_tasks(self, asked: Asked, workers: Iterable[WorkerFacts]) -> frozenset[str]:
+        """Return the names of the tasks that an application or a worker on the broker has."""
+        apps = filter(None, map(self._records.app, asked.apps))
+        applications = filter(None, (self._find_application(None, each) for each in apps))
+        names = {name for each in applications for name in each.tasks}
+        names |= self._unmanaged_workers.watched_tasks(asked.broker)
+        names |= {name for each in workers for name in each.registered}
+        return frozenset(names)
+
+    def _app_sizes(self) -> Counter[str]:
+        """Count the instances of each app as 'cyme scale' does, without those of the scaler."""
+        instances = self._records.instances()
+        return Counter(each.app for each in instances if not mark_of(self._records, each).is_added)
 
     def _app_of(self, task: SeenTask) -> str:
         record = self._records.instance_or_tombstone(task.worker.partition("@")[0])
@@ -305,13 +310,9 @@ class BrokerFactFinder(UseCases):
         if self._unmanaged_workers.has_deaf_worker:
             return []
         now = self._clock.wall()
-        return [
-            each.node
-            for each in self._unmanaged_workers.watched_pasts(asked.broker)
-            if each.profile
-            and each.presence(now) is not Presence.GONE
-            and asked.concerns(each.node)
-        ][:WATCHED_MAX]
+        pasts = self._unmanaged_workers.watched_pasts(asked.broker)
+        present = [it for it in pasts if it.profile and it.presence(now) is not Presence.GONE]
+        return [each.node for each in present if asked.concerns(each.node)][:WATCHED_MAX]
 
     def _inspect(
         self, asked: Asked, instances: Iterable[Instance], watched: Sequence[str]
@@ -320,9 +321,11 @@ class BrokerFactFinder(UseCases):
         nodes = {self._unmanaged_workers.watched_broker: list(watched)} if watched else {}
         for each in instances:
             nodes.setdefault(self._find.broker_of(each), []).append(each.node)
+        if not nodes:
+            nodes = {asked.broker: []}  # the inspection also reads the broker's own state
         asking = {
             broker: gevent.spawn(self._inspections.inspect, broker, names, timeout_s=INSPECT_S)
-            for broker, names in (nodes or {asked.broker: []}).items()
+            for broker, names in nodes.items()
         }
         parts: dict[Broker, Inspection] = {broker: each.get() for broker, each in asking.items()}
         for broker, part in parts.items():
@@ -339,14 +342,14 @@ class BrokerFactFinder(UseCases):
         by_node: Mapping[str, WorkerSeen],
         heard: Collection[str],
     ) -> WorkerFacts:
-        known = self._cluster_facts.worker(instance, self._statuses.of(instance))
+        supervised = self._cluster_facts.worker(instance, self._statuses.of(instance))
         events = by_node.get(instance.node, WorkerSeen())
         now, mark = self._clock.wall(), mark_of(self._records, instance)
         queues, spec = asked.consumed_by(instance.name), self._find.effective(instance)
         answer = inspection.workers.get(instance.node)
         should_keep = KEEPING_ADDITIONS.isdisjoint(spec.disabled_additions or ())
         return replace(
-            known,
+            supervised,
             queues=queues & {direct_queue(instance.name)} if mark.is_retiring else queues,
             answer=answer,
             keeps_messages=should_keep if answer is None else answer.keeps_messages,
@@ -377,15 +380,15 @@ def _with_done(
     return replace(queue, done_lately=len(began), per_minute=per_minute(began, now))
 
 
-def _gaps(asked: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
-    silent = [node for node in asked[:WORKERS_MAX] if node not in inspection.workers]
+def _gaps(nodes: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
+    silent = [node for node in nodes[:WORKERS_MAX] if node not in inspection.workers]
     gaps = []
     if silent:
         names = listed([node.partition("@")[0] for node in silent])
         why = "the application is still loading" if inspection.is_loading else "no answer in time"
         gaps.append(f"the state of {names} ({why})")
-    if len(asked) > WORKERS_MAX:
+    if len(nodes) > WORKERS_MAX:
         gaps.append(
-            f"the state of {len(asked) - WORKERS_MAX} more workers (only {WORKERS_MAX} were asked)"
+            f"the state of {len(nodes) - WORKERS_MAX} more workers (only {WORKERS_MAX} were asked)"
         )
     return tuple(gaps)

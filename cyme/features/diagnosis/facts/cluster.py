@@ -55,17 +55,23 @@ class ClusterFactFinder(UseCases):
 
     def recent_memory(self, instances: Collection[Instance]) -> dict[str, RecentMemory]:
         """Note the memory of some workers, and return the least of each of their last minutes."""
-        minute, floors, found = int(self._clock.monotonic() // MINUTE_S), self._floors, {}
+        minute = int(self._clock.monotonic() // MINUTE_S)
+        by_instance = {}
         with suppress(CymeError):
             vitals = self._vitals.cluster().instances if instances else {}
             for name in vitals.keys() & {each.name for each in instances}:
-                used, processes = vitals[name].proportional_bytes or 0, vitals[name].processes
-                # A pool that gains processes does not leak, so it begins another series.
-                keys = [(name, processes, minute - back) for back in reversed(range(MINUTES))]
-                floors[keys[-1]] = min(used, floors.get(keys[-1], used))
-                lately = tuple(floors[key] for key in keys if key in floors)
-                found[name] = RecentMemory(lately, vitals[name].keeper)
-        return found
+                worker = vitals[name]
+                used = worker.proportional_bytes or 0
+                floors = self._floors_after(name, worker.processes, minute, used)
+                by_instance[name] = RecentMemory(floors, worker.keeper)
+        return by_instance
+
+    def _floors_after(self, name: str, processes: int, minute: int, used: int) -> tuple[int, ...]:
+        # A pool that gains processes does not leak, so it begins another series.
+        keys = [(name, processes, minute - back) for back in reversed(range(MINUTES))]
+        this_minute = keys[-1]
+        self._floors[this_minute] = min(used, self._floors.get(this_minute, used))
+        return tuple(self._floors[key] for key in keys if key in self._floors)
 
     def gather(self) -> ClusterFacts:
         """Return the facts about the cluster, as this branch sees it."""
@@ -148,12 +154,12 @@ class ClusterFactFinder(UseCases):
             for each in self._records.instances()
             if (fresh := self._statuses.of(each)).status.state is not InstanceState.RUNNING
         ]
-        again = {
+        restarting = {
             each.name
             for each, fresh in down
             if fresh.status.state in STARTING and fresh.status.restarts
         }
-        failed = self._failures(again)
+        failed = self._failures(restarting)
         return tuple(
             replace(
                 self.worker(each, fresh),
@@ -170,9 +176,13 @@ class ClusterFactFinder(UseCases):
         """
         if not names:
             return {}
-        wanted = EventFilter(kinds=(_STOPPED, *FAILED, *_ANSWERED))
+        ups_and_downs = EventFilter(kinds=(_STOPPED, *FAILED, *_ANSWERED))
         reasons: dict[str | None, str | None] = {}
-        for event in self._feed.history(wanted, EVENTS_MAX, timeout_s=EVENTS_S).events:
-            if event.kind != _STOPPED or event.instance not in reasons:
-                reasons[event.instance] = event.reason if event.kind in FAILED else None
+        for event in self._feed.history(ups_and_downs, EVENTS_MAX, timeout_s=EVENTS_S).events:
+            if event.kind in FAILED:
+                reasons[event.instance] = event.reason
+            elif event.kind == _STOPPED:
+                reasons.setdefault(event.instance, None)  # a stop does not clear a failure
+            else:
+                reasons[event.instance] = None  # it has answered
         return {name: why for name in names if (why := reasons.get(name, "")) is not None}

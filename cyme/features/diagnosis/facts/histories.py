@@ -31,11 +31,13 @@ class HistoryFactFinder(UseCases):
 
     def workers(self, asked: Asked, facts: Facts, *, timeout_s: float) -> list[WorkerFacts]:
         """Return the workers of the facts, the doubtful ones with their recent history."""
-        names = _doubtful(asked, facts)
+        doubtful = _doubtful(asked, facts)
         by_name = {each.instance: each for each in facts.workers}
-        wanted = [name for name in by_name if name in names][:HISTORIES_MAX]
-        found = for_all(wanted, lambda name: self._with_history(by_name[name]), timeout_s=timeout_s)
-        return [found.get(each.instance, each) for each in facts.workers]
+        chosen = [name for name in by_name if name in doubtful][:HISTORIES_MAX]
+        with_history = for_all(
+            chosen, lambda name: self._with_history(by_name[name]), timeout_s=timeout_s
+        )
+        return [with_history.get(each.instance, each) for each in facts.workers]
 
     def _with_history(self, worker: WorkerFacts) -> WorkerFacts:
         record = self._records.instance(worker.instance)
@@ -71,10 +73,10 @@ def _doubtful(asked: Asked, facts: Facts) -> frozenset[str]:
     had_trouble = {each.instance for each in (*facts.tasks, *facts.lost)}
     may_time_out = asked.broker.kind.has_consumer_timeout
     filled = {each.name for each in facts.queues if each.depth and may_time_out}
-    return frozenset(
-        each.instance
-        for each in facts.workers
-        if each.instance in had_trouble
-        or (each.runs and not each.queues.isdisjoint(filled))
-        or (each.reserved and not each.active)
-    )
+    doubtful = set()
+    for worker in facts.workers:
+        may_have_timed_out = worker.runs and not worker.queues.isdisjoint(filled)
+        starts_nothing = worker.reserved and not worker.active
+        if worker.instance in had_trouble or may_have_timed_out or starts_nothing:
+            doubtful.add(worker.instance)
+    return frozenset(doubtful)

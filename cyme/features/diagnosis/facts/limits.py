@@ -38,15 +38,14 @@ class LimitFactFinder(UseCases):
         self, apps: Collection[str], tasks: Iterable[SeenTask], timeout_s: float
     ) -> tuple[LimitFacts, ...]:
         """Return the limits of some apps, with how their waiting tasks have developed."""
-        found, _ = self.gather("", apps, is_id=False, timeout_s=timeout_s)
+        limits, _ = self.gather("", apps, is_id=False, timeout_s=timeout_s)
         now = self._clock.wall()
         done = Counter(each.name for each in tasks if now - (each.ended_at or 0.0) < MINUTE_S)
         trends = []
-        for each in found:
+        for each in limits:
             key = each.app, each.limit
-            rise = self._rises[key] = self._rises.get(key, Rise()).after(
-                now, each.usage.waiting_count
-            )
+            rise = self._rises.get(key, Rise()).after(now, each.usage.waiting_count)
+            self._rises[key] = rise
             trends.append(replace(each, rise=rise, done_lately=done[each.limit.task]))
         return tuple(trends)
 
@@ -63,16 +62,17 @@ class LimitFactFinder(UseCases):
             refusal, of_app = refusals.get(name, ""), usages.get(name, ())
             app = self._records.app(name)
             paused = frozenset(app.paused_queues if app else ())
-            if refusal:
+            if refusal:  # the usage is not known, but each limit gets the finding
                 of_app = [LimitUsage(task=each.task) for each in self._limits.all(name)]
             for usage in of_app:
-                if usage.task in limits:
-                    consumed = self._consumed(name)
-                    found = LimitFacts(
-                        name, limits[usage.task], usage, consumed, refusal, paused=paused
-                    )
-                    facts += filter(None, [self._about(found, subject, is_id=is_id)])
-        return facts, [each for each in apps if each not in usages and each not in refusals]
+                if usage.task not in limits:
+                    continue
+                limit, consumed = limits[usage.task], self._consumed(name)
+                whole = LimitFacts(name, limit, usage, consumed, refusal, paused=paused)
+                if part := self._about(whole, subject, is_id=is_id):
+                    facts.append(part)
+        unread = [each for each in apps if each not in usages and each not in refusals]
+        return facts, unread
 
     def _about(self, facts: LimitFacts, subject: str, *, is_id: bool) -> LimitFacts | None:
         """Return the part of a limit that a queue, instance, app, schedule or task is about."""
@@ -81,7 +81,11 @@ class LimitFactFinder(UseCases):
             return replace(facts, usage=replace(facts.usage, waiting={subject: waiting[subject]}))
         instance, task = records.instance(subject), self._telemetry.seen(subject)
         schedule = records.schedule(facts.app, subject.removeprefix(f"{facts.app}/"))
-        names = {subject, schedule and schedule.task, task and not task.is_over and task.name}
+        names = {subject}  # of the tasks that the subject may mean
+        if schedule is not None:
+            names.add(schedule.task)
+        if task is not None and not task.is_over:
+            names.add(task.name)
         is_about = (
             subject in {"", facts.app}
             or facts.limit.task in names

@@ -22,6 +22,7 @@ from cyme.models.application import Application
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.task_filter import WorkerLocation
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.tasks import TaskReports
 from cyme.text.masking import masked_text
@@ -50,44 +51,33 @@ class OutcomeFactFinder(UseCases):
     ) -> Iterator[NameFacts]:
         """Yield the names of the tasks that concern a question."""
         now, concerns, locate = self._clock.wall(), _filter(asked), cache(self._telemetry.locate)
-        heads: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=HEAD_MAX))
-        for task in sorted(tasks, key=lambda each: each.received_at or 0.0):
-            heads[asked.queue_of(task.worker, task.queue)].append(task.name)
-        received = Counter(chain.from_iterable(heads.values()))
-        loops = Counter(self_sent(tasks, now))
-        runs: dict[str, list[RunsOnWorker]] = {}
-        for (name, queue, node), each in outcomes.by_worker.items():
-            if now - each.at < RUNS_S:
-                where = locate(node)
-                runs.setdefault(name, []).append(
-                    RunsOnWorker(
-                        worker=where.instance or node,
-                        app=where.app or "",
-                        queue=asked.queue_of(node, queue),
-                        runs_s=tuple(each.runs_s),
-                    )
-                )
+        received = _received_lately(asked, tasks)
+        loops = Counter(self_sent(tasks, now))  # by name, and by whether the task repeats itself
+        runs = _runs_by_name(asked, outcomes, locate, now)
         periods = self._beat_periods(apps)
         limited = {each.task for app in apps for each in self._limits.all(app)}
         for name, stats in outcomes.by_name.items():
-            latest, last = stats.latest or stats.last, stats.last
-            if latest is not None and concerns(asked.name_of(latest.worker), latest.queue):
-                app = locate(latest.worker).app or ""
-                failed_on = (locate(last.worker).instance or last.worker) if last else ""
-                yield NameFacts(
-                    name=name,
-                    outcomes=stats,
-                    app=app,
-                    queue=asked.queue_of(latest.worker, latest.queue),
-                    received=received[name],
-                    self_sent=loops[name, False] + loops[name, True],
-                    repeated=loops[name, True],
-                    failed_on=failed_on,
-                    exception=stats.exception and self._masked(stats.exception, failed_on),
-                    runs=tuple(runs.get(name, ())),
-                    beat_period_s=periods.get((app, name)),
-                    is_limited=name in limited,
-                )
+            latest = stats.latest or stats.last
+            if latest is None or not concerns(asked.name_of(latest.worker), latest.queue):
+                continue
+            app = locate(latest.worker).app or ""
+            failed_on = ""
+            if stats.last:
+                failed_on = locate(stats.last.worker).instance or stats.last.worker
+            yield NameFacts(
+                name=name,
+                outcomes=stats,
+                app=app,
+                queue=asked.queue_of(latest.worker, latest.queue),
+                received=received[name],
+                self_sent=loops[name, False] + loops[name, True],
+                repeated=loops[name, True],
+                failed_on=failed_on,
+                exception=stats.exception and self._masked(stats.exception, failed_on),
+                runs=tuple(runs.get(name, ())),
+                beat_period_s=periods.get((app, name)),
+                is_limited=name in limited,
+            )
 
     def not_run(self, asked: Asked, outcomes: Outcomes) -> tuple[UnrunTask, ...]:
         concerns = _filter(asked)
@@ -124,7 +114,9 @@ class OutcomeFactFinder(UseCases):
             application = self._find_application(None, app) or Application()
             taken_over = {each.task for each in self._records.schedules_of(app.name)}
             for task, period_s in application.beat_periods_s:
-                if task not in taken_over and (not single or task in application.single_beat_tasks):
+                if task in taken_over:
+                    continue
+                if not single or task in application.single_beat_tasks:
                     periods[app.name, task] = period_s
         return periods
 
@@ -144,9 +136,12 @@ class OutcomeFactFinder(UseCases):
             runs = recurrence(each)
             first = runs.after(now)
             second = None if first is None else runs.after(first)
-            if first and second and beats_behind(by_name[each.task], second - first, now):
+            if not (first and second):
+                continue  # it has no period
+            period_s = second - first
+            if beats_behind(by_name[each.task], period_s, now):
                 yield DoubledSchedule(
-                    app=each.app, name=each.name, task=each.task, period_s=second - first
+                    app=each.app, name=each.name, task=each.task, period_s=period_s
                 )
         locate = cache(self._telemetry.locate)
         for (app, name), period_s in self._beat_periods(apps, single=True).items():
@@ -158,6 +153,32 @@ class OutcomeFactFinder(UseCases):
     def _masked(self, text: str, instance: str) -> str:
         record = self._records.instance(instance)
         return masked_text(text, () if record is None else self._find.effective(record).secrets)
+
+
+def _received_lately(asked: Asked, tasks: Iterable[SeenTask]) -> Counter[str]:
+    """Count the names among the latest tasks of each queue."""
+    heads: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=HEAD_MAX))
+    for task in sorted(tasks, key=lambda each: each.received_at or 0.0):
+        heads[asked.queue_of(task.worker, task.queue)].append(task.name)
+    return Counter(chain.from_iterable(heads.values()))
+
+
+def _runs_by_name(
+    asked: Asked, outcomes: Outcomes, locate: Callable[[str], WorkerLocation], now: float
+) -> dict[str, list[RunsOnWorker]]:
+    """Return the run times on each worker that has lately ended a task of a name."""
+    runs: dict[str, list[RunsOnWorker]] = {}
+    for (name, queue, node), each in outcomes.by_worker.items():
+        if now - each.at < RUNS_S:
+            where = locate(node)
+            on_worker = RunsOnWorker(
+                worker=where.instance or node,
+                app=where.app or "",
+                queue=asked.queue_of(node, queue),
+                runs_s=tuple(each.runs_s),
+            )
+            runs.setdefault(name, []).append(on_worker)
+    return runs
 
 
 def _filter(asked: Asked) -> Callable[[str, str], bool]:

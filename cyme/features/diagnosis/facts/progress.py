@@ -33,7 +33,7 @@ PEEK_S: Final = 0.3
 
 class ProgressFactFinder(UseCases):
     _telemetry: TaskMonitor
-    _watching: QueueMonitor
+    _queue_monitor: QueueMonitor
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -44,9 +44,9 @@ class ProgressFactFinder(UseCases):
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         locate = cache(self._telemetry.locate)
         tasks = [it for it in ledger.recents if asked.may_concern(locate(it.worker).app or it.app)]
-        known_s = piles.complete_s(facts, ledger.recents)
-        polled = partial(self._watching.polled, asked.broker)
-        progress = accounts.by_queue(facts, tasks, polled, known_s)
+        complete_s = piles.complete_s(facts, ledger.recents)
+        polled = partial(self._queue_monitor.polled, asked.broker)
+        progress = accounts.by_queue(facts, tasks, polled, complete_s)
         deadline = self._deadlines.after(PEEK_S)
         for queue in facts.queues:
             case = Case.of(facts, queue)
@@ -58,7 +58,7 @@ class ProgressFactFinder(UseCases):
         return replace(
             facts,
             progress=progress,
-            piles=dict(piles.of_names(facts, tasks, known_s)),
+            piles=dict(piles.of_names(facts, tasks, complete_s)),
             ended=accounts.ended_lately(facts, tasks, asked.queues),
             failures=accounts.fresh_failures(ledger.outcomes, facts.now),
             put_off=accounts.put_off(tasks, facts.now),
@@ -70,17 +70,20 @@ class ProgressFactFinder(UseCases):
     def _backlog(self, asked: Asked, case: Case) -> Backlog:
         key = asked.place, case.queue.name
         backlog = self._backlogs.get(key, Backlog())
-        if case.queue.depth is not None and (case.waiting or key in self._backlogs):
+        is_worth_noting = case.waiting or key in self._backlogs
+        if case.queue.depth is not None and is_worth_noting:
             backlog = self._backlogs[key] = backlog.after(case.facts.now, case.waiting)
         return backlog
 
     def _next_names(self, asked: Asked, case: Case, timeout_s: float) -> frozenset[str] | None:
         """Return the names that wait behind a rate limit, where the broker can show them."""
         is_limited = any(each.answer and limited(each, each.answer) for each in case.consuming)
-        if not (is_limited and case.queue.depth and asked.broker.kind.shows_messages and timeout_s):
+        if not is_limited or not case.queue.depth:
+            return None
+        if not asked.broker.kind.shows_messages or not timeout_s:
             return None
         try:
-            tasks = self._watching.waiting(
+            tasks = self._queue_monitor.waiting(
                 asked.broker, case.queue.name, count=PEEK_MAX, timeout_s=timeout_s
             )
         except CymeError:

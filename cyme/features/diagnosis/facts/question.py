@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cyme.brokers.keys import channel_name, queues_at
@@ -64,7 +64,8 @@ class Asked:
     def queue_of(self, node: str, queue: str) -> str:
         """Return the queue of a task. A plain worker does not report it, but may have only one."""
         own = self.watched.get(node, ())
-        return queue or (min(own) if len(own) == 1 else "")
+        only_one = min(own) if len(own) == 1 else ""
+        return queue or only_one
 
     def consumed_by(self, instance: str) -> frozenset[str]:
         """Return the queues of a watched worker, or of an instance with its direct queue."""
@@ -74,7 +75,11 @@ class Asked:
 
     def concerns(self, instance: str) -> bool:
         """Return whether an instance should consume from a queue that the question is about."""
-        return self.queues is None or not self.queues.isdisjoint(self.consumed_by(instance))
+        return self.queues is None or self.includes_any(self.consumed_by(instance))
+
+    def includes_any(self, queues: Iterable[str]) -> bool:
+        """Return whether the question is about all queues, or about one of these."""
+        return self.queues is None or not self.queues.isdisjoint(queues)
 
 
 def joined(parts: Sequence[Asked]) -> Asked:

@@ -57,7 +57,7 @@ class QueueFactFinder(UseCases):
     question has found is therefore checked by all later ones, so that the status reports it too.
     """
 
-    _watching: QueueMonitor
+    _queue_monitor: QueueMonitor
     _inspections: Inspections
 
     def __post_init__(self) -> None:
@@ -71,33 +71,33 @@ class QueueFactFinder(UseCases):
             BrokerUnavailable: The broker does not answer.
         """
         deadline = time.monotonic() + LOOK_S
-        key_of = cache(lambda url: self._namespace_of(broker_key(Broker(url))))
-        rows = self._watching.rows() if asked.queues is None else ()
-        known = {
-            row.name: row
-            for row in rows
-            if row.app in asked.there.queues.get(row.name, ()) and key_of(row.broker) == asked.key
-        }
-        if known:
-            filled = sorted(known.values(), key=lambda row: -(row.depth or 0))
-            fresh = {row.name for row in filled[:QUEUES_MAX] if _is_doubtful(row)}
-        else:
-            wanted = asked.there.queues if asked.queues is None else asked.queues
-            fresh = set(sorted(wanted, key=_direct_last)[:QUEUES_MAX])
-        if asked.queues is None and _may_guess(asked):
-            fresh |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
-        for name in sorted(fresh):
+        rows = self._polled_rows(asked)
+        to_read = _to_read(asked, rows.values(), stopped)
+        for name in sorted(to_read):
             # Stop at the deadline, so that there is time left to report a broker that hangs.
             if time.monotonic() < deadline:
-                known[name] = self._look(asked, name)
-        late = (QueueFacts(name=name, error=_LATE) for name in sorted(fresh - known.keys()))
-        found = [*(self._facts(asked, known[name]) for name in sorted(known)), *late]
-        for each in found:
+                rows[name] = self._look(asked, name)
+        queues = [self._facts(asked, rows[name]) for name in sorted(rows)]
+        queues += [QueueFacts(name=name, error=_LATE) for name in sorted(to_read - rows.keys())]
+        for each in queues:
             if each.depth and each.name not in asked.there.queues:
                 self._remember(asked, each.name)
         # Direct queues are seldom used, and an empty one adds no information.
-        used = [it for it in found if it.depth or it.hidden or not _direct_last(it.name)[0]]
-        return used or ([] if asked.queues is None else found)
+        used = [each for each in queues if each.depth or each.hidden or not _is_direct(each.name)]
+        if used or asked.queues is None:
+            return used
+        return queues  # the question names only such queues
+
+    def _polled_rows(self, asked: Asked) -> dict[str, QueueVitals]:
+        """Return the monitor's latest figures. A question that names queues reads them afresh."""
+        if asked.queues is not None:
+            return {}
+        key_of = cache(lambda url: self._namespace_of(broker_key(Broker(url))))
+        return {
+            row.name: row
+            for row in self._queue_monitor.rows()
+            if row.app in asked.there.queues.get(row.name, ()) and key_of(row.broker) == asked.key
+        }
 
     def second_look(self, asked: Asked, queues: list[QueueFacts], began: float) -> list[QueueFacts]:
         """Read the non-empty queues again a moment later, to see whether they move."""
@@ -117,36 +117,36 @@ class QueueFactFinder(UseCases):
 
     def strays(self, asked: Asked, ledger: TaskLedger) -> Sequence[StrayQueue]:
         """Search for stray queues; the ledger may name queues that tasks were sent to."""
-        known = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
+        declared = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
         remembered = [name for key, name in self._remembered if key == asked.key]
-        wanted = asked.there.queues if asked.queues is None else asked.queues
-        queues = sorted(wanted, key=lambda name: (name not in remembered, _direct_last(name)))
-        queues = [name for name in queues[:QUEUES_MAX] if not _direct_last(name)[0]]
-        if not _may_guess(asked):
-            queues = [name for name in queues if name in remembered]
+        queues = _to_seek_elsewhere(asked, remembered)
+        guesses = dict.fromkeys([*remembered, *self._guesses(queues, ledger)])
+        undeclared = [name for name in guesses if name not in declared]
+        search = StraySearch(
+            known=declared,
+            queues=tuple(queues),
+            guesses=tuple(undeclared[:GUESSES_MAX]),
+            virtual_hosts=self._virtual_hosts(asked.broker),
+        )
+        strays = self._inspections.strays(asked.broker, search, timeout_s=STRAYS_S)
+        if asked.queues is None:  # a search of all queues shows which strays are gone
+            for name in remembered:
+                self._remembered.pop((asked.key, name), None)
+        for each in strays:
+            if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
+                self._remember(asked, each.name)
+        return strays
+
+    def _guesses(self, queues: Sequence[str], ledger: TaskLedger) -> list[str]:
+        """Return the names where tasks for some queues may have gone, the likeliest first."""
         sent = [it.queue for it in ledger.recents if it.kind is TaskEventKind.SENT and it.queue]
         since = self._clock.wall() - SENT_S
         sent += (name for name, (_, at) in ledger.destinations.items() if at > since)
+        default = [DEFAULT_QUEUE] if queues else []
         # RabbitMQ logs each unknown name, so typos are tried only for queues without work.
-        working = {row.name for row in self._watching.known() if row.out_rate or row.waiting}
-        alike = [each for name in queues if name not in working for each in slips(name)]
-        guesses = (*remembered, *reversed(sent), *([DEFAULT_QUEUE] if queues else []), *alike)
-        search = StraySearch(
-            known=known,
-            queues=tuple(queues),
-            guesses=tuple(name for name in dict.fromkeys(guesses) if name not in known)[
-                :GUESSES_MAX
-            ],
-            virtual_hosts=self._virtual_hosts(asked.broker),
-        )
-        found = self._inspections.strays(asked.broker, search, timeout_s=STRAYS_S)
-        if asked.queues is None:
-            for name in remembered:
-                self._remembered.pop((asked.key, name), None)
-        for each in found:
-            if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
-                self._remember(asked, each.name)
-        return found
+        working = {row.name for row in self._queue_monitor.known() if row.out_rate or row.waiting}
+        typos = [typo for name in queues if name not in working for typo in slips(name)]
+        return [*reversed(sent), *default, *typos]
 
     def with_strays(
         self,
@@ -162,18 +162,17 @@ class QueueFactFinder(UseCases):
         depths: dict[str, int] = {}
         for each in strays:
             is_ours = each.task in known_tasks or (asked.key, each.name) in self._remembered
-            is_wanted = each.name in alike or (asked.is_about_all and is_ours)
-            if is_wanted and not (each.location or each.has_workers or each.name in names):
+            is_concerned = each.name in alike or (asked.is_about_all and is_ours)
+            is_abandoned_here = not each.location and not each.has_workers
+            if is_concerned and is_abandoned_here and each.name not in names:
                 depths[each.name] = depths.get(each.name, 0) + each.depth
                 self._remember(asked, each.name)
         consumers = 0 if asked.broker.kind.counts_consumers else None
-        return [
-            *(replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues),
-            *(
-                QueueFacts(name=it, depth=n, consumers=consumers, sender=self._sender(ledger, it))
-                for it, n in depths.items()
-            ),
-        ]
+        facts = [replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues]
+        for name, depth in depths.items():
+            sender = self._sender(ledger, name)
+            facts.append(QueueFacts(name=name, depth=depth, consumers=consumers, sender=sender))
+        return facts
 
     def _sender(self, ledger: TaskLedger, queue: str) -> str:
         node, _ = ledger.destinations.get(queue, ("", 0.0))
@@ -231,10 +230,11 @@ class QueueFactFinder(UseCases):
         if pause_of(records, app, now) is not None:
             return None, ""
         bounds = (scaling_of(records, app) or Scaling()).at(now).bounds
+        app_max = bounds.max if bounds else None
         for _, group in group_scalings_of(records, app):
             if queue in group.queues and (own := group.at(now).bounds):
-                return own.max or (bounds.max if bounds else None), ",".join(group.queues)
-        return bounds.max if bounds else None, ""
+                return own.max or app_max, ",".join(group.queues)
+        return app_max, ""
 
     def _arguments(self, app: App, name: str) -> Mapping[str, object]:
         """Return the arguments that Cyme or the application declares a queue with."""
@@ -247,7 +247,7 @@ class QueueFactFinder(UseCases):
     def _look(self, asked: Asked, name: str) -> QueueVitals:
         app = next(iter(asked.there.queues.get(name, ())), "")
         try:
-            return self._watching.look(asked.broker, app, name, timeout_s=LOOK_S)
+            return self._queue_monitor.look(asked.broker, app, name, timeout_s=LOOK_S)
         except BrokerUnavailable:
             raise
         except CymeError as exc:
@@ -264,5 +264,34 @@ def _is_doubtful(row: QueueVitals) -> bool:
     return row.depth is None or row.age_s is None or row.age_s > LOOK_S
 
 
+def _to_read(asked: Asked, polled: Collection[QueueVitals], stopped: Collection[str]) -> set[str]:
+    """Return the queues that a first look reads at the broker."""
+    if polled:
+        deepest = sorted(polled, key=lambda row: -(row.depth or 0))[:QUEUES_MAX]
+        names = {row.name for row in deepest if _is_doubtful(row)}
+    else:
+        names = set(sorted(_queues_of(asked), key=_direct_last)[:QUEUES_MAX])
+    if asked.queues is None and _may_guess(asked):
+        names |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
+    return names
+
+
+def _to_seek_elsewhere(asked: Asked, remembered: Collection[str]) -> list[str]:
+    """Return the queues whose tasks a search looks for in other places, the remembered first."""
+    ordered = sorted(_queues_of(asked), key=lambda it: (it not in remembered, _direct_last(it)))
+    queues = [name for name in ordered[:QUEUES_MAX] if not _is_direct(name)]
+    if _may_guess(asked):
+        return queues
+    return [name for name in queues if name in remembered]
+
+
+def _queues_of(asked: Asked) -> Collection[str]:
+    return asked.there.queues if asked.queues is None else asked.queues
+
+
+def _is_direct(name: str) -> bool:
+    return name.startswith(DIRECT_QUEUE_PREFIX)
+
+
 def _direct_last(name: str) -> tuple[bool, str]:
-    return name.startswith(DIRECT_QUEUE_PREFIX), name
+    return _is_direct(name), name

@@ -30,8 +30,8 @@ class ServerFactFinder(UseCases):
                 owner, self.server_here, instance=names[owner], timeout_s=SERVER_S
             )
 
-        found = for_all(names, ask, at_once_max=AT_A_TIME, timeout_s=SERVER_S)
-        return {each.name: found[each.owner] for each in instances if found.get(each.owner)}
+        by_owner = for_all(names, ask, at_once_max=AT_A_TIME, timeout_s=SERVER_S)
+        return {each.name: by_owner[each.owner] for each in instances if by_owner.get(each.owner)}
 
     @remote(writes=False)
     def server_here(self, instance: str, *, timeout_s: float) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
@@ -29,41 +29,59 @@ STACKS_KEPT_MAX: Final = 20
 _DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
 
 
+class _Stack(NamedTuple):
+    """The threads of a task, and until when they are used, in monotonic seconds."""
+
+    expires_at: float
+    threads: Sequence[Thread]
+
+
 class StackFactFinder(UseCases):
     _running_tasks: RunningTasks
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._awaiting: Latest[str, tuple[float, Sequence[Thread]]] = Latest(STACKS_KEPT_MAX)
+        self._stacks: Latest[str, _Stack] = Latest(STACKS_KEPT_MAX)
 
     def stacks(self, facts: Facts, timeout_s: float) -> dict[str, Sequence[Thread]]:
         """Return the stacks of some running tasks that block a queue, by their ids."""
-        suspects: dict[str, tuple[WorkerFacts, HeldTask]] = {}
-        for case in (Case.of(facts, queue) for queue in facts.queues):
-            running = [(each, task) for each in case.consuming for task in each.active]
-            is_full = all(each.is_busy for each in case.consuming)
-            is_old = all(facts.age(task.began_at) >= BUSY_S for _, task in running)
-            if running and case.waiting and is_full and is_old:
-                own = [(each, task) for each, task in running if not each.is_watched]
-                suspects |= {task.uuid: (each, task) for each, task in own[:STACKS_MAX]}
-        now = self._clock.monotonic()
-        known = self._awaiting
-        unread = [uuid for uuid in suspects if uuid not in known or known[uuid][0] < now]
+        suspects = _suspects(facts)
+        now, stacks = self._clock.monotonic(), self._stacks
+        unread = [uuid for uuid in suspects if uuid not in stacks or stacks[uuid].expires_at < now]
 
         def read(uuid: str) -> None:
             worker, task = suspects[uuid]
-            threads: Sequence[Thread] = ()
-            with suppress(CymeError):  # the system may forbid reading stacks
-                stack = self._owners.ask(
-                    self._find.instance(worker.instance),
-                    self._running_tasks.stack_here,
-                    uuid=uuid,
-                    instance=worker.instance,
-                    caller=_DIAGNOSIS,
-                    timeout_s=timeout_s,
-                )
-                threads = stack.threads
-            known[uuid] = now + min(STACK_KEPT_S, facts.age(task.began_at)), threads
+            threads = self._threads(worker.instance, uuid, timeout_s)
+            # A young task may soon wait for something else.
+            kept_s = min(STACK_KEPT_S, facts.age(task.began_at))
+            stacks[uuid] = _Stack(now + kept_s, threads)
 
         for_all(unread[:STACKS_MAX], read, timeout_s=timeout_s)
-        return {uuid: known[uuid][1] for uuid in suspects if uuid in known}
+        return {uuid: stacks[uuid].threads for uuid in suspects if uuid in stacks}
+
+    def _threads(self, instance: str, uuid: str, timeout_s: float) -> Sequence[Thread]:
+        with suppress(CymeError):  # the system may forbid reading stacks
+            stack = self._owners.ask(
+                self._find.instance(instance),
+                self._running_tasks.stack_here,
+                uuid=uuid,
+                instance=instance,
+                caller=_DIAGNOSIS,
+                timeout_s=timeout_s,
+            )
+            return stack.threads
+        return ()
+
+
+def _suspects(facts: Facts) -> dict[str, tuple[WorkerFacts, HeldTask]]:
+    """Return some of the long tasks that fill all slots of a queue in which tasks wait."""
+    suspects: dict[str, tuple[WorkerFacts, HeldTask]] = {}
+    for queue in facts.queues:
+        case = Case.of(facts, queue)
+        running = [(each, task) for each in case.consuming for task in each.active]
+        is_full = all(each.is_busy for each in case.consuming)
+        is_old = all(facts.age(task.began_at) >= BUSY_S for _, task in running)
+        if case.waiting and is_full and is_old:
+            own = [(each, task) for each, task in running if not each.is_watched]
+            suspects |= {task.uuid: (each, task) for each, task in own[:STACKS_MAX]}
+    return suspects

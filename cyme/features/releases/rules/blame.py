@@ -83,7 +83,8 @@ class Health:
 
 def known_findings(before: Sequence[Diagnosis], *, is_late: bool = False) -> tuple[str, ...] | None:
     """Return what a release records of its first diagnoses; None while it needs another."""
-    if not before or (_needs_another(before) and not is_late):
+    waits_for_whole_one = _needs_another(before) and not is_late
+    if not before or waits_for_whole_one:
         return None
     keys = sorted({_key(finding) for each in before for finding in each.findings})
     is_whole = before[-1].is_whole and len(keys) < KNOWN_MAX
@@ -114,10 +115,13 @@ def health(
         for each in new
         if _is_brought(release, each, tasks) or (not has_backlog and _expire_anew(each, repeated))
     ]
+
+    # A gap in the diagnosis delays the release only if there is a reason to look.
     unclosed = _still_open(diagnoses).values()
     is_suspected = any(_is_new(release, it) and _is_brought(release, it, tasks) for it in unclosed)
     is_looking = release.state is ReleaseState.FIRST or bool(release.warnings)
     may_wait = is_suspected or (is_looking and not is_late)
+
     faults = (_fault(each) for each in brought if _key(each) in repeated)
     gaps = () if latest.is_whole else latest.unknown or ("all of the app",)
     undated = (
@@ -137,10 +141,12 @@ def health(
 
 def _still_open(diagnoses: Sequence[Diagnosis]) -> dict[str, Finding]:
     """Return the findings that no later diagnosis has shown to be over, by their keys."""
-    found: dict[str, Finding] = {}
-    for each in diagnoses:
-        found = ({} if each.is_whole else found) | {_key(it): it for it in each.findings}
-    return found
+    by_key: dict[str, Finding] = {}
+    for diagnosis in diagnoses:
+        if diagnosis.is_whole:  # only then does a missing finding show that it is over
+            by_key.clear()
+        by_key.update((_key(each), each) for each in diagnosis.findings)
+    return by_key
 
 
 def _is_new(release: Release, finding: Finding) -> bool | None:
@@ -148,8 +154,8 @@ def _is_new(release: Release, finding: Finding) -> bool | None:
     if finding.app != release.app or _key(finding) in (release.known_findings or ()):
         return False
     if finding.since is None:  # an earlier Cyme gave it, so only the record shows its age
-        known = release.known_findings
-        return None if known is None or _INCOMPLETE in known else True
+        earlier_keys = release.known_findings
+        return None if earlier_keys is None or _INCOMPLETE in earlier_keys else True
     return finding.since >= release.created_at
 
 
@@ -164,13 +170,14 @@ def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
         return bool(tasks.lagging) and is_theirs
     if cause in _COMPARED:
         return cause is Cause.TASKS_FAILING and finding.name in tasks.overdue
-    return cause not in _NOT_OF_CODE and all(is_admitted(release, it) for it in finding.instances)
+    names_only_new_workers = all(is_admitted(release, each) for each in finding.instances)
+    return cause not in _NOT_OF_CODE and names_only_new_workers
 
 
 def _expire_anew(finding: Finding, earlier: Mapping[str, Finding]) -> bool:
     """Return whether a finding names expired tasks that the earlier diagnoses did not."""
-    known = earlier[_key(finding)].tasks if _key(finding) in earlier else ()
-    return finding.cause is Cause.TASKS_EXPIRED and not set(finding.tasks) <= set(known)
+    earlier_tasks = earlier[_key(finding)].tasks if _key(finding) in earlier else ()
+    return finding.cause is Cause.TASKS_EXPIRED and not set(finding.tasks) <= set(earlier_tasks)
 
 
 def _fault(finding: Finding) -> str:

@@ -73,35 +73,45 @@ class Consumers:
 
 
 def between(old: Application, new: Application, schedules: Iterable[Schedule]) -> Changes:
-    before, alike = dict(old.routes), defaultdict(list)
-    for task, queue in new.routes:
-        if task in before or task not in old.tasks:  # otherwise a function has chosen its queue
-            alike[before.get(task, ""), queue].append(task)
-    routes = [
-        Route(tasks=tuple(some[:LISTED_MAX]), before=a, after=b) for (a, b), some in alike.items()
-    ]
-    olds, news = dict(old.signatures), dict(new.signatures)
-    misfits = [
-        Misfit(schedule=each.name, task=each.task, why=why)
-        for each in schedules
-        if each.is_enabled and each.task in olds and each.task in news
-        if (why := _misfit(news[each.task], each)) and not _misfit(olds[each.task], each)
-    ]
     return Changes(
-        routes=tuple(routes[:LISTED_MAX]),
+        routes=tuple(_routes(old, new)[:LISTED_MAX]),
         consumed=(old.consumed, new.consumed),
-        misfits=tuple(misfits[:LISTED_MAX]),
+        misfits=tuple(_misfits(old, new, schedules)[:LISTED_MAX]),
     )
+
+
+def _routes(old: Application, new: Application) -> list[Route]:
+    old_queues, tasks_by_queues = dict(old.routes), defaultdict(list)
+    for task, queue in new.routes:
+        if task in old_queues or task not in old.tasks:  # otherwise a function has chosen its queue
+            tasks_by_queues[old_queues.get(task, ""), queue].append(task)
+    return [
+        Route(tasks=tuple(tasks[:LISTED_MAX]), before=before, after=after)
+        for (before, after), tasks in tasks_by_queues.items()
+    ]
+
+
+def _misfits(old: Application, new: Application, schedules: Iterable[Schedule]) -> list[Misfit]:
+    before, after = dict(old.signatures), dict(new.signatures)
+    in_both = before.keys() & after.keys()
+    comparable = [each for each in schedules if each.is_enabled and each.task in in_both]
+    misfits = []
+    for schedule in comparable:
+        why = _misfit(after[schedule.task], schedule)
+        if why and not _misfit(before[schedule.task], schedule):
+            misfits.append(Misfit(schedule=schedule.name, task=schedule.task, why=why))
+    return misfits
+
+
+def _parameter(word: str) -> Parameter:
+    """Read a word of a signature: the number of its kind, its name, and ``=`` for a default."""
+    kind, name = _KINDS[int(word[0])], word[1:].rstrip("=")
+    return Parameter(name, kind, default=None if "=" in word else Parameter.empty)
 
 
 def _misfit(signature: str, schedule: Schedule) -> str:
     """Return why a task refuses the arguments of a schedule. It names no value."""
-    parameters = [
-        Parameter(
-            it[1:].rstrip("="), _KINDS[int(it[0])], default=None if "=" in it else Parameter.empty
-        )
-        for it in signature.split()
-    ]
+    parameters = [_parameter(word) for word in signature.split()]
     args, kwargs = json.loads(schedule.arguments)
     try:
         Signature(parameters).bind(*args, **kwargs)
@@ -118,13 +128,12 @@ def _consumed(changes: Changes, consumers: Consumers) -> tuple[set[str], set[str
 
 def stranded(every: Sequence[Changes], consumers: Consumers) -> list[Route]:
     """Return the routes of tasks that had a consumer, and would have none."""
-    return [
-        route
-        for changes in every
-        for before, after in [_consumed(changes, consumers)]
-        for route in changes.routes
-        if route.before in before and route.after not in after
-    ]
+    routes = []
+    for changes in every:
+        before, after = _consumed(changes, consumers)
+        had_consumer = [route for route in changes.routes if route.before in before]
+        routes += [route for route in had_consumer if route.after not in after]
+    return routes
 
 
 def objection(release: Release, every: Sequence[Changes], consumers: Consumers) -> str:
@@ -147,29 +156,30 @@ def objection(release: Release, every: Sequence[Changes], consumers: Consumers) 
 
 def sentences(every: Sequence[Changes], consumers: Consumers) -> tuple[str, ...]:
     """Describe each change once, although several branches have found it."""
-    found: list[str] = []
+    lines: list[str] = []
     for changes in every:
         before, after = _consumed(changes, consumers)
         if changes.brokers:
-            found.append("The workers move from {} to {}.".format(*changes.brokers))
+            lines.append("The workers move from {} to {}.".format(*changes.brokers))
         old, new = map(set, changes.consumed)
         if consumers.has_default and old and new - old:
-            found.append(f"The workers begin to consume from {_named(sorted(new - old))}.")
+            lines.append(f"The workers begin to consume from {_named(sorted(new - old))}.")
         if consumers.has_default and old - new:
-            found.append(f"The workers stop consuming from {_named(sorted(old - new))}.")
+            lines.append(f"The workers stop consuming from {_named(sorted(old - new))}.")
         for route in changes.routes:
             gap = "" if route.after in after else " No worker consumes from that queue."
             has_moved = route.before not in ("", route.after)
-            if has_moved or (gap and before and not route.before):
+            is_new_and_stranded = gap and before and not route.before
+            if has_moved or is_new_and_stranded:
                 instead = f", and not to {route.before}" if has_moved else ""
-                found.append(
+                lines.append(
                     f"The new code sends {_named(route.tasks)} to {route.after}{instead}.{gap}"
                 )
-        found += [
+        lines += [
             f"The new {it.task} refuses the arguments of the schedule {it.schedule}: {it.why}."
             for it in changes.misfits
         ]
-    return tuple(dict.fromkeys(found))[:SENTENCES_MAX]
+    return tuple(dict.fromkeys(lines))[:SENTENCES_MAX]
 
 
 def _named(names: Collection[str]) -> str:

@@ -22,16 +22,17 @@ def difference(release: Release, checks: Checks) -> str:
     """Return why a deploy must not go on with the code that the branches have; empty if it may."""
     if release.kind is not ReleaseKind.DEPLOY or SAME_CODE in (release.waived or ()):
         return ""
-    found: dict[tuple[str, str], dict[str, list[BranchId]]] = defaultdict(lambda: defaultdict(list))
+    # For each directory and package, the branches that have each digest.
+    versions: dict[tuple[str, str], dict[str, list[BranchId]]] = defaultdict(dict)
     for branch, check in checks.items():
         for directory, package, digest in check.packages:
-            found[directory, package][digest].append(branch)
-    differing = [key for key, digests in found.items() if len(digests) > 1]
+            versions[directory, package].setdefault(digest, []).append(branch)
+    differing = [key for key, digests in versions.items() if len(digests) > 1]
     if not differing:
         return ""
-    directory = differing[0][0]
+    directory, package = differing[0]  # the reason shows the sides of only one package
     sides = []
-    for digest, branches in sorted(found[differing[0]].items(), key=lambda each: each[1]):
+    for digest, branches in sorted(versions[directory, package].items(), key=lambda each: each[1]):
         target = dict(checks[branches[0]].targets).get(directory, directory)
         sides.append(f"{digest} on {named(branches)}" + (f" ({target})" if target else ""))
     return (
@@ -58,16 +59,20 @@ def recorded(release: Release, checks: Checks) -> Release:
     """Return a release whose new revision names the code that the branches have loaded."""
     after = release.after
     loaded = {
-        str(b): (each.targets, each.digest)
-        for b, each in checks.items()
+        str(branch): (each.targets, each.digest)
+        for branch, each in checks.items()
         if each.targets or each.digest
     }
-    known = {link for each in after.deployed or () for link, _ in each.targets}
-    has_new_links = any(link not in known for targets, _ in loaded.values() for link, _ in targets)
-    is_deploy = release.kind is ReleaseKind.DEPLOY
-    if not loaded or not (is_deploy or (after.deployed and has_new_links)):
+    recorded_links = {link for each in after.deployed or () for link, _ in each.targets}
+    has_new_links = any(
+        link not in recorded_links for targets, _ in loaded.values() for link, _ in targets
+    )
+    # A change of the app records code only if it gives a deployed app further links.
+    records_code = release.kind is ReleaseKind.DEPLOY or (after.deployed and has_new_links)
+    if not loaded or not records_code:
         return release
     before = by_name(release.before.deployed)
+    # The same directories with another digest mean that the files were replaced.
     is_overwritten = any(
         targets == before[branch][0] and before[branch][1] not in ("", digest)
         for branch, (targets, digest) in loaded.items()
@@ -85,20 +90,23 @@ def previewed(
 ) -> Release:
     """Return a dry run with its code, and with a warning for all that its checks have found."""
     errors = (
-        f"it does not load on branch {b}: {each.error}" for b, each in checks.items() if each.error
+        f"it does not load on branch {branch}: {each.error}"
+        for branch, each in checks.items()
+        if each.error
     )
     fault = next(errors, "") or difference(release, checks) or objection
-    found = [f"The release would fail, because {fault.removesuffix('.')}."] if fault else []
+    lines = [f"The release would fail, because {fault.removesuffix('.')}."] if fault else []
     if late := [branch for branch, each in checks.items() if not each.has_ended]:
-        found.append(f"The code has not loaded on {named(late)} yet. Try again for its warnings.")
-    found += [*warnings, *unmoved_links(release, checks)]
-    return replace(release if fault else recorded(release, checks), warnings=tuple(found) or None)
+        lines.append(f"The code has not loaded on {named(late)} yet. Try again for its warnings.")
+    lines += [*warnings, *unmoved_links(release, checks)]
+    return replace(release if fault else recorded(release, checks), warnings=tuple(lines) or None)
 
 
 def with_restart(revision: Revision, code: DeployedCode, branch: str) -> Revision:
     """Return a revision after an instance on a branch has followed the links to some code."""
     restarted = by_name(revision.restarted) | by_name([code])
-    if set(code.targets) <= set(by_name(revision.deployed).get(branch, ((), ""))[0]):
+    deployed_targets, _ = by_name(revision.deployed).get(branch, ((), ""))
+    if set(code.targets) <= set(deployed_targets):
         del restarted[code.names[0]]  # the links lead to the deployed code again
     return replace(revision, restarted=grouped(restarted) or None)
 
@@ -115,10 +123,11 @@ def after_restarts(revision: Revision, owners: Iterable[tuple[str, str]]) -> Rev
         if instance not in restarted:
             return None
         targets, digest = restarted[instance]
-        known, known_digest = code.get(branch, ((), ""))
-        if any(dict(known).get(link, target) != target for link, target in targets):
-            return None
-        code[branch] = tuple(sorted({*known, *targets})), digest or known_digest
-    if not code or len({digest for _, digest in code.values()} - {""}) > 1:
+        branch_targets, branch_digest = code.get(branch, ((), ""))
+        if any(dict(branch_targets).get(link, target) != target for link, target in targets):
+            return None  # two instances of one branch have followed a link to different places
+        code[branch] = tuple(sorted({*branch_targets, *targets})), digest or branch_digest
+    digests = {digest for _, digest in code.values() if digest}
+    if not code or len(digests) > 1:
         return None
     return replace(revision, deployed=grouped(code), restarted=None, links=())

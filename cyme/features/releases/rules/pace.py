@@ -53,8 +53,9 @@ def lagging(
     """
 
     def lags(runs: Sequence[TaskRun], instances: set[str], span_s: float) -> bool:
-        now = _pace([each.age_s for each in _ended(runs, instances)], min(span_s, WINDOW_S))
-        return now.is_below(_usual([each.age_s - age_s for each in _ended(earlier, instances)]))
+        ages_s = [each.age_s for each in _ended(runs, instances)]
+        ages_at_release_s = [each.age_s - age_s for each in _ended(earlier, instances)]
+        return _pace(ages_s, min(span_s, WINDOW_S)).is_below(_usual(ages_at_release_s))
 
     if lags(beside, {each.instance for each in beside}, age_s):
         return frozenset()
@@ -67,7 +68,8 @@ def _ended(runs: Sequence[TaskRun], instances: set[str]) -> list[TaskRun]:
 
 def _pace(ages_s: Sequence[float], span_s: float) -> Pace:
     latest = sorted(each for each in ages_s if each <= span_s)[:RUNS_MAX]
-    return Pace(len(latest), max(latest[-1], _LEAST_S) if len(latest) == RUNS_MAX else span_s)
+    is_cut_off = len(latest) == RUNS_MAX  # then the oldest of them begins the span
+    return Pace(len(latest), max(latest[-1], _LEAST_S) if is_cut_off else span_s)
 
 
 def _usual(ages_s: Sequence[float]) -> Pace:

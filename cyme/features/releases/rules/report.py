@@ -43,13 +43,12 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
     if missed := named(task for name in tried for task in fleet.tasks.of(name).awaited):
         notes.append(f"Cyme cannot tell whether {missed} is no longer sent, or waits elsewhere")
     if release.gate is not None:
-        notes.insert(1, f"it passed the gate {release.gate}")
-    if (
-        untried := sorted(set(fleet.groups.values()).difference(groups.values()))
-        if has_groups
-        else ()
-    ):
-        notes.append(f"no worker of {named(untried)} could be tried")
+        notes.insert(
+            1, f"it passed the gate {release.gate}"
+        )  # after the first worker, which ran it
+    untried_groups = sorted(set(fleet.groups.values()).difference(groups.values()))
+    if has_groups and untried_groups:
+        notes.append(f"no worker of {named(untried_groups)} could be tried")
     if COMPARISON in (release.waived or ()):
         notes.append("the tasks were not compared with those of the earlier code")
     return "; ".join(notes)
@@ -76,7 +75,8 @@ def untried(release: Release, fleet: Fleet) -> str:
     """Return the verdict of a release that no worker has run."""
     gate = f", so the gate {release.gate} did not run" if release.gate else ""
     has_loaded = any(each.digest for each in fleet.checks.values())
-    return f"{'the code loads, but ' if has_loaded else ''}no worker was running to try it on{gate}"
+    loaded = "the code loads, but " if has_loaded else ""
+    return f"{loaded}no worker was running to try it on{gate}"
 
 
 def unchecked(release: Release, away: Collection[str], older: Collection[str]) -> list[str]:

@@ -40,7 +40,9 @@ class Poll:
     def note(self, task: str, at: float, retries: int) -> None:
         """Note that a task was retried."""
         if at - self.seen_at > POLL_S:
-            self.task, self.since, self.seen_at, self.lasted_s = task, at, at, 0.0
+            self.task = task  # the one that was followed has stopped polling
+            self.since = self.seen_at = at
+            self.lasted_s = 0.0
         elif task == self.task and at > self.seen_at:
             self.seen_at = at
             self.lasted_s = at - self.since if retries >= POLL_RETRIES else 0.0
@@ -59,4 +61,5 @@ class Tries:
             return True
         if self.second_at is None:
             return False
-        return now - self.second_at >= max(LEAST_S, PAUSES * (self.second_at - self.first_at))
+        pause_s = self.second_at - self.first_at
+        return now - self.second_at >= max(LEAST_S, PAUSES * pause_s)

@@ -36,7 +36,8 @@ from math import inf
 
 from cyme.features.releases.rules import code, report
 from cyme.features.releases.rules.changes import ON_PURPOSE
-from cyme.features.releases.rules.fleet import CodeCheck, Fleet, GateRun
+from cyme.features.releases.rules.faults import Faults
+from cyme.features.releases.rules.fleet import Fleet, GateRun
 from cyme.features.releases.rules.report import NAMED_MAX, named
 from cyme.models.names import is_stand_in
 from cyme.models.records import Instance, Release, ReleaseKind, ReleaseState
@@ -60,26 +61,10 @@ TASKS_JUDGED = 20
 #: At most this many workers are watched at a time.
 WATCHED_MAX = 10
 
-#: If earlier workers exceeded ``max_memory`` too, a new one fails only this many times sooner. A
-#: shorter life than ``LIFE_S_MIN`` seconds counts as that, because measurements are seconds apart.
-OVERFLOW_FACTOR = 5.0
-LIFE_S_MIN = 10.0
 
 #: The second worker waits this long for failures of the first.
 GLANCE_S = 3.0
 
-#: By default new code has this long to load, and a worker to answer, in seconds. An application
-#: that starts slowly has ``START_FACTOR`` times what it needed before.
-START_TIMEOUT_S = 35.0
-START_FACTOR = 3.0
-
-#: A busy machine slows a start down, but the worker still computes. A starting worker that uses no
-#: processor waits for something, and has less time.
-IDLE_START_TIMEOUT_S = 30.0
-IDLE_START_FACTOR = 1.5
-
-#: A worker that is busy with other tasks has this long to begin the gate, in seconds.
-GATE_WAITS_S = 900.0
 
 #: A deploy waits this long for the diagnosis to explain a sign of a fault, in seconds.
 EXPLAINED_S = 180.0
@@ -93,8 +78,10 @@ def next_step(release: Release, fleet: Fleet) -> Release:
     """Return the release after its next step, or unchanged if it has to wait."""
     rollout = _Rollout(release, fleet)
     step = rollout.next_step()
-    waits = [*(each.waits_for for _, each in sorted(fleet.reports.items())), rollout.waits_for]
-    waits_for = next(filter(None, waits), None) if step is release else None
+    waits_for = None
+    if step is release:  # it has to wait, so the record names the first reason
+        of_branches = [each.waits_for for _, each in sorted(fleet.reports.items())]
+        waits_for = next(filter(None, [*of_branches, rollout.waits_for]), None)
     return step if step.waits_for == waits_for else replace(step, waits_for=waits_for)
 
 
@@ -118,6 +105,8 @@ def stranded(release: Release, fleet: Fleet) -> list[Instance]:
 
 
 class _Rollout:
+    """One decision. A method that returns ``self.release`` unchanged makes the release wait."""
+
     def __init__(self, release: Release, fleet: Fleet) -> None:
         self.release, self.fleet = release, fleet
         self.is_deploy = release.kind is ReleaseKind.DEPLOY
@@ -145,6 +134,7 @@ class _Rollout:
         is_waived = COMPARISON in (release.waived or ())
         self.compares = release.kind is not ReleaseKind.ROLLBACK and not is_waived
         self.may_strand = STRANDING in (release.waived or ())
+        self.faults = Faults(release, fleet, self.workers, self.owners)
         self.waits_for = ""  # the sign of a fault that has kept it from its step
 
     def next_step(self) -> Release:
@@ -159,19 +149,10 @@ class _Rollout:
                 return self._reverting()
         return self.release
 
-    @property
-    def _start_timeout_s(self) -> float:
-        if self.release.start_timeout_s is not None:
-            return self.release.start_timeout_s
-        took = [check.took_s for check in self.fleet.checks.values() if check.has_ended]
-        took += [check.earlier_took_s for check in self.fleet.checks.values()]
-        took += [each.start_took_s for each in self.workers.values()]
-        return max(START_TIMEOUT_S, START_FACTOR * max(took, default=0.0))
-
     def _checking(self) -> Release:
         release, checks = self.release, self.fleet.checks
         for branch, check in checks.items():
-            if error := self._load_error(check):
+            if error := self.faults.of_check(check):
                 reason = f"release {release.number} does not load on branch {branch}: {error}"
                 return replace(release, state=ReleaseState.FAILED, reason=reason)
         if not is_loaded(self.fleet):
@@ -207,16 +188,6 @@ class _Rollout:
             failing = []  # the deploy may be the repair, and has to show that
         return self._with_first(replace(release, excused=tuple(failing[:EXCUSED_MAX])))
 
-    def _load_error(self, check: CodeCheck) -> str:
-        # A change of the app has all the time that its application needs.
-        is_limited = self.release.kind is not ReleaseKind.CHANGE
-        if is_limited and not check.has_ended and check.took_s > self._start_timeout_s:
-            return (
-                f"it is still loading after {check.took_s:.0f} s; raise start_timeout to allow "
-                "more time"
-            )
-        return check.error
-
     def _with_first(self, release: Release) -> Release:
         names = [name for name in self.workers if name not in release.excused]
         first = min(names, key=self._rank_for_trial)
@@ -234,18 +205,19 @@ class _Rollout:
 
     def _failed(self) -> Release | None:
         """Return the step that goes back, if a new worker or its tasks have failed."""
-        release, tasks = self.release, self.fleet.tasks
-        faults = [(self._fault_of(each), each) for each in self.admitted]
-        for fault, worker in faults:
-            if fault:
-                hung = worker.instance if worker.silent_s and not worker.failures else ""
-                return replace(going_back(release, f"release {release.number} {fault}"), hung=hung)
+        tasks = self.fleet.tasks
+        for worker in self.admitted:
+            if fault := self.faults.of_worker(worker):
+                hangs = worker.silent_s and not worker.failures
+                return replace(self._back(fault), hung=worker.instance if hangs else "")
         if tasks.fault and self.compares:
-            reason = f"release {release.number} {tasks.fault}"
-            return replace(going_back(release, reason), hung=tasks.hung)
+            return replace(self._back(tasks.fault), hung=tasks.hung)
         if fault := self.fleet.health.fault:
-            return going_back(release, f"release {release.number} {fault}")
+            return self._back(fault)
         return None
+
+    def _back(self, fault: str) -> Release:
+        return going_back(self.release, f"release {self.release.number} {fault}")
 
     @property
     def _open_sign(self) -> str:
@@ -257,10 +229,12 @@ class _Rollout:
             return "the diagnosis of the app has not settled"
         if tasks.retrying:
             return f"{named(sorted(tasks.retrying))} is retried, and has not succeeded after that"
-        if not tasks.lagging or (self.may_strand and not tasks.ended):
+        has_left_on_purpose = self.may_strand and not tasks.ended
+        if not tasks.lagging or has_left_on_purpose:
             return ""
-        is_loaded = health.waiting or any(tasks.of(name).running for name in tasks.lagging)
-        if health.is_piling_up or (is_loaded and self._newest_up_s < STAYS_UP_S):
+        has_work = health.waiting or any(tasks.of(name).running for name in tasks.lagging)
+        may_pile_up_yet = has_work and self._newest_up_s < STAYS_UP_S
+        if health.is_piling_up or may_pile_up_yet:
             return f"{named(sorted(tasks.lagging))} ends fewer tasks than before, and tasks wait"
         return ""
 
@@ -272,32 +246,6 @@ class _Rollout:
         is_in_time = self._newest_up_s < self.release.watch_s + EXPLAINED_S
         self.waits_for = self._open_sign if is_in_time else ""
         return bool(self.waits_for)
-
-    def _fault_of(self, worker: WorkerProgress) -> str:
-        # Any worker may be killed once. A worker on trial in a deploy has to stay up.
-        is_on_trial = self.is_deploy and self.release.state is ReleaseState.FIRST
-        if worker.failures >= (1 if is_on_trial else FAILURES_FATAL):
-            return f"failed on {worker.instance}: {worker.trouble}"
-        if worker.silent_s and worker.silent_s > self._silence_max_s(worker):
-            return f"hangs on {worker.instance}: it has not answered for {worker.silent_s:.0f} s"
-        life_s, _ = worker.overflow or (None, None)
-        if life_s is not None and self.is_deploy and self.compares and self._is_too_soon(life_s):
-            return f"exceeds max_memory on {worker.instance} after {life_s:.0f} s"
-        return ""
-
-    def _is_too_soon(self, life_s: float) -> bool:
-        earlier = (each.earlier_overflow_s for each in self.workers.values())
-        return all(
-            each > OVERFLOW_FACTOR * max(life_s, LIFE_S_MIN) for each in earlier if each is not None
-        )
-
-    def _silence_max_s(self, worker: WorkerProgress) -> float:
-        if not worker.is_idle or self.release.start_timeout_s is not None:
-            return self._start_timeout_s
-        starts = (each.start_took_s for each in self.workers.values())
-        check = self.fleet.reports[self.owners[worker.instance]].check
-        took_s = max(worker.start_took_s or max(starts), check.took_s, check.earlier_took_s)
-        return max(IDLE_START_TIMEOUT_S, IDLE_START_FACTOR * took_s)
 
     def _first(self) -> Release:
         release = self.release
@@ -314,29 +262,35 @@ class _Rollout:
 
     def _trial(self, first: WorkerProgress) -> Release:
         release, tasks = self.release, self.fleet.tasks
-        watched = [name for name in self.on_trial if not self._is_watched(self.workers[name])]
-        if waiting := self._untried():
-            has_shown = first.up_s >= GLANCE_S or not watched
-            joining = waiting[: max(0, WATCHED_MAX - len(watched))] if has_shown else []
-            return self._joined_by(joining) if joining else release
-        if watched or (self.compares and tasks.doubt and not tasks.is_doubt_due):
+        watched = [name for name in self.on_trial if not self._is_judged(self.workers[name])]
+        if untried := self._untried():
+            return self._widened(untried, first, len(watched))
+        if watched:
             return release
         if self.compares and tasks.doubt:
-            return going_back(release, f"release {release.number} {tasks.doubt}")
-        if self.is_deploy and self.compares and tasks.starved and not self.may_strand:
-            return going_back(release, f"release {release.number} {tasks.starved}. {ON_PURPOSE}")
+            return self._back(tasks.doubt) if tasks.is_doubt_due else release
+        minds_starving = self.is_deploy and self.compares and not self.may_strand
+        if minds_starving and tasks.starved:
+            return self._back(f"{tasks.starved}. {ON_PURPOSE}")
         if self._awaits_diagnosis():
             return release
         verdict = report.verdict(release, self.fleet, self.on_trial)
         passed = replace(release, state=ReleaseState.RUNNING, has_passed=True, reason=verdict)
         return self._next_part(passed)
 
+    def _widened(self, untried: list[str], first: WorkerProgress, watched: int) -> Release:
+        """Let further groups join the trial, once the first worker has had time to fail."""
+        if watched and first.up_s < GLANCE_S:
+            return self.release
+        joining = untried[: max(0, WATCHED_MAX - watched)]
+        return self._joined_by(joining) if joining else self.release
+
     def _untried(self) -> list[str]:
         """Return one instance of each group that has none on trial yet."""
         if not self.is_deploy:
             return []
         group_of, reports = self.fleet.groups.get, self.fleet.reports
-        chosen = {group_of(name): "" for name in self.on_trial}
+        chosen = {group_of(name): "" for name in self.on_trial}  # these groups need nobody
         for name in sorted(self.workers, key=self._rank_for_trial):
             own = reports.get(self.owners[name])
             if own is None or own.knows_groups:
@@ -361,29 +315,28 @@ class _Rollout:
         return self._done(self.release, report.untried(self.release, self.fleet))
 
     def _without_gate(self, gate: GateRun) -> Release:
-        release, error, hung = self.release, gate.error, ""
-        if not error and gate.runs_s > self._start_timeout_s:
-            error, hung = f"it has not ended after {gate.runs_s:.0f} s", release.first
-        if not error and gate.waits_s > GATE_WAITS_S:
-            error = f"it has not started after {gate.waits_s:.0f} s"
-        if not error:
+        release = self.release
+        fault, hangs = self.faults.of_gate(gate)
+        if not fault:
             return release
-        reason = f"release {release.number} failed the gate {release.gate} on {release.first}"
-        return replace(going_back(release, f"{reason}: {error}"), hung=hung)
+        step = self._back(f"failed the gate {release.gate} on {release.first}: {fault}")
+        return replace(step, hung=release.first if hangs else "")
 
-    def _is_watched(self, worker: WorkerProgress) -> bool:
+    def _is_judged(self, worker: WorkerProgress) -> bool:
         """Return whether a worker on trial has been watched for long enough."""
         tasks, tally = self.fleet.tasks, self.fleet.tasks.of(worker.instance)
         has_enough = tally.ended >= TASKS_JUDGED
         if not self.is_deploy:
-            return has_enough or worker.up_s >= GLANCE_S or len(self.workers) == 1 or self._is_blind
-        has_shown = (
-            (has_enough and not tally.awaited and not tasks.doubt)
-            or worker.instance in self.stand_ins
-            or not self.compares
-        )
-        is_judged = worker.up_s >= self.release.watch_s or (has_shown and worker.up_s >= STAYS_UP_S)
-        return worker.is_current and is_judged and not (self.compares and tasks.is_undecided)
+            is_waiting_useless = len(self.workers) == 1 or self._is_blind
+            return has_enough or worker.up_s >= GLANCE_S or is_waiting_useless
+        may_hang = self.compares and tasks.is_undecided
+        if may_hang or not worker.is_current:
+            return False
+        if worker.up_s >= self.release.watch_s:
+            return True
+        has_shown_all = has_enough and not tally.awaited and not tasks.doubt
+        needs_no_tasks = worker.instance in self.stand_ins or not self.compares
+        return (has_shown_all or needs_no_tasks) and worker.up_s >= STAYS_UP_S
 
     @property
     def _is_blind(self) -> bool:
@@ -397,7 +350,9 @@ class _Rollout:
             return self._next_part(self.release)
         up_s = max((each.up_s for each in self.admitted), default=STAYS_UP_S)
         is_judged = self.fleet.tasks.ended >= TASKS_JUDGED or up_s >= STAYS_UP_S
-        if self._awaits_diagnosis() or not (self.is_deploy or self._is_blind or is_judged):
+        # A deploy has had its trial. Any other release has had only a glance so far.
+        needs_more_tasks = not (self.is_deploy or self._is_blind or is_judged)
+        if self._awaits_diagnosis() or needs_more_tasks:
             return self.release
         # Old workers hide a queue or a broker that the new ones have left, until the last one goes.
         has_changes = self.is_deploy and self.compares and self.release.warnings
@@ -409,7 +364,8 @@ class _Rollout:
     def _next_part(self, release: Release) -> Release:
         waiting = [name for name in self.workers if not is_admitted(release, name)]
         size = part_size(release, len(self.workers))
-        return replace(release, reached=waiting[size - 1] if len(waiting) > size else EVERYONE)
+        is_last_part = len(waiting) <= size
+        return replace(release, reached=EVERYONE if is_last_part else waiting[size - 1])
 
     def _done(self, release: Release, verdict: str) -> Release:
         older = [name for name, owner in self.owners.items() if owner in self.fleet.older]
@@ -427,11 +383,15 @@ class _Rollout:
         returning = [each for name, each in self.workers.items() if name > release.reached]
         if not all(each.is_current or each.failures >= FAILURES_FATAL for each in returning):
             return release
-        if release.reached:
+        if release.reached:  # the next part goes back, from the last name to the first
             names = [each.instance for each in self.admitted]
             staying = names[: -part_size(release, len(self.workers))]
             return replace(release, reached=staying[-1] if staying else "")
-        notes, state = [release.reason, *report.absentees(self._away())], ReleaseState.REVERTED
+        return self._reverted(returning)
+
+    def _reverted(self, returning: list[WorkerProgress]) -> Release:
+        release, state = self.release, ReleaseState.REVERTED
+        notes = [release.reason, *report.absentees(self._away())]
         if lost := stranded(release, self.fleet):
             notes.append(f"{named(each.name for each in lost)} was asked to shut down")
         if pinned := [each.name for each in lost if each.pinned]:

@@ -25,6 +25,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
 from math import comb
+from typing import NamedTuple
 
 from cyme.timers import timer_s
 
@@ -122,6 +123,14 @@ class Comparison:
 _Runs = Mapping[str, Sequence[TaskRun]]
 
 
+class _Hang(NamedTuple):
+    """Tasks of one name that hang; all fields are empty if none do."""
+
+    fault: str = ""
+    instance: str = ""
+    task: str = ""
+
+
 def compare(
     new: Sequence[TaskRun],
     beside: Sequence[TaskRun],
@@ -145,48 +154,65 @@ def compare(
     new, waiting, retrying = _apart_from_open_retries(new, old_by, overdue)
     excused = _excused(_by_name(new), _by_name(beside), old_by)
     new_by = _by_name(run for run in new if run not in excused)
-    groups = [[name] for name in sorted(new_by)]
-    # A fault that all tasks share may show only a few times for each name.
-    groups.append([name for name in new_by if not _failed(old_by[name])])
-    faults = (
-        _more_failures(_of(new_by, names), _of(old_by, names), is_strict=is_strict)
-        for names in groups
-    )
-    fault, hung, hung_task = next(filter(None, faults), ""), "", ""
-    doubtful = sorted(new_by.keys() - set(known_to_end))
-    slow = [new_by[name] for name in doubtful if _is_slow(new_by[name], old_by[name])]
-    for runs in slow:
-        longest = max(runs, key=lambda run: run.runtime_s)
-        if not fault and longest.runtime_s >= HUNG_S:
-            usual_s = max(run.runtime_s for run in old_by[longest.name])
-            hung, hung_task = longest.instance, longest.name
-            fault = (
-                f"hangs in {longest.name}: none of {len(runs)} has ended after "
-                f"{longest.runtime_s:.0f} s on {hung} (before: at most {usual_s:.1f} s)"
-            )
-    failing = [new_by[name] for name in _only_failing(new_by, old_by)] if is_strict else []
-    worst = max((_failed(runs) for runs in failing), key=len, default=list[TaskRun]())
-    doubt = _failures_text(worst, old_by[worst[0].name]) if worst else ""
-    is_due = any(run.age_s >= DOUBT_S for run in worst)
-    fault = fault or (doubt if is_due and len(worst) > 1 else "")
+
+    more_failures = _first_with_more_failures(new_by, old_by, is_strict=is_strict)
+
+    may_hang = sorted(new_by.keys() - set(known_to_end))
+    slow = [new_by[name] for name in may_hang if _is_slow(new_by[name], old_by[name])]
+    hang = _Hang() if more_failures else _first_hang(slow, old_by)
+
+    failures = _of_worst_rare_task(new_by, old_by) if is_strict else []
+    doubt = _failures_text(failures, old_by[failures[0].name]) if failures else ""
+    is_due = any(run.age_s >= DOUBT_S for run in failures)
+    proven_doubt = doubt if is_due and len(failures) > 1 else ""
+
     endless = (
         _endless(name, old_by[name], (polled_s or {}).get(name, 0.0))
         for name in sorted(retrying)
         if not _ended(new_by[name])
     )
-    fault = fault or next(filter(None, endless), "")
+    fault = more_failures or hang.fault or proven_doubt or next(filter(None, endless), "")
     return Comparison(
         tallies=_tallies(new, waiting, earlier, excused, counted or {}, watch_s=watch_s),
         has_baseline=bool(beside or earlier),
         is_undecided=bool(slow),
         fault=fault,
-        hung=hung,
-        hung_task=hung_task,
+        hung=hang.instance,
+        hung_task=hang.task,
         doubt=doubt,
         is_doubt_due=is_due,
         retrying=retrying,
         overdue=retrying.intersection(overdue),
     )
+
+
+def _first_with_more_failures(new_by: _Runs, old_by: _Runs, *, is_strict: bool) -> str:
+    groups = [[name] for name in sorted(new_by)]
+    # A fault that all tasks share may show only a few times for each name.
+    groups.append([name for name in new_by if not _failed(old_by[name])])
+    for names in groups:
+        if fault := _more_failures(_of(new_by, names), _of(old_by, names), is_strict=is_strict):
+            return fault
+    return ""
+
+
+def _first_hang(slow: Iterable[Sequence[TaskRun]], old_by: _Runs) -> _Hang:
+    for runs in slow:
+        longest = max(runs, key=lambda run: run.runtime_s)
+        if longest.runtime_s >= HUNG_S:
+            usual_s = max(run.runtime_s for run in old_by[longest.name])
+            fault = (
+                f"hangs in {longest.name}: none of {len(runs)} has ended after "
+                f"{longest.runtime_s:.0f} s on {longest.instance} (before: at most {usual_s:.1f} s)"
+            )
+            return _Hang(fault, longest.instance, longest.name)
+    return _Hang()
+
+
+def _of_worst_rare_task(new_by: _Runs, old_by: _Runs) -> list[TaskRun]:
+    """Return the failures of the task that has most, among those that have only failed."""
+    failures = [_failed(new_by[name]) for name in _only_failing(new_by, old_by)]
+    return max(failures, key=len, default=[])
 
 
 def _apart_from_open_retries(
@@ -199,17 +225,23 @@ def _apart_from_open_retries(
     recovered = {run.name for run in new if run.has_recovered}
     kept, waiting, doubtful = [], [], Counter[str]()
     for run in new:
-        old = old_by.get(run.name, ())
-        if not run.is_retried or (run.error and run.name in overdue and run.name not in recovered):
+        has_recovered = run.name in recovered
+        counts_as_failed = run.error and run.name in overdue and not has_recovered
+        if not run.is_retried or counts_as_failed:
             kept.append(run)
             continue
         waiting.append(run)
-        if run.name not in recovered and not any(
-            each.error if run.error else each.is_retried or each.has_recovered for each in old
-        ):
+        if not has_recovered and not _is_usual_retry(run, old_by.get(run.name, ())):
             doubtful[run.name] += 1
     retrying = frozenset(name for name, count in doubtful.items() if count >= FAILURES_MIN)
     return kept, waiting, retrying
+
+
+def _is_usual_retry(retry: TaskRun, old: Sequence[TaskRun]) -> bool:
+    """Return whether the earlier code does the same: raise in that task, or poll in it."""
+    if retry.error:
+        return any(each.error for each in old)
+    return any(each.is_retried or each.has_recovered for each in old)
 
 
 def _endless(name: str, old: Sequence[TaskRun], polled_s: float) -> str:
@@ -236,11 +268,13 @@ def _tallies(
 ) -> dict[str, Tally]:
     reported = {run.name for run in (*_ended(new), *waiting)}
     unreported = {instance: set(names) - reported for instance, names in counted.items()}
-    tallies, ended = {}, {run.name for run in _ended(new)}.union(*unreported.values())
+    ended = {run.name for run in _ended(new)}.union(*unreported.values())
+    tallies = {}
     for instance in {run.instance for run in (*new, *waiting, *earlier)}.union(counted):
         own = unreported.get(instance, set())
         runs = [run for run in new if run.instance == instance and run.name not in own]
         before = _by_name(run for run in earlier if run.instance == instance)
+        awaited = [name for name in before.keys() - ended if _is_usual(before[name], watch_s)]
         tallies[instance] = Tally(
             ended=len(_ended(runs)),
             failed=len(_failed(runs)),
@@ -248,18 +282,18 @@ def _tallies(
             running=len(runs) - len(_ended(runs)),
             retried=sum(run.instance == instance for run in waiting),
             unreported=tuple(sorted(own)),
-            awaited=tuple(
-                sorted(each for each in before.keys() - ended if _is_usual(before[each], watch_s))
-            ),
+            awaited=tuple(sorted(awaited)),
         )
     return tallies
 
 
 def _is_usual(runs: Sequence[TaskRun], watch_s: float) -> bool:
     """Return whether tasks came so often, until just now, that the watch should see one."""
-    span_s = max(run.age_s for run in runs) - min(run.age_s for run in runs)
-    is_recent = min(run.age_s for run in runs) < 2 * watch_s
-    return is_recent and len(runs) > 1 and (len(runs) - 1) * watch_s >= USUAL_RUNS * span_s
+    ages_s = [run.age_s for run in runs]
+    gaps, span_s = len(runs) - 1, max(ages_s) - min(ages_s)
+    is_recent = min(ages_s) < 2 * watch_s
+    is_frequent = gaps > 0 and gaps * watch_s >= USUAL_RUNS * span_s
+    return is_recent and is_frequent
 
 
 def _excused(new_by: _Runs, beside_by: _Runs, old_by: _Runs) -> set[TaskRun]:
@@ -282,11 +316,10 @@ def _excused(new_by: _Runs, beside_by: _Runs, old_by: _Runs) -> set[TaskRun]:
 def _last_failures(old: Sequence[TaskRun]) -> list[TaskRun]:
     """Return the failures with which the runs of a task end, the newest first, unless by chance."""
     streak = list(takewhile(lambda run: run.error is not None, _ended(old)))
-    is_flaky = (
-        len(streak) == 1
-        and _failed(old)[1:]
-        and _failed(old)[1].error_class == streak[0].error_class
-    )
+    failed = _failed(old)
+    # One last failure is no outage if the task has had the same one before, and has recovered.
+    is_single = len(streak) == 1
+    is_flaky = is_single and len(failed) > 1 and failed[1].error_class == streak[0].error_class
     return [] if is_flaky else streak
 
 
@@ -328,8 +361,11 @@ def _more_failures(new: Sequence[TaskRun], old: Sequence[TaskRun], *, is_strict:
     """Return in words that the new tasks fail more often than the old ones; empty if not."""
     failed, ended = len(_failed(new)), len(_ended(new))
     old_failed, old_ended = len(_failed(old)), len(_ended(old))
-    assumed = max(old_ended, ASSUMED_SUCCESSES) if is_strict and not old_failed else old_ended
-    if failed < FAILURES_MIN or chance_of(failed, ended, old_failed, assumed) >= CHANCE_MAX:
+    if failed < FAILURES_MIN:
+        return ""
+    if is_strict and not old_failed:
+        old_ended = max(old_ended, ASSUMED_SUCCESSES)
+    if chance_of(failed, ended, old_failed, old_ended) >= CHANCE_MAX:
         return ""
     return _failures_text(new, old)
 
@@ -347,11 +383,13 @@ def _is_slow(new: Sequence[TaskRun], old: Sequence[TaskRun]) -> bool:
     if _ended(new) or len(_ended(old)) < RUNTIMES_MIN:
         return False
     longest_s = max(run.runtime_s for run in new)
-    if longest_s >= max(SLOW_S, HUNG_FACTOR * max(run.runtime_s for run in old)):
+    old_longest_s = max(run.runtime_s for run in old)
+    if longest_s >= max(SLOW_S, HUNG_FACTOR * old_longest_s):
         return True
     # Where a few tasks are always long, many long ones at once are unlikely.
     limit_s = min(HUNG_S, max(SLOW_S, longest_s / 2))
-    long, old_long = (sum(run.runtime_s >= limit_s for run in runs) for runs in (new, old))
+    long = sum(run.runtime_s >= limit_s for run in new)
+    old_long = sum(run.runtime_s >= limit_s for run in old)
     # A task that has just begun may still become a long one, so it counts on neither side.
     old_short = sum(run.runtime_s < limit_s for run in _ended(old))
     return chance_of(long, long, old_long, old_long + old_short) < CHANCE_MAX**2

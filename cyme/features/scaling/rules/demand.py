@@ -88,7 +88,8 @@ class Demand:
 
     @property
     def is_idle(self) -> bool:
-        return not (self.waiting or self.active or any(each.begun for each in self.intervals[-1:]))
+        has_just_begun_one = any(each.begun for each in self.intervals[-1:])
+        return not (self.waiting or self.active or has_just_begun_one)
 
     @property
     def arrival_rate(self) -> float:
@@ -110,7 +111,8 @@ class Demand:
         """Whether slots were idle in the last two intervals, so that more would not help."""
         last = self.intervals[-2:]
         busy_s, span_s = sum(each.busy_s for each in last), sum(each.span_s for each in last)
-        return max(self.active, busy_s / (span_s or 1.0)) < IDLE_PART * self.slots
+        busy_slots = max(self.active, busy_s / (span_s or 1.0))
+        return busy_slots < IDLE_PART * self.slots
 
     @property
     def wait_s(self) -> float | None:
@@ -122,12 +124,13 @@ class Demand:
             span_s = sum(each.span_s for each in self.intervals)
             return self.waiting * span_s / begun if begun else None
         runtime_s = self.runtime_s
-        return (
-            None if runtime_s is None or not self.slots else self.waiting * runtime_s / self.slots
-        )
+        if runtime_s is None or not self.slots:
+            return None
+        return self.waiting * runtime_s / self.slots
 
     def is_behind(self, wait_under_s: float) -> bool:
         """Return whether the backlog calls for more slots."""
+        # The backlog of a restart is excused, as far as the missing slots could have served it.
         excused_s = min(self.piled * (self.runtime_s or 0.0), LOST_FACTOR * self.lost_s)
         wait_s = (self.wait_s or 0.0) - excused_s / max(1, self.slots)
         return not self.has_idle_slots and wait_s > AIM_PART * wait_under_s
@@ -137,7 +140,8 @@ class Demand:
         runtime_s, aim_s = self.runtime_s or 0.0, AIM_PART * wait_under_s
         by_time = runtime_s * max(self.arrival_rate / BUSY_PART, backlog / aim_s)
         # However long tasks run, each needs only one slot.
-        return min(by_time, self.active + backlog + self.arrival_rate * min(aim_s, WINDOW_S / 4))
+        arriving_soon = self.arrival_rate * min(aim_s, WINDOW_S / 4)
+        return min(by_time, self.active + backlog + arriving_soon)
 
     def slots_kept(self, wait_under_s: float) -> float:
         """Return the slots that serve the arrivals with room to spare."""
@@ -194,6 +198,9 @@ def _with_load(before: Demand, group: Group, now: float) -> Demand:
     running = [each for each in group.counted if each.phase is Phase.RUNNING]
     counters = {each.name: each.load.begun for each in group.workers if each.load is not None}
     names = {each.name for each in group.workers}
+    # A starting worker has begun nothing, and a silent one keeps its count.
+    of_starting = {each.name: 0 for each in group.workers if each.phase is Phase.STARTING}
+    earlier = {name: count for name, count in before.counters.items() if name in names}
     after = replace(
         before,
         at=now,
@@ -202,25 +209,25 @@ def _with_load(before: Demand, group: Group, now: float) -> Demand:
         active=sum(each.active for each in running),
         slots=sum(each.slots for each in running),
         running=len(running),
-        # A starting worker has begun nothing, and a silent one keeps its count.
-        counters={each.name: 0 for each in group.workers if each.phase is Phase.STARTING}
-        | {name: count for name, count in before.counters.items() if name in names}
-        | counters,
+        counters=of_starting | earlier | counters,
     )
     if before.at is None or now <= before.at:
         return replace(after, stalled_at=now if after.active else None)
     begun = sum(_begun(before.counters.get(name), count) for name, count in counters.items())
     span_s = now - before.at
     busy_s = span_s * (before.active + after.active) / 2
-    if begun and before.depth and after.depth and after.active < after.slots:
+    had_backlog = before.depth and after.depth
+    if begun and had_backlog and after.active < after.slots:
         # The workers take messages as fast as they can, and still have idle slots.
         rate = max(begun, before.depth - after.depth) / span_s / max(1, after.running)
         if rate >= QUICK_RATE:
             after = replace(after, worker_rate=rate)
-        if rate >= QUICK_RATE or not any(each.load and each.load.is_throttled for each in running):
+        is_throttled = any(each.load and each.load.is_throttled for each in running)
+        if rate >= QUICK_RATE or not is_throttled:
             # Messages that others took meanwhile did not cost these slots any time.
             busy_s = begun * (before.slots + after.slots) / 2 / (rate * max(1, after.running))
-    interval = _Interval(now, span_s, begun, begun + after.waiting - before.waiting, busy_s)
+    arrived = begun + after.waiting - before.waiting
+    interval = _Interval(now, span_s, begun, arrived, busy_s)
     kept = (each for each in before.intervals if now - each.ended_at < WINDOW_S)
     stalled_at = now if begun or before.stalled_at is None else before.stalled_at
     return replace(

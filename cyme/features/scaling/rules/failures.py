@@ -78,6 +78,7 @@ def judged(growth: Growth, outcomes: Iterable[Outcome], now: float) -> Growth:
     """Return the history with a ceiling if failures have risen, or without a disproved one."""
     ceiling, sizes = growth.ceiling, growth.sizes
     tally = _tally(outcomes, growth.changed_at + (SETTLE_S if ceiling else 0.0))
+    # A ceiling that ran too few tasks gives way to a smaller size, if one is left.
     if ceiling is not None and (ceiling.tally.ended >= TASKS_MIN or not sizes):
         is_disproved = tally.is_worse_than(ceiling.tally)
         return Growth(changed_at=growth.changed_at + SETTLE_S) if is_disproved else growth
@@ -85,7 +86,8 @@ def judged(growth: Growth, outcomes: Iterable[Outcome], now: float) -> Growth:
     if not better:
         return growth
     # A size that ran too few tasks to be judged gets a try. The sizes before it stay in reserve.
-    index = max(n for n, size in enumerate(sizes) if size.tally.share < min(better) + RISE_MIN)
+    tolerable = min(better) + RISE_MIN
+    index = max(position for position, size in enumerate(sizes) if size.tally.share < tolerable)
     reason = f"failures rose from {min(better):.0%} to {tally.share:.0%} when it grew"
     return Growth(sizes=sizes[:index], changed_at=now, ceiling=sizes[index], reason=reason)
 

@@ -98,13 +98,7 @@ def plan(
         for each in groups
     ]
     least, most = (bounds.min, bounds.max) if bounds else (0, WORKERS_MAX)
-    counts = [each.floor for each in sized]
-    # Groups that compete for the maximum get equal parts of it.
-    _fill(counts, [each.most(each.least) for each in sized], most)
-    _fill(counts, [each.needed for each in sized], most)
-    _fill(counts, [each.kept for each in sized], most)
-    _fill(counts, [each.share(len(each.group.counted)) for each in sized], least)
-    _fill(counts, [each.share(least) for each in sized], least)
+    counts = _divide(sized, least, most)
     room = most - sum(each.present for each in sized)
     steps: list[Step] = []
     for sizing, count in zip(sized, counts, strict=True):
@@ -116,6 +110,19 @@ def plan(
         reports=tuple(each.report(count) for each, count in zip(sized, counts, strict=True)),
         memory={each.group.queues: each.memory for each in sized},
     )
+
+
+def _divide(groups: Sequence[_Sizing], least: int, most: int) -> list[int]:
+    """Return the workers of each group. Groups that compete for the maximum get equal parts."""
+    counts = [each.floor for each in groups]
+    # Up to the app's maximum: the groups' minimums, their needs now, their needs of the calm time.
+    _fill(counts, [each.most(each.least) for each in groups], most)
+    _fill(counts, [each.needed for each in groups], most)
+    _fill(counts, [each.kept for each in groups], most)
+    # Up to the app's minimum: first the workers that exist, and only then new ones.
+    _fill(counts, [each.share(len(each.group.counted)) for each in groups], least)
+    _fill(counts, [each.share(least) for each in groups], least)
+    return counts
 
 
 def retirements(groups: Iterable[Group], *, but: Iterable[str] = ()) -> Iterator[Step]:
@@ -133,7 +140,8 @@ def retirements(groups: Iterable[Group], *, but: Iterable[str] = ()) -> Iterator
 
 def _has_finished(worker: Worker, group: Group) -> bool:
     if worker.load is None:
-        return worker.phase is Phase.FAILING or (worker.phase is Phase.STOPPED and not worker.is_up)
+        has_ended = worker.phase is Phase.STOPPED and not worker.is_up
+        return has_ended or worker.phase is Phase.FAILING
     has_tasks = worker.load.active or worker.load.reserved or worker.direct_depth
     has_left = set(group.queues).isdisjoint(worker.load.queues) or worker.retiring_s > LEAVE_S
     return has_left and not has_tasks
@@ -156,7 +164,8 @@ class _Sizing:
         floor: The workers that the scaler may not remove.
         least: The minimum of the group's policy.
         present: The workers that count towards a maximum.
-        needed: The workers that it needs now.
+        unbounded: The workers that it needs now.
+        needed: The same, reduced to what it may have.
         kept: The most workers that it needed in the calm time.
     """
 
@@ -171,12 +180,18 @@ class _Sizing:
     ) -> None:
         bounds = group.policy.over(of_app) if group.policy else of_app
         assert bounds is not None
-        self.of_app, self.least = of_app, bounds.min if group.policy else 0
-        self.present = sum(each.phase is not Phase.STOPPED for each in group.workers)
-        self.bounds, self.group, self.now, self.is_releasing = bounds, group, now, is_releasing
+        self.of_app = of_app
+        self.bounds = bounds
+        self.group = group
+        self.now = now
+        self.is_releasing = is_releasing
+        self.least = bounds.min if group.policy else 0
         self.workers = group.counted
+        self.present = sum(each.phase is not Phase.STOPPED for each in group.workers)
         self.has_raised_pools = any(each.is_raised for each in self.workers)
+
         if memory is None or now - (memory.demand.at or 0.0) > GAP_S:
+            # The present size counts as a peak, so the group shrinks only after the calm time.
             memory = GroupMemory(peaks=(_Peak(now, len(self.workers), self.has_raised_pools),))
         self.demand = observed(memory.demand, group, now)
         self.is_behind = self.demand.is_behind(bounds.wait_under_s)
@@ -184,11 +199,13 @@ class _Sizing:
         # Failures during a release are the release's to judge.
         is_forgotten = is_releasing or now - behind_at >= bounds.calm_s
         self.growth = Growth() if is_forgotten else judged(memory.growth, group.outcomes, now)
+
         self.floor = sum(not each.is_added for each in self.workers)
         self.unbounded = self._needed()
         self.needed = self.most(self.unbounded)
         peaks = _with_peak(memory.peaks, self._peak(), now - bounds.calm_s)
-        self.kept = self.most(min(max(each.workers for each in peaks), len(self.workers)))
+        highest_peak = max(each.workers for each in peaks)
+        self.kept = self.most(min(highest_peak, len(self.workers)))
         self.keeps_pools = any(each.needs_raised_pools for each in peaks)
         self._memory = GroupMemory(demand=self.demand, peaks=peaks, behind_at=behind_at)
 
@@ -214,7 +231,9 @@ class _Sizing:
         least = int(self.group.stays_awake or has_timers or not demand.is_idle)
         # A new worker cannot take the tasks that other workers have reserved.
         count = self._workers_for(demand.slots_needed(self.bounds.wait_under_s, demand.depth))
-        return max(least, count if self.is_behind else min(count, len(self.workers)))
+        if not self.is_behind:  # only a backlog makes a group grow
+            count = min(count, len(self.workers))
+        return max(least, count)
 
     def _peak(self) -> _Peak:
         demand = self.demand
@@ -238,10 +257,11 @@ class _Sizing:
 
     def _blocker(self) -> str:
         """Return why a further worker would be wrong; empty if it would not."""
-        for worker in self.group.workers:
-            if worker.is_added and not worker.is_retiring and worker.phase is Phase.FAILING:
+        added = [each for each in self.group.workers if each.is_added and not each.is_retiring]
+        for worker in added:
+            if worker.phase is Phase.FAILING:
                 return f"{worker.name} does not start, and a copy of it would not either"
-            if worker.is_added and not worker.is_retiring and worker.phase is Phase.STOPPED:
+            if worker.phase is Phase.STOPPED:
                 return f"{worker.name} was stopped; start or delete it to let the app grow"
         return ""
 
@@ -252,7 +272,7 @@ class _Sizing:
         steps = list(self._pool_steps())
         if count < len(self.workers):
             steps += self._shrinking(count)
-        elif not steps:
+        elif not steps:  # pools change first
             steps += self._growing(count, min(room, self.bounds.max - self.present))
         is_growth = any(each.action in _GROWING for each in steps)
         if is_growth and self.is_behind and self.growth.ceiling is None:
@@ -282,26 +302,33 @@ class _Sizing:
         have = len(self.workers)
         if self.is_behind and count > self.bounds.min:
             is_starting = any(each.phase is Phase.STARTING for each in self.workers)
-            if self.now - self.growth.changed_at < (START_S if is_starting else STEP_S):
+            pause_s = START_S if is_starting else STEP_S
+            if self.now - self.growth.changed_at < pause_s:
                 return []
-            count = min(count, max(self.bounds.min, have + max(2 * have, STEP_MIN)))
-        reason = self._backlog()
-        if self.needed <= have:
-            reason = f"the minimum of its group is {self.least}"
-            if self.of_app and have >= self.least:
-                reason = f"the minimum is {self.of_app.min}"
-        elif not self.demand.waiting:
-            reason = "its queues need a worker for broadcasts or scheduled tasks"
+            after_one_step = have + max(2 * have, STEP_MIN)
+            count = min(count, max(self.bounds.min, after_one_step))
+        reason = self._why_grow()
         retiring = [
             each
             for each in self.group.workers
             if each.is_retiring and not each.has_expired and each.phase is not Phase.STOPPED
         ]
-        steps = [self._step(ScalingAction.RECALL, each.name, reason) for each in retiring]
+        recalls = [self._step(ScalingAction.RECALL, each.name, reason) for each in retiring]
         add = Step(
             ScalingAction.ADD, self.group.queues, "", reason, is_raised=self.has_raised_pools
         )
-        return [*steps, *[add] * room][: count - have]
+        possible = recalls + [add] * room  # a retiring worker is back sooner than a new one starts
+        return possible[: count - have]
+
+    def _why_grow(self) -> str:
+        have = len(self.workers)
+        if self.needed <= have:
+            if self.of_app and have >= self.least:
+                return f"the minimum is {self.of_app.min}"
+            return f"the minimum of its group is {self.least}"
+        if not self.demand.waiting:
+            return "its queues need a worker for broadcasts or scheduled tasks"
+        return self._backlog()
 
     def _shrinking(self, count: int) -> list[Step]:
         if self.is_releasing:
@@ -350,7 +377,7 @@ class _Sizing:
             why = "slots are free, so more workers would not help"
         elif self.is_behind and not demand.depth and not any(map(_can_rise, self.workers)):
             why = "busy workers have reserved them; worker_prefetch_multiplier=1 reserves fewer"
-        return why and f"{self._backlog()}; {why}"
+        return f"{self._backlog()}; {why}" if why else ""
 
     def report(self, count: int) -> GroupReport:
         return GroupReport(

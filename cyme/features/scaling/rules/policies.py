@@ -40,6 +40,7 @@ def changed_group(
     if bounds.max is not None:
         _check_order(bounds.min or 0, bounds.max)
     elif app.standing is None and (until or inf) > (app.until or now):
+        # The group would borrow the app's maximum for longer than the app has one.
         why = "has no policy" if app.bounds is None else "has a policy that ends earlier"
         raise InvalidRequest.of("max", f"is required, because the app {why}")
     if until is None:
@@ -48,7 +49,9 @@ def changed_group(
 
 
 def _values(scaling: Scaling | GroupScaling, given: Changes, until: float | None) -> dict[str, Any]:
-    before = scaling.bounds if until is not None else scaling.standing or scaling.temporary
+    """Return the given fields over those of the bounds that the change starts from."""
+    lasting = scaling.standing or scaling.temporary
+    before = lasting if until is None else scaling.bounds
     values = {**(asdict(before) if before else {}), **given}
     return {name: value for name, value in values.items() if value is not None}
 
@@ -63,11 +66,13 @@ def check_minimums(
 ) -> None:
     """Raise if the groups' minimums exceed the app's maximum, now or when temporary bounds end."""
     ends = [app.until, *(each.until for each in groups)]
-    for moment in sorted({max(now, each or now) for each in (now, *ends)}):
+    later = {each for each in ends if each and each > now}
+    for moment in [now, *sorted(later)]:
         bounds = app.at(moment).bounds
         own = {each.queues: each.at(moment).bounds for each in groups}
         least = {queues: each.min for queues, each in own.items() if each and each.min}
-        if bounds is not None and (total := sum(least.values())) > bounds.max:
+        total = sum(least.values())
+        if bounds is not None and total > bounds.max:
             parts = listed([f"{count} for {','.join(queues)}" for queues, count in least.items()])
             when = "" if moment == now else " after the temporary bounds"
             raise InvalidRequest.of(

@@ -1,0 +1,165 @@
+"""Finds what the subject of a diagnosis names, and the brokers and queues to ask about it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Final
+
+from cyme.brokers.keys import Access, queues_at
+from cyme.controller.use_cases import UseCases
+from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.rules.watched import watched_queues
+from cyme.models.names import direct_queue
+from cyme.models.records import Broker, Instance, Schedule
+from cyme.monitoring.queue_plan import BrokerQueues
+from cyme.monitoring.queues import brokers_and_queues
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.vitals import TaskSighting
+from cyme.reports.running_tasks import RunningTasks
+from cyme.reports.tasks import TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+
+#: Timeouts for branches to report a task's events, and for workers to list their tasks, in seconds.
+TASKS_S: Final = 0.8
+HOLDERS_S: Final = 0.8
+
+#: Maximum number of recent tasks of one name whose queues are checked.
+_NAMED_MAX: Final = 20
+
+
+class SubjectFinder(UseCases):
+    _running_tasks: RunningTasks
+    _task_reports: TaskReports
+    _unmanaged_workers: UnmanagedWorkers
+
+    # --- what a subject names -------------------------------------------------------------------
+
+    def named(self, subject: str) -> list[Asked]:
+        """Return the brokers and queues that the name of a queue, instance or app refers to."""
+        if of_queue := self.questions(frozenset({subject}), (subject,)):
+            return of_queue
+        if (instance := self._records.instance(subject)) is not None:
+            questions = self.questions(frozenset(self.queues_with(instance)), (subject,))
+            return [each for each in questions if each.may_concern(instance.app)]
+        if "@" in subject and (of_node := self._of_node(subject)) is not None:
+            return of_node
+        if self._records.app(subject) is not None:
+            return self._of_app(subject)
+        return []
+
+    def _of_node(self, node: str) -> list[Asked] | None:
+        """Return the questions about a worker that Cyme did not start; None if there is none."""
+        workers = (each for each in self._unmanaged_workers.list() if each.node == node)
+        if queues := frozenset(name for each in workers for name in each.queues):
+            return self.wherever(queues)
+        # A watched worker may have ended, or have no queue left.
+        for question in self.questions(None, (node,)):
+            if node in question.watched:
+                return [replace(question, queues=question.watched[node] or None)]
+        return None
+
+    def _of_app(self, app: str) -> list[Asked]:
+        queues: set[str] = {queue.name for queue in self._records.queues_of(app)}
+        for instance in self._records.instances_of(app):
+            queues |= self.queues_with(instance)
+        return [each for each in self.questions(frozenset(queues)) if each.may_concern(app)]
+
+    def queues_with(self, instance: Instance) -> set[str]:
+        return {*self._find.queues_consumed(instance), direct_queue(instance.name)}
+
+    def tasks(self, subject: str) -> list[TaskSighting]:
+        by_text = TaskFilter(text=subject, limit=_NAMED_MAX)
+        seen = self._task_reports.recent(by_text, timeout_s=TASKS_S)
+        return [each for each in seen if subject in {each.uuid, each.name}]
+
+    def is_task_name(self, subject: str) -> bool:
+        applications = (self._find_application(None, app) for app in self._records.apps())
+        return any(each is not None and subject in each.tasks for each in applications)
+
+    def queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:
+        """Return the queues of tasks; None if neither events nor workers report any."""
+        names = {each.queue for each in tasks if each.queue}
+        holders = {each.instance for each in tasks if each.instance and not each.queue}
+        if not names and not holders:
+            for worker in self._running_tasks.running(timeout_s=HOLDERS_S):
+                held = [each for each in worker.tasks if subject in {each.uuid, each.name}]
+                names |= {each.queue for each in held if each.queue}
+                holders |= {worker.instance for each in held if not each.queue}
+        for holder in holders:
+            if (instance := self._records.instance(holder)) is not None:
+                names |= self.queues_with(instance)
+        return frozenset(names) or None
+
+    def schedule(self, subject: str) -> Schedule | None:
+        """Return the schedule that is named ``name`` or ``app/name``."""
+        app, _, name = subject.rpartition("/")
+        apps = [app] if app else [each.name for each in self._records.apps()]
+        schedules = (self._records.schedule(each, name) for each in apps)
+        return next((each for each in schedules if each is not None), None)
+
+    # --- the questions for the brokers ----------------------------------------------------------
+
+    def wherever(self, queues: frozenset[str] | None, app: str | None = None) -> list[Asked]:
+        """Return the brokers that know some of the queues, and all brokers for unknown queues."""
+        questions = [each for each in self.questions(queues) if each.may_concern(app)]
+        placed = {name for each in questions for name in each.queues or ()}
+        unknown = (queues or frozenset()) - placed
+        if unknown:
+            everywhere = [each for each in self.questions(None) if each.may_concern(app)]
+            questions += [replace(each, queues=unknown) for each in everywhere]
+        return questions
+
+    def questions(
+        self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()
+    ) -> list[Asked]:
+        """Return a question for each broker that knows some of the queues; for all with None."""
+        brokers, queues_by_access = brokers_and_queues(self._records, self._default_broker)
+        questions = []
+        for access, there in queues_by_access.items():
+            names = there.queues.keys() | {direct_queue(name) for name in there.consumers}
+            if queues is not None and queues.isdisjoint(names):
+                continue
+            watched = self._watched_on(brokers[access])
+            named = [each for each in instances if each in there.consumers or each in watched]
+            unconsumed = set(there.queues).difference(*there.consumers.values())
+            consumed_at = {
+                queue: self._consumers_elsewhere(queue, access, queues_by_access, brokers)
+                for queue in (there.queues if queues is None else queues)
+                if queue in unconsumed
+            }
+            question = Asked(
+                key=self._namespace_of(access[0]),
+                broker=brokers[access],
+                there=there,
+                queues=None if queues is None else queues & names,
+                instances=tuple(named),
+                watched=watched,
+                consumed_at=consumed_at,
+            )
+            questions.append(question)
+        return questions
+
+    def _watched_on(self, broker: Broker) -> dict[str, frozenset[str]]:
+        return {it.node: watched_queues(it) for it in self._unmanaged_workers.watched_pasts(broker)}
+
+    def _consumers_elsewhere(
+        self,
+        queue: str,
+        here: Access,
+        queues_by_access: Mapping[Access, BrokerQueues],
+        brokers: Mapping[Access, Broker],
+    ) -> tuple[str, ...]:
+        """Return the workers of the queue's apps that consume from it on another broker."""
+        apps = queues_by_access[here].queues[queue]
+        consumers = []
+        for access, there in queues_by_access.items():
+            names = [name for name, consumed in there.consumers.items() if queue in consumed]
+            if not names:
+                continue
+            if queues_at(access, self._namespace_of) == queues_at(here, self._namespace_of):
+                continue
+            instances = filter(None, map(self._records.instance, names))
+            url = brokers[access].masked_url
+            consumers += [f"{each.name} on {url}" for each in instances if each.app in apps]
+        return tuple(consumers)

@@ -1,0 +1,145 @@
+"""Finds the failed tasks of a retry by their events, and the brokers that keep their messages."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import cache
+from typing import Final, NamedTuple
+
+from cyme.brokers.keys import shares_queues
+from cyme.brokers.task_interfaces import FailedTask
+from cyme.controller.use_cases import UseCases
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.retrying import rules
+from cyme.models.records import Broker
+from cyme.models.tasks import KeptDetails, TaskState
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.monitoring.vitals import TaskSighting
+from cyme.reports.broker_plans import BrokerPlan, broker_plans
+from cyme.reports.tasks import SELECTED_MAX, TaskReports
+from cyme.worker_protocol.workflows import UNLOCK_TASK
+
+_NOT_KEPT_BY_WATCHED: Final = (
+    "A worker that Cyme did not start keeps the messages of failed tasks only if the application's "
+    "settings have the line 'import cyme.inside.keep_failed_tasks'."
+)
+
+
+class Selection(NamedTuple):
+    """The failed tasks whose events match a filter."""
+
+    uuids: set[str]
+    cancelled: int  # further tasks that match, and are left out
+    note: str  # a sentence if the limit may have cut them off
+
+
+class RetryFacts(UseCases):
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+    _cancelled: CancelledTasks
+    _watched_app: str | None = None
+
+    # --- tasks -----------------------------------------------------------------------------------
+
+    def select(self, task_filter: TaskFilter) -> Selection:
+        states = rules.failed_states(task_filter)
+        failed: list[TaskSighting] = []
+        if states:
+            failed += self._task_reports.matching(replace(task_filter, states=states))
+        cancelled = {each.uuid for each in failed if self._is_cancelled(each.uuid, each.group)}
+        return Selection(
+            uuids={each.uuid for each in failed} - cancelled,
+            cancelled=len(cancelled),
+            note=rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX)),
+        )
+
+    def _is_cancelled(self, uuid: str, group: str | None) -> bool:
+        return uuid in self._cancelled or group in self._cancelled
+
+    def unreported(self, began_at: float, tasks: Sequence[FailedTask]) -> Mapping[str, bool]:
+        """Return the kept tasks whose failure no event reports, and whether they are still failed.
+
+        False means that the task may have run again since: a branch is silent, or its history does
+        not reach back to the failure.
+        """
+        earlier = [each for each in tasks if each.failed_at < began_at]
+        sightings = self._task_reports.sightings([each.id for each in earlier])
+        failed_at = {
+            each.id: each.failed_at
+            for each in earlier
+            if rules.is_unreported(sightings.get(each.id), each.failed_at)
+        }
+        if not failed_at:
+            return {}
+        certain = self._task_reports.without_news(failed_at)
+        return {uuid: uuid in certain for uuid in failed_at}
+
+    def message_matches(
+        self,
+        task_filter: TaskFilter,
+        plans: Sequence[BrokerPlan],
+        task: FailedTask,
+        details: KeptDetails,
+    ) -> bool:
+        """Return whether a retry takes a kept task whose failure no event reports."""
+        if self._is_cancelled(task.id, details.group):
+            return False
+        if details.name == UNLOCK_TASK:
+            return False  # only a continue may send it
+        if not rules.can_match_message(task_filter, details, SELECTED_MAX):
+            return False
+        apps: set[str] = set()
+        for plan in plans:
+            if not details.queue or details.queue in plan.queues:
+                apps.update(plan.apps_of(details.queue, details.name))
+        return rules.matches_message(
+            task_filter, task.id, task.failed_at, details, apps=apps, locate=self._telemetry.locate
+        )
+
+    def has_succeeded(self, uuid: str) -> bool:
+        ledgers = self._telemetry.collecting.ledgers().values()
+        seen = (ledger.recents.find(uuid) for ledger in ledgers)
+        return any(task is not None and task.state == TaskState.SUCCESS for task in seen)
+
+    def why_not_kept(self, task_filter: TaskFilter) -> str:
+        """Return why the workers of the filter's apps keep no messages; empty if they do."""
+        apps = task_filter.apps or [each.name for each in self._records.apps()]
+        if self._watched_app in apps:
+            return _NOT_KEPT_BY_WATCHED
+        return self._find.missing_addition("failed-tasks", apps)
+
+    # --- brokers ---------------------------------------------------------------------------------
+
+    def brokers_of(self, task_filter: TaskFilter) -> list[Broker]:
+        """Return the distinct brokers of the filter's apps, or of all apps."""
+        chosen = task_filter.apps
+        apps = [app for app in self._records.apps() if chosen is None or app.name in chosen]
+        names = {app.name for app in apps}
+        instances = [each for each in self._records.instances() if each.app in names]
+        in_use, _ = self._find.brokers_in_use(apps, instances)
+        distinct: list[Broker] = []
+        for broker in in_use.values():
+            if not any(shares_queues(broker, each, self._namespace_of) for each in distinct):
+                distinct.append(broker)
+        return distinct
+
+    def plans_on(self, broker: Broker) -> list[BrokerPlan]:
+        plans = broker_plans(self._records, self._default_broker)
+        return [each for each in plans if shares_queues(each.broker, broker, self._namespace_of)]
+
+    def narrowed(self, task_filter: TaskFilter, broker: Broker) -> TaskFilter:
+        """Narrow a filter to one broker, by restricting it to the apps on that broker."""
+        if len(self.brokers_of(task_filter)) == 1:
+            return task_filter
+
+        @cache
+        def is_same(other: Broker) -> bool:
+            return shares_queues(broker, other, self._namespace_of)
+
+        names = {app.name for app in self._records.apps() if is_same(self._find.broker_of(app))}
+        for instance in self._records.instances():
+            if is_same(self._find.broker_of(instance)):
+                names.add(instance.app)
+        return replace(task_filter, apps=tuple(names.intersection(task_filter.apps or names)))

@@ -1,0 +1,122 @@
+"""Which release a rollback undoes, and what it can restore."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from cyme.errors import Conflict
+from cyme.models.changes import what_changed
+from cyme.models.records import (
+    DeployedCode,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Revision,
+)
+from cyme.models.releases.meaning import OPEN, changed_alike, has_gone_wrong, is_blocked
+from cyme.models.releases.values import by_name
+
+
+def undoable(latest_first: Sequence[Release]) -> Release | None:
+    """Return the release that a rollback can revert."""
+    latest = next(iter(latest_first), None)
+    if latest is not None and (latest.state in OPEN or is_blocked(latest)):
+        return latest
+    return next((each for each in latest_first if each.state is ReleaseState.DONE), None)
+
+
+def is_undone(release: Release) -> bool:
+    """Return whether a new release has failed and ended, so that nothing of it is left to undo."""
+    is_new = release.kind is not ReleaseKind.ROLLBACK
+    return is_new and release.state not in OPEN and has_gone_wrong(release)
+
+
+def can_go_back(release: Release) -> bool:
+    """Return whether reverting a release would change anything."""
+    if release.state is ReleaseState.DONE:
+        has_changed = release.before.spec != release.after.spec or bool(moved_links(release))
+        return has_changed and not _ships_first_code(release)
+    return release.state is not ReleaseState.REVERTING
+
+
+def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revision, Revision]:
+    """Return the revisions of a release that undoes a finished one.
+
+    Raises:
+        Conflict: That release changed nothing that can be restored.
+    """
+    if _ships_first_code(undone):
+        raise Conflict(
+            f"Release {undone.number} shipped the app's first code, so there is none to go back to."
+        )
+    if not can_go_back(undone):
+        raise Conflict(
+            f"Release {undone.number} changed no setting and moved no link, and Cyme has no copy "
+            "of the earlier code. Restore the files and deploy again."
+        )
+    names = what_changed(undone.before.spec, undone.after.spec)
+    spec = changed_alike(running.spec, undone.after.spec, undone.before.spec, names)
+    earlier = {new: old for old, new in moved_links(undone)}
+    # A link may have moved on since, to code that was rejected. That code stays avoided.
+    links = earlier | {new: earlier.get(old, old) for new, old in running.links}
+    kept = tuple(sorted((new, old) for new, old in links.items() if new != old))
+    if earlier:
+        return running, Revision(
+            spec=spec, code=number, links=kept, deployed=undone.before.deployed
+        )
+    code = undone.before.deployed or running.deployed
+    return running, replace(running, spec=spec, links=kept, deployed=code)
+
+
+def _ships_first_code(release: Release) -> bool:
+    """Workers without the application would discard its tasks."""
+    before, after = release.before.spec, release.after.spec
+    return after.bundle is not None and not (before.bundle or before.application_name)
+
+
+def moved_links(release: Release) -> list[tuple[str, str]]:
+    """Return the directories that a release moves workers from and to by a symbolic link."""
+    if release.before.deployed and release.after.deployed:
+        pairs = _deployed_pairs(release.before.deployed, release.after.deployed)
+    else:
+        before, after = dict(release.before.links), dict(release.after.links)
+        pairs = {(before.get(new, new), after.get(new, new)) for new in {*before, *after}}
+    moved = [(old, new) for old, new in pairs if old != new]
+    # An environment that lies in the working directory moves with it.
+    inside_another = tuple(f"{old}/" for old, _ in moved)
+    return sorted((old, new) for old, new in moved if not old.startswith(inside_another))
+
+
+def _deployed_pairs(
+    before: Sequence[DeployedCode], after: Sequence[DeployedCode]
+) -> set[tuple[str, str]]:
+    """Return the old and the new target of each link on each branch."""
+    olds = {branch: targets for branch, (targets, _) in by_name(before).items()}
+    usual = before[0].targets  # for a branch that had no worker then
+    pairs: set[tuple[str, str]] = set()
+    for branch, (targets, _) in by_name(after).items():
+        old_targets = dict(olds.get(branch, usual))
+        pairs.update((old_targets.get(link, new), new) for link, new in targets)
+    return pairs
+
+
+def way_back(release: Release) -> str:
+    """Describe what a rollback of a release restores."""
+    names = what_changed(release.before.spec, release.after.spec)
+    sentences = [f"A rollback restores {', '.join(names)}."] if names else []
+    sentences += [
+        f"A rollback runs the code in {old} again; keep that directory."
+        for old in sorted({old for old, _ in moved_links(release)})
+    ]
+    if release.is_in_place:
+        sentences.append(
+            "Workers restart in the same directory. A rollback cannot restore files there."
+        )
+    return " ".join([*sentences, *not_undone(release)])
+
+
+def not_undone(release: Release) -> tuple[str, ...]:
+    """Return a sentence about the command of a release, if it has one."""
+    run = release.shipment.before if release.shipment else None
+    return (f"A rollback does not undo '{run.command}'.",) if run else ()

@@ -1,0 +1,134 @@
+"""Which failed tasks a retry sends, and what it reports."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.features.retrying import rules
+from cyme.features.retrying.rules import RetryState, TaskRetry
+from cyme.models.tasks import KeptDetails, TaskState
+from cyme.monitoring.task_filter import NOWHERE, TaskFilter
+from cyme.monitoring.vitals import TaskSighting
+
+RUNNING = TaskRetry(
+    id="r", branch="b1", broker="redis://", by="ann", dry_run=False, rate=50.0, began_at=1.0
+)
+DONE = replace(RUNNING, state=RetryState.DONE)
+MESSAGE = KeptDetails(name="shop.pay", queue="orders")
+
+
+def seen(state, **fields):
+    return TaskSighting(uuid="t", state=state, at=10.0, **fields)
+
+
+def advice():
+    return "Its workers keep none."
+
+
+@pytest.mark.parametrize(
+    ("sighting", "expected"),
+    [
+        (None, TaskFilter()),
+        (seen(TaskState.FAILURE, app="shop"), TaskFilter(apps=("shop",))),
+        (seen(TaskState.LOST), TaskFilter()),
+        (seen(TaskState.SUCCESS, app="shop"), TaskFilter(apps=("shop",), since=10.0)),
+    ],
+)
+def test_a_retry_by_id_skips_a_failure_from_before_the_latest_event(sighting, expected):
+    assert rules.filter_of_task(sighting) == expected
+
+
+def test_a_retry_by_id_is_accepted_if_any_broker_has_sent_the_task_or_still_looks():
+    assert rules.is_accepted([DONE, replace(DONE, sent=1)])
+    assert rules.is_accepted([DONE, RUNNING])
+    assert not rules.is_accepted([DONE])
+    assert not rules.is_accepted([])
+
+
+@pytest.mark.parametrize(
+    ("sighting", "retry", "ending"),
+    [
+        (seen(TaskState.SUCCESS), replace(DONE, refused=1), "exists. Its message is kept."),
+        (seen(TaskState.SUCCESS), DONE, "has not failed: it is SUCCESS."),
+        (seen(TaskState.FAILURE), DONE, "run again. Send it as a new task. Its workers keep none."),
+        (
+            None,
+            replace(DONE, state=RetryState.FAILED, reason="no broker"),
+            "run again: no broker. Send it as a new task. Its workers keep none.",
+        ),
+    ],
+)
+def test_a_refusal_gives_the_most_exact_reason(sighting, retry, ending):
+    assert rules.refusal("t", sighting, [retry], advice).detail.endswith(ending)
+
+
+def test_a_filter_selects_only_states_of_failure():
+    assert rules.failed_states(TaskFilter()) == ("FAILURE",)
+    assert rules.failed_states(TaskFilter(states=("SUCCESS", "LOST"))) == ("LOST",)
+    assert rules.failed_states(TaskFilter(states=("STARTED",))) == ()
+
+
+def test_a_failure_is_unreported_if_the_events_end_before_it():
+    assert rules.is_unreported(None, 10.0)
+    assert rules.is_unreported(seen(TaskState.STARTED), 10.0)
+    assert not rules.is_unreported(seen(TaskState.STARTED), 9.0)
+    assert not rules.is_unreported(seen(TaskState.FAILURE), 10.0)
+
+
+def test_a_message_cannot_answer_what_only_events_show():
+    every = TaskFilter(limit=100)
+    assert rules.can_match_message(every, MESSAGE, 100)
+    assert not rules.can_match_message(replace(every, failure="f1"), MESSAGE, 100)
+    assert not rules.can_match_message(replace(every, limit=99), MESSAGE, 100)
+    assert not rules.can_match_message(every, replace(MESSAGE, name=""), 100)
+
+
+@pytest.mark.parametrize(
+    ("task_filter", "apps", "matches"),
+    [
+        (TaskFilter(), {"shop"}, True),
+        (TaskFilter(), set(), False),
+        (TaskFilter(apps=("shop",), queues=("orders",)), {"shop"}, True),
+        (TaskFilter(apps=("blog",)), {"shop"}, False),
+        (TaskFilter(queues=("mails",)), {"shop"}, False),
+        (TaskFilter(since=11.0), {"shop"}, False),
+    ],
+)
+def test_a_message_matches_only_for_an_app_of_this_cluster(task_filter, apps, matches):
+    assert matches == rules.matches_message(
+        task_filter, "t", 10.0, MESSAGE, apps=apps, locate=lambda _: NOWHERE
+    )
+
+
+def test_a_full_selection_asks_for_another_retry():
+    assert rules.note_on_limit(4, 5) == ""
+    assert "the newest 5 tasks" in rules.note_on_limit(5, 5)
+
+
+def test_only_the_first_tasks_in_doubt_are_named():
+    uuids = list("abcdefghijk")
+    assert rules.note_on_doubt([]) == ""
+    assert rules.note_on_doubt(uuids[:10]).endswith("i, j")
+    assert rules.note_on_doubt(uuids).endswith("i, j, ...")
+    assert "since: 11." in rules.note_on_doubt(uuids)
+
+
+@pytest.mark.parametrize(
+    ("state", "kept", "not_kept", "reason"),
+    [
+        (RetryState.DONE, 3, 0, "A note."),
+        (RetryState.DONE, 1, 2, "A note. Its workers keep none."),
+        (RetryState.STOPPED, 1, None, "A note."),
+    ],
+)
+def test_only_a_complete_retry_counts_missing_messages(state, kept, not_kept, reason):
+    retry = replace(RUNNING, matched=3, kept=kept)
+    assert rules.ended(retry, state, "A note.", 5.0, advice) == replace(
+        retry, state=state, ended_at=5.0, not_kept=not_kept, reason=reason
+    )
+
+
+def test_the_oldest_ended_retries_make_room():
+    assert rules.to_forget(["a", "b"], set(), 4) == []
+    assert rules.to_forget(["a", "b", "c"], set(), 3) == ["a"]
+    assert rules.to_forget(["a", "b", "c"], {"a"}, 2) == ["b", "c"]
