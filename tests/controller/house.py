@@ -150,7 +150,7 @@ class House:
         self.controls = FakeControls(self.workers)
         self.tasks = FakeTaskGateway()
         self.listeners = FakeEventListeners()
-        self.watching = FakeWatching()
+        self.queue_monitor = FakeWatching()
         self.logs = FakeWorkerLogs()
         self.machine = FakeMachine()
         self.inspections = FakeInspections()
@@ -195,8 +195,8 @@ class House:
             hub_lag_s=lambda: 0.25,
             event_listeners=self.listeners.listener,
             memory_bytes=lambda: 90_000_000,
-            new_queue_monitor=lambda **_: self.watching,
-            polled_queues=self.watching.known,
+            new_queue_monitor=lambda **_: self.queue_monitor,
+            polled_queues=self.queue_monitor.known,
             log_files=self.logs,
             token_store=self.kept_tokens,
             machine=self.machine,
