@@ -37,7 +37,7 @@ from cyme.timers import timer_s
 from cyme.worker_protocol.local_channel import FILE_BYTES_MAX
 
 #: The timeout of a call that another branch answers at once, in seconds.
-ASK_S: Final = 2.0
+QUICK_CALL_TIMEOUT_S: Final = 2.0
 #: The time that a call to the workers of another branch gets beside their own, in seconds.
 DETOUR_S: Final = 0.5
 
@@ -77,7 +77,6 @@ class BrokerRelay:
     _machine: Machine
 
     def __post_init__(self) -> None:
-        self._peers.serve(self)
         self._calls = DetachedCalls()  # a caller's timeout must not end the interpreter
         self._checks = Pool(BROKERS_MAX)
         self._health: Latest[Broker, _Health] = Latest(BROKERS_MAX)
@@ -154,17 +153,21 @@ class BrokerRelay:
 
     def names(self, broker: Broker, branch: BranchId, folder: str) -> Sequence[str]:
         where = {"channel": channel_name(broker), "folder": folder}
-        return self._peers.ask(branch, self.list_files_here, timeout_s=ASK_S, **where).split()
+        return self._peers.ask(
+            branch, self.list_files_here, timeout_s=QUICK_CALL_TIMEOUT_S, **where
+        ).split()
 
     def read(
         self, broker: Broker, branch: BranchId, folder: str, names: Sequence[str] | None = None
     ) -> Mapping[str, bytes]:
         where = {"channel": channel_name(broker), "folder": folder, "names": names}
-        return self._peers.ask(branch, self.read_files_here, timeout_s=ASK_S, **where)
+        return self._peers.ask(
+            branch, self.read_files_here, timeout_s=QUICK_CALL_TIMEOUT_S, **where
+        )
 
     def remove(self, broker: Broker, branch: BranchId, folder: str, names: Sequence[str]) -> None:
         where = {"channel": channel_name(broker), "folder": folder, "names": names}
-        self._peers.ask(branch, self.remove_files_here, timeout_s=ASK_S, **where)
+        self._peers.ask(branch, self.remove_files_here, timeout_s=QUICK_CALL_TIMEOUT_S, **where)
 
     @remote(writes=False)
     def list_files_here(self, channel: str, folder: str) -> str:
@@ -216,7 +219,12 @@ class BrokerRelay:
         ranked = self._peers.ranking(broker.options.app, lambda info: info.is_alive)
         for branch in sorted(ranked, key=lambda each: not is_owner.get(each)):
             try:
-                self._peers.ask(branch, self.check_broker_code_here, broker=broker, timeout_s=ASK_S)
+                self._peers.ask(
+                    branch,
+                    self.check_broker_code_here,
+                    broker=broker,
+                    timeout_s=QUICK_CALL_TIMEOUT_S,
+                )
             except CymeError:
                 continue
             return branch
@@ -251,7 +259,7 @@ class BrokerRelay:
             instances = self._records.instances_of(app.name)
             instance = next((e for e in instances if self._find.broker_of(e) == broker), None)
         spec = self._applications.spec_in_use(instance, app)
-        application = self._records.application(instance, app)
+        application = self._applications(instance, app)
         if application is None or application.broker_url != broker.url:
             spec = replace(spec, broker=Broker(broker.url))
         if spec.application_name is None:

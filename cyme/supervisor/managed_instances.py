@@ -30,6 +30,7 @@ from gevent.event import Event as Signalled
 from cyme.application.known import SpecInUse
 from cyme.application.launch import WorkerDefaults, explicit_spec
 from cyme.events.log import Journal
+from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.names import direct_queue, node_name
 from cyme.models.records import Broker, Instance
@@ -65,6 +66,7 @@ class ManagedInstances:
         self,
         *,
         records: RecordStore,
+        find_application: FindApplication,
         workers: Workers,
         journal: Journal,
         clock: Clock,
@@ -77,25 +79,41 @@ class ManagedInstances:
         predecessors: Predecessors | None = None,
     ) -> None:
         self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
+        self.find_application = find_application
         self.is_unfenced, self.spec_in_use = is_unfenced, spec_in_use
         self._defaults, self._default_broker = defaults, default_broker
         self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors
         self.by_name: dict[str, ManagedInstance] = {}
-        self.is_emptied = False  # whether all workers must stop
+        self._is_emptied = False  # whether all workers must stop
         #: The instances whose workers are prepared here; None once the result is reported.
         self.standby: dict[str, Instance | None] = {}
         self.outdated: set[str] = set()  # instances whose desired state is outdated
         self.touched: set[str] = set()  # instances that need a decision
-        self.wake: Callable[[], None] = lambda: None  # called when an instance is touched
+        self._listeners: list[Callable[[], None]] = []
         self._changed = Signalled()  # set at the next change of state
         self.starting: set[str] = set()
         self.restarts = 0  # how often a worker was started again
 
     # --- changes --------------------------------------------------------------------------------
 
+    def notify(self, listener: Callable[[], None]) -> None:
+        """Call ``listener`` after each ``touch``. It must not wait."""
+        self._listeners.append(listener)
+
     def touch(self, *names: str) -> None:
         self.touched.update(names)
-        self.wake()
+        for listener in self._listeners:
+            listener()
+
+    def take_touched(self) -> set[str]:
+        """Return the instances that need a decision, and begin a new set of them."""
+        touched, self.touched = self.touched, set()
+        return touched
+
+    def empty(self) -> None:
+        """Make all workers stop, and start none from now on."""
+        self._is_emptied = True
+        self.outdate(*self.by_name)
 
     def outdate(self, *names: str) -> None:
         self.outdated.update(names)
@@ -168,7 +186,7 @@ class ManagedInstances:
         """Return why no action on an instance is allowed now; empty if actions are allowed."""
         if not self.is_unfenced():
             return "this branch has not synchronized with the cluster yet"
-        if managed.managed_as is ManagedAs.HELD and not self.is_emptied:
+        if managed.managed_as is ManagedAs.HELD and not self._is_emptied:
             return "another branch owns it, and may hand it back"
         return ""
 
@@ -249,7 +267,7 @@ class ManagedInstances:
                 self.report("instance.moved-away", why, managed)
         elif managed_as is not ManagedAs.HELD:
             self._follow(managed, record)
-        if self.is_emptied:
+        if self._is_emptied:
             why = "its branch is stopping all workers"
             managed.unwanted(why, removed=managed.desired.removed)
         return managed
@@ -257,7 +275,13 @@ class ManagedInstances:
     def _follow(self, managed: ManagedInstance, record: Instance) -> None:
         before = managed.application
         follow_record(
-            managed, record, self.records, self._defaults, self._default_broker, self.spec_in_use
+            managed,
+            record,
+            self.records,
+            self.find_application,
+            self._defaults,
+            self._default_broker,
+            self.spec_in_use,
         )
         if before and managed.application and before.broker_url != managed.application.broker_url:
             # An earlier fork server has read the earlier password.

@@ -35,6 +35,7 @@ from cyme.branch.offline.stand_ins import (
     NoApplications,
     OfflineMembers,
     OfflineQueues,
+    OfflineService,
     OfflineSupervisor,
     OnlyOnline,
     unsupported,
@@ -50,11 +51,11 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.interpreter.programs import Interpreter
 from cyme.models.access import Caller, Role
+from cyme.models.application import no_application
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
 from cyme.service.parts import Parts
-from cyme.service.service import Service
 from cyme.settings import Settings, read_settings, shared_dir
 from cyme.store.database.store import Database
 from cyme.store.records import RecordStore
@@ -179,6 +180,8 @@ def _served(
     members = OfflineMembers(BranchId(branch), settings, state)
     parts = Parts(
         records=records,
+        find_application=no_application,
+        namespace_of=str,  # no broker is asked, so each key is its own namespace
         journal=Journal(clock, branch),
         clock=clock,
         members=members,
@@ -200,7 +203,8 @@ def _served(
         brokers=nobody,
         gateway=nobody,
         event_listeners=nobody,
-        watching=cast(Any, OfflineQueues()),
+        new_queue_monitor=lambda **_: cast(Any, OfflineQueues()),
+        polled_queues=tuple,
         inspections=unsupported("asks workers"),
         surveys=unsupported("asks workers"),
         browser=unsupported("reads the tasks in queues"),
@@ -216,8 +220,7 @@ def _served(
         alerts=tuple,
         on_run_by_hand=lambda *_: None,
     )
-    service = Service(parts)
-    service.diagnoses = unsupported("can find out why tasks are stuck")
+    service = OfflineService(parts)
     opened.callback(service.stop, CLOSE_TIMEOUT_S)
     # A user who can read and write the directory could also read its administrator's token.
     owner = Caller(Role.ADMIN, "local")

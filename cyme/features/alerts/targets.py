@@ -90,7 +90,6 @@ class AlertTargets(PeriodicTask):
             changed=self._route,
         )
         self._routes: dict[str, _Route] = {}
-        peers.serve(self)
 
     def start(self) -> None:
         super().start()
@@ -156,8 +155,8 @@ class AlertTargets(PeriodicTask):
     def forget_error(self, name: str) -> None:
         """Forget an alert that was dropped, because the target has accepted a test since."""
         route = self._routes.get(name)
-        if route is not None and not route.outbox.waiting:
-            route.outbox.error = ""
+        if route is not None:
+            route.outbox.forget_error()
 
     # --- changing ---------------------------------------------------------------------------------
 

@@ -25,12 +25,13 @@ from cyme.errors import BrokerUnavailable, NotFound
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
 from cyme.models.moments import Moments, moments_of
-from cyme.models.records import Broker
+from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.files import replace_file
 
-ASK_S: Final = 1.0
+#: The timeout of a call to another branch about a lease or its moments, in seconds.
+LEASE_CALL_TIMEOUT_S: Final = 1.0
 SEND_S: Final = 20.0
 
 #: A branch counts as a candidate for this many seconds after it asked for the lease or used it.
@@ -55,7 +56,9 @@ class ClusterLeases:
     def load(self) -> None:
         with suppress(OSError):
             self.moments = moments_of(self.file.read_bytes())
-        self.peers.serve(self)
+
+    def merge(self, moments: Moments) -> None:
+        self.moments = self.moments.merged(moments)
 
     def lease_of(self, broker: Broker) -> ClusterLease:
         lease = ClusterLease(self, broker, channel_name(broker))
@@ -76,7 +79,7 @@ class ClusterLeases:
 
     @remote(writes=True, is_idempotent=True)
     def store_moments_here(self, moments: str) -> None:
-        self.moments = self.moments.merged(moments_of(moments))
+        self.merge(moments_of(moments))
         with suppress(OSError):  # schedules go on when the disk is full
             in_thread(lambda: replace_file(self.file, self.moments.as_text()))
 
@@ -98,10 +101,10 @@ class ClusterLease:
         if not self._is_first():
             return None
         theirs = peers.ask_all(
-            peers.others(), leases.give_up_lease_here, key=self.key, timeout_s=ASK_S
+            peers.others(), leases.give_up_lease_here, key=self.key, timeout_s=LEASE_CALL_TIMEOUT_S
         )
         for text in theirs.values():
-            leases.moments = leases.moments.merged(moments_of(text))
+            leases.merge(moments_of(text))
         self._check_broker()
         self.is_held = True
         return leases.moments
@@ -112,12 +115,15 @@ class ClusterLease:
             self._check_broker()  # during an outage, runs wait as they do on other brokers
         if not self.renew():
             return None
-        leases.moments = leases.moments.merged(moments)
+        leases.merge(moments)
         # The application may send runs by itself after this step, so it counts without runs too.
         copies = [each for each in peers.ranking(self.key) if each != peers.here][:COPIES]
         text = leases.moments.as_text()
         peers.ask_all(
-            [peers.here, *copies], leases.store_moments_here, moments=text, timeout_s=ASK_S
+            [peers.here, *copies],
+            leases.store_moments_here,
+            moments=text,
+            timeout_s=LEASE_CALL_TIMEOUT_S,
         )
         refused: dict[str, str] = {}
         for begin in range(0, len(runs), BATCH):
@@ -148,8 +154,10 @@ class ClusterLease:
         leases, peers = self.leases, self.leases.peers
         self.used_at, leases.leases[self.key] = leases.clock.monotonic(), self
 
-        def check(branch: str) -> None:
-            peers.ask(branch, leases.check_candidate_here, key=self.key, timeout_s=ASK_S)  # type: ignore[arg-type]
+        def check(branch: BranchId) -> None:
+            peers.ask(
+                branch, leases.check_candidate_here, key=self.key, timeout_s=LEASE_CALL_TIMEOUT_S
+            )
 
         return peers.in_charge(self.key, check) == peers.here
 
