@@ -50,7 +50,7 @@ BROKERS_MAX: Final = 64
 
 #: Maximum bytes of the rows that one branch reports. They must fit into a reply to another branch,
 #: together with the vitals of a thousand instances.
-BYTES_MAX: Final = 250_000
+BYTES_MAX: Final = 240_000
 
 #: Bytes of a row without its texts. It has either rates or their bounds.
 _ROW_BYTES: Final = 231
