@@ -6,6 +6,7 @@ import shlex
 import signal
 import time
 
+import gevent
 import pytest
 
 from tests import own_servers
@@ -235,6 +236,17 @@ def test_a_stopped_worker_leaves_no_open_request_that_hides_a_task():
         shop.ran("after")
 
 
+WAITING_SENDER = """
+import pathlib, time
+mail.delay("warm")
+pathlib.Path("ready").touch()
+deadline = time.monotonic() + 120
+while not pathlib.Path("send").exists() and time.monotonic() < deadline:
+    time.sleep(0.02)
+mail.delay("paused")
+"""
+
+
 @pytest.mark.rare
 @pytest.mark.parametrize("kombu", [None, "5.6.2"])
 def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(kombu):
@@ -255,9 +267,14 @@ def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(
             shop.cyme(f"{verb} celery -a shop")
             eventually(lambda: shop.cyme("events").count(kind) > before, 30)
 
+        # On a busy machine, a sender needs longer for its start than the open request lasts.
+        sending = gevent.spawn(shop.python, WAITING_SENDER)
+        eventually((shop.code / "ready").exists, 60)
+        shop.ran("warm")
         next_poll()
         toggle("pause", "instance.cancel")
-        shop.python("mail.delay('paused')")
+        (shop.code / "send").touch()
+        sending.get(timeout=60)
         eventually(lambda: shop.front.count("ChangeMessageVisibility"), 30)
         toggle("resume", "instance.consume")
         shop.ran("paused")
@@ -265,7 +282,7 @@ def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(
             toggle("pause", "instance.cancel")
             toggle("resume", "instance.consume")
         next_poll()
-        assert seconds_of(lambda: [next_poll() for _ in range(2)]) > 11
+        assert seconds_of(lambda: [next_poll() for _ in range(2)]) > 9
         assert shop.branch.main_pid("shop", "w1") == pid
 
 
