@@ -102,6 +102,7 @@ class TaskRetries(UseCases):
         timeout_s: float,
     ) -> Sequence[TaskRetry]:
         """Have the event leader of each broker of a filter begin a retry."""
+        require(caller, Role.OPERATOR, "run tasks again")
         by_broker: dict[tuple[str, str], TaskRetry] = {}
         for broker in self._facts.brokers_of(task_filter):
             _, scope = queues_at((broker_key(broker), broker.options))  # a key prefix, or an app
