@@ -116,10 +116,8 @@ class Workflows(UseCases):
     def continue_if_awaited(
         self, uuid: str, *, caller: Caller, timeout_s: float
     ) -> TaskRetry | None:
-        """Continue a workflow whose chord waits only for this task or group; else return None.
-
-        ``retrying.by_id`` asks this first, and has checked the caller's role.
-        """
+        """Continue a workflow whose chord waits only for this task or group; else return None."""
+        require(caller, Role.OPERATOR, "run tasks again")
         tasks = self._facts.gather(uuid, limit=SELECTED_MAX, timeout_s=GATHER_S).tasks
         shape = shape_of(tasks.values())
         if continuing.is_all_that_failed(shape, uuid):

@@ -251,7 +251,7 @@ mail.delay("paused")
 @pytest.mark.parametrize("kombu", [None, "5.6.2"])
 def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(kombu):
     own = {"python": python_with(kombu)} if kombu else {}
-    with on_sqs(transport=lambda _: {"wait_time_seconds": 6, "polling_interval": 0.1}) as shop:
+    with on_sqs(transport=lambda _: {"wait_time_seconds": 10, "polling_interval": 0.1}) as shop:
         shop.start("w1", **own)
         pid = shop.branch.main_pid("shop", "w1")
 
@@ -282,7 +282,7 @@ def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(
             toggle("pause", "instance.cancel")
             toggle("resume", "instance.consume")
         next_poll()
-        assert seconds_of(lambda: [next_poll() for _ in range(2)]) > 9
+        assert seconds_of(lambda: [next_poll() for _ in range(2)]) > 15
         assert shop.branch.main_pid("shop", "w1") == pid
 
 
