@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from cyme.supervisor.rules.memory_growth import PERIODS_KEPT, steady_growth, with_sample
+from cyme.supervisor.rules.memory_growth import PERIODS_KEPT, keeper_of, steady_growth, with_sample
 
 M = 1024**2
 
@@ -63,3 +63,9 @@ def test_a_long_sawtooth_is_known_after_its_first_tooth():
 
 def test_a_pool_that_gains_processes_does_not_leak():
     assert not alarms(lambda minute: 100 + 50 * (minute // 4), 90, lambda minute: 2 + minute // 4)
+
+
+def test_only_a_task_that_has_kept_much_of_the_growth_is_named():
+    kept = {"shop.mail": 2**20, "shop.export": 90 * 2**20}
+    assert keeper_of(kept, 100 * 2**20) == "the task shop.export has kept 90M"
+    assert keeper_of(kept, 900 * 2**20) == keeper_of({"shop.mail": 2**20}, 2**20) == ""
