@@ -8,6 +8,7 @@ import pytest
 from cyme.cli import releases
 from cyme.models.records import ReleaseState
 from cyme.monitoring.performance.runs import Run, Series
+from cyme.reports.performance import Ranking
 from tests.monitoring.history.tasks import writer
 
 M = 1024**2
@@ -85,3 +86,11 @@ def test_a_word_that_is_neither_an_id_nor_a_name_is_not_found(cli):
 def test_other_hours_are_refused(branch):
     reply = branch.client.simulate_get("/cluster/performance/?hours=6")
     assert reply.json["errors"] == [{"parameter": "hours", "detail": "must be one of 1, 24, 168"}]
+
+
+def test_an_empty_ranking_is_no_proof_while_a_branch_is_missing(branch, cli, monkeypatch):
+    ranking = Ranking(since=0, names=[], missing=["old"])
+    monkeypatch.setattr(branch.service.performance, "ranking", lambda *_: ranking)
+    printed = cli("rank").err
+    assert "lack the part of old" in printed
+    assert "No task has ended" not in printed

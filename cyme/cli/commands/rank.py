@@ -47,7 +47,10 @@ def rank(session: Session, by: str, span: str, limit: int) -> None:
     )
     names = ranking["names"]
     performance.warn_of_missing(session, ranking)
-    print_rows(session, performance.NAMES, names, nothing=f"No task has ended in the last {span}.")
+    nothing = f"No task has ended in the last {span}."
+    if ranking["missing"]:
+        nothing = f"The other branches have no figures of the last {span}."
+    print_rows(session, performance.NAMES, names, nothing=nothing)
     if not form_of(session).is_table:
         return
     if more := ranking["count"] - len(names):
