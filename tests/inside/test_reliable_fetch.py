@@ -47,11 +47,11 @@ def store_of(shop):
 
 
 def sessions_of(shop):
-    return store_of(shop).survey("@").left_s
+    return store_of(shop).sessions("@")
 
 
 def is_settled(client):
-    return not client.exists("unacked", "unacked_index") and not client.keys("unacked.cyme.*[0-9]")
+    return not client.exists("unacked", "unacked_index") and not client.keys("unacked.cyme.*-[0-9]")
 
 
 @pytest.mark.parametrize("pool", POOLS)
@@ -128,10 +128,10 @@ def test_a_blocked_worker_keeps_its_tasks_against_a_plain_one(url, client, tmp_p
         shop.send("later", options={"countdown": 600})
         shop.send(task="block")
         shop.until(lambda: shop.names("start"))
-        # The mark and the records look as if a long time had passed.
+        # The mark looks as if a long time had passed.
         client.zadd("unacked.cyme", dict.fromkeys(client.zrange("unacked.cyme", 0, -1), 0))
-        client.zadd("unacked_index", dict.fromkeys(client.hkeys("unacked"), 0))
-        eventually(lambda: min(sessions_of(shop).values()) > 30, 3 * keeper.KEEPER_ROUND_PERIOD_S)
+        store = store_of(shop)
+        eventually(lambda: not store.survey().left_s, 3 * keeper.KEEPER_ROUND_PERIOD_S)
         with shop.celery.connection_for_read() as plain:
             plain.default_channel.qos.restore_visible()
         assert (client.hlen("unacked"), client.llen(shop.name)) == (2, 0)
@@ -151,10 +151,10 @@ def test_a_worker_that_has_counted_as_dead_drops_what_it_has_not_begun(url, clie
         client.zadd("unacked.cyme", {session.mark: 0})
         assert store_of(shop).close_dead(session, SILENT) == 2
         shop.proxy.thaw()
+        shop.until(lambda: "out of reach" in shop.output())
         shop.open()
         shop.until(lambda: len(shop.names("end")) == 3 and is_settled(client))
         assert shop.names("start") == ["reserved", "running", "running"]
-        assert "out of reach" in shop.output()
 
 
 @pytest.mark.rare
@@ -172,7 +172,7 @@ def test_a_worker_does_what_its_user_may(url, client, tmp_path, rules, warning, 
         shop.start("prefork")
         shop.send("a", held=True)
         shop.until(lambda: shop.names("start"))
-        assert len(client.keys("unacked.cyme.*")) == sessions
+        assert len(client.keys("unacked.cyme.*[0-9]")) == sessions
         shop.open()
         shop.until(lambda: shop.names("end") and is_settled(client))
         assert warning in shop.output()
@@ -193,7 +193,7 @@ def test_an_idle_worker_sends_few_commands_and_wakes_at_once(url, client, tmp_pa
             shop.until(lambda count=count: len(shop.names("other")) == count)
             delays.append(shop.notes("other")[-1][2] - sent_at)
         assert min(delays) < 0.05
-        assert sorted(delays)[5] < 1  # a look without a notification takes three seconds
+        assert sorted(delays)[5] < 1  # a look without a notification takes ten seconds
         before = commands()
         shop.stays(lambda: True, 5)
         assert commands() - before < 3 * 5 + 10  # a plain one sends one a second
@@ -224,7 +224,7 @@ def test_a_full_redis_lets_no_mark_expire_and_one_that_refuses_writes_shows_no_d
         shop.until(lambda: shop.names("start"))
         store, (session,) = store_of(shop), sessions_of(shop)
         client.config_set("maxmemory", 1)
-        assert store.renew(session)
+        assert store.renew(session)[0]
         assert store.close_dead(session, ENDED) == 1
         client.config_set("min-replicas-to-write", 1)
         with pytest.raises(redis.ResponseError):
@@ -252,5 +252,5 @@ def test_every_way_to_redis_has_a_session_that_is_renewed(tmp_path, way, pool):
         shop.until(lambda: shop.names("end") == ["large"])
         store, (session,) = store_of(shop), sessions_of(shop)
         store._client.zadd("unacked.cyme", {session.mark: 0})
-        eventually(lambda: store.survey("@").left_s[session] > 0, 3 * keeper.KEEPER_ROUND_PERIOD_S)
+        eventually(lambda: not store.survey().left_s, 3 * keeper.KEEPER_ROUND_PERIOD_S)
         assert "Redis refuses" not in shop.output()

@@ -10,12 +10,17 @@ import redis
 from kombu import Connection
 
 from cyme.brokers.interfaces import OwnWorkers, ReturnedTasks
+from cyme.worker_protocol.sessions.identity import Session
 from cyme.worker_protocol.sessions.returns import SILENT
 from cyme.worker_protocol.sessions.scripts import MARK_S
 from cyme.worker_protocol.sessions.store import Observer, SessionStore
 
 #: The branch renews the mark of a living worker that has fewer seconds left than this.
 RENEW_BELOW_S: Final = MARK_S / 2
+
+#: While no mark is overdue, the branch surveys the marks of all workers this often, in seconds.
+#: With one more round, that is still less than the gap that an observer takes for an outage.
+MARKS_SURVEY_PERIOD_S: Final = 20.0
 
 #: After Redis has refused a step, the branch tries again in this many seconds.
 RETRY_AFTER_REFUSAL_S: Final = 30.0
@@ -26,7 +31,8 @@ class Sessions:
 
     def __init__(self) -> None:
         self._observer = Observer()
-        self._refused_until = 0.0
+        self._refused_until = self._survey_at = 0.0
+        self._own: set[Session] = set()
 
     def tend(self, channel: Any, own: OwnWorkers) -> list[ReturnedTasks]:
         """Close the sessions of dead workers, and renew those of the branch's blocked workers."""
@@ -39,16 +45,33 @@ class Sessions:
         return returned
 
     def _tend(self, store: SessionStore, own: OwnWorkers) -> Iterator[ReturnedTasks]:
-        survey = store.survey(own.marker)
-        silent = self._observer.silent(survey)
-        for session, left_s in survey.left_s.items():
-            if own.lives(session.worker):
-                if left_s < RENEW_BELOW_S:
-                    store.renew(session)
-                continue
-            reason = own.proof_of_death(session.worker) or (SILENT if session in silent else "")
-            if reason and (count := store.close_dead(session, reason)):
+        marked = store.sessions(own.marker)
+        # The branch remembers the last session of each worker, because Redis may evict the marks.
+        workers = {each.worker for each in marked}
+        self._own = marked | {each for each in self._own if each.worker not in workers}
+        deaths = dict.fromkeys(self._silent(store, own), SILENT)
+        for session in self._own:
+            if reason := own.proof_of_death(session.worker):
+                deaths[session] = reason
+        for session, reason in deaths.items():
+            count = store.close_dead(session, reason)
+            self._own.discard(session)
+            if count:
                 yield ReturnedTasks(session.worker.node, reason, count)
+
+    def _silent(self, store: SessionStore, own: OwnWorkers) -> list[Session]:
+        """Return the sessions whose marks prove a death, and renew those of blocked workers."""
+        if time.monotonic() < self._survey_at:
+            return []
+        survey = store.survey()
+        if not survey.left_s:
+            self._survey_at = time.monotonic() + MARKS_SURVEY_PERIOD_S
+        living = {each for each in survey.left_s if own.lives(each.worker)}
+        for session in living:
+            if survey.left_s[session] < RENEW_BELOW_S:
+                store.renew(session)
+                store.extend(store.tags_of(session))
+        return [each for each in self._observer.silent(survey) if each not in living]
 
 
 def fetch_refusal(connection: Connection) -> str:

@@ -187,6 +187,8 @@ ALL = (
             {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _active_queues"},
             {_REDIS: "async_pool conn_or_acquire", _REQUEST: "_already_cancelled"},
             {_REDIS: "_chan_to_sock _fd_to_chan _on_connection_disconnect _delivered"},
+            {_REDIS: "_put_fanout _get_publish_topic"},
+            {"celery.concurrency.asynpool": "_busy_workers _write_to"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),
     ),

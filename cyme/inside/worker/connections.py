@@ -1,14 +1,15 @@
-"""Lets a worker use three connections to Redis, because small hosted plans allow only twenty.
+"""Lets a worker use few connections to Redis, because small hosted plans allow only twenty.
 
 Kombu opens two for each channel, and a worker has four channels: for tasks, commands, replies and
 events. Only two connections ever block: one waits for tasks, and one for commands. All other
-commands of the worker are short, so they take turns on the third.
+commands of the worker are short, so they take turns on the third. The reliable fetch adds one for
+each list on which it waits.
 
 Laws:
 
 * the shared connection is in a pool of redis-py, which never gives it to two callers at once;
 * the consumer never waits for a turn, because that would slow a pool of greenlets by a quarter. So
-  such a pool, or one of threads, opens a fourth connection when it is busy;
+  such a pool, or one of threads, opens another connection when it is busy;
 * a reconnect of the consumer replaces the shared connection;
 * tasks send over their own connections, as many as the application's settings allow;
 * channels with another URL or other options, and the processes of the pool, share nothing.

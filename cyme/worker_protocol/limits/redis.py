@@ -258,6 +258,7 @@ def record_of(message: Any) -> tuple[tuple[str, str], tuple[str, ...]]:
     channel = message.channel
     if not getattr(channel, "ack_emulation", False):
         return ("", ""), ()
+    message.cyme_is_parking = True  # so the reliable fetch takes a missing record for no loss
     state = "closed" if channel.closed else "open"
     return (message.delivery_tag, state), (channel.unacked_key, channel.unacked_index_key)
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -24,8 +24,19 @@ from cyme.worker_protocol.sessions.returns import (
 #: The sorted set of the sessions of limits (``cyme.worker_protocol.limits.redis``).
 _LIMIT_SESSIONS = "cyme.limit.sessions"
 
+#: In a record, this stands between the message and its queue.
+_ROUTE = b', "", '
+
 #: One script returns at most this many messages, so that Redis stays responsive.
 _PAGE = 50
+#: One step of a scan looks at about this many members.
+_SCAN_COUNT = 5000
+
+#: A worker extends its records this many times within a visibility timeout. The period stays
+#: between these two, in seconds.
+_EXTENSIONS = 6
+_EXTENSION_PERIOD_MIN_S = 60.0
+_EXTENSION_PERIOD_MAX_S = 3600.0
 
 #: A longer time between two surveys may have been an outage of Redis, in milliseconds.
 GAP_MS = 30_000
@@ -33,8 +44,24 @@ GAP_MS = 30_000
 GRACE_MS = 20_000
 
 
+class Keys(NamedTuple):
+    """The first keys of each script; ``scripts`` describes them."""
+
+    records: str
+    times: str
+    marks: str
+    taken: str
+    closed: str
+    turn: str
+    inboxes: str
+
+    def inbox(self, key: str) -> str:
+        """Return the list into which a wait moves a message of the list with this key."""
+        return f"{self.inboxes}.{key}"
+
+
 class Survey(NamedTuple):
-    """The marks at one moment.
+    """The overdue marks at one moment.
 
     Attributes:
         now_ms: That moment, by Redis's clock.
@@ -66,6 +93,9 @@ class SessionStore:
 
     Args:
         pool: The connections to use, as a pool of redis-py.
+
+    Attributes:
+        extension_period_s: How often a worker must extend its records.
     """
 
     def __init__(self, channel: Any, pool: Any) -> None:
@@ -73,37 +103,72 @@ class SessionStore:
 
         # Kombu's own client adds the prefix to some commands only.
         self._client: Any = Redis(connection_pool=pool)
-        self._refusal = ResponseError
+        self._channel, self._refusal = channel, ResponseError
         self._prefix = getattr(channel, "global_keyprefix", "") or ""
         self._records = self._prefix + channel.unacked_key
         self._times = self._prefix + channel.unacked_index_key
         # An access rule that names Kombu's keys by a pattern covers these too.
         self._marks = f"{self._records}.cyme"
         self._scripts: dict[str, Any] = {}
+        period_s = float(channel.visibility_timeout) / _EXTENSIONS
+        self.extension_period_s = min(
+            max(period_s, _EXTENSION_PERIOD_MIN_S), _EXTENSION_PERIOD_MAX_S
+        )
 
-    def keys_of(self, session_id: str) -> list[str]:
-        """Return the first five keys of a script."""
+    def keys_of(self, session_id: str) -> Keys:
         taken = f"{self._marks}.{session_id}"
-        return [self._records, self._times, self._marks, taken, f"{taken}.closed"]
+        own = (f"{taken}.{name}" for name in ("closed", "turn", "inboxes"))
+        return Keys(self._records, self._times, self._marks, taken, *own)
+
+    def record_time(self) -> int:
+        """Return the time for a record, from which Kombu counts the visibility timeout.
+
+        It is later than the next extension, and than the return of a dead worker's messages. So
+        even the shortest visibility timeout of any worker waits for those.
+        """
+        return int(time.time() + self.extension_period_s + scripts.MARK_S + GAP_MS / 1000)
 
     def check(self) -> None:
         """Raise ``ResponseError`` if Redis refuses something that a session needs."""
         self._run(scripts.CHECK, "check")
 
-    def renew(self, session: Session) -> bool:
-        """Open a session or keep it alive; return False if somebody has closed it."""
-        cursor = b"0"
-        while True:
-            cursor, is_closed = self._run(
-                scripts.RENEW, session.id, session.mark, record_time(), cursor
-            )
-            if cursor == b"0":
-                return not is_closed
+    # Marks
+
+    def renew(self, session: Session) -> tuple[bool, Survey]:
+        """Open a session or keep it alive. Return whether nobody has closed it, and a survey."""
+        is_closed, *found = self._run(scripts.SURVEY, session.id, session.mark)
+        return not is_closed, _survey_of(*found)
+
+    def survey(self) -> Survey:
+        return _survey_of(*self._run(scripts.SURVEY, "")[1:])
+
+    def sessions(self, text: str) -> set[Session]:
+        """Return the sessions whose marks contain a text."""
+        pattern = "".join(f"\\{each}" for each in text)
+        return set(_parsed(self._client.zscan_iter(self._marks, f"*{pattern}*", _SCAN_COUNT)))
+
+    # Records
 
     def record(self, tag: str, key: str, queue: str, message: str) -> None:
         """Record a message that was taken from the list with this key."""
-        arguments = (tag, record_time(), key, json.dumps(queue), message)
-        self._run(scripts.RECORD, session_of(tag), *arguments)
+        self._record(scripts.RECORD, tag, key, queue, message)
+
+    def record_again(self, tag: str, key: str, queue: str, message: str) -> bool:
+        """Write a record that Redis has lost; return False if the session is closed."""
+        return bool(self._record(scripts.RECORD_AGAIN, tag, key, queue, message))
+
+    def unrecorded(self, session_id: str, tags: Sequence[str]) -> Iterator[tuple[str, bool]]:
+        """Yield the tags without a record, each with whether its message looks moved."""
+        for page in _pages(tags, scripts.ARGUMENTS_MAX):
+            for tag, looks_moved in self._run(scripts.UNRECORDED, session_id, *page):
+                yield tag.decode(), bool(looks_moved)
+
+    def tags_of(self, session: Session) -> list[str]:
+        return [each.decode() for each in self._client.hkeys(self.keys_of(session.id).taken)]
+
+    def extend(self, tags: Sequence[str]) -> None:
+        for page in _pages(tags, scripts.ARGUMENTS_MAX):
+            self._run(scripts.EXTEND, "", self.record_time(), *page)
 
     def start(self, tag: str) -> bool:
         """Note that the task of a message starts; return False if its session is closed."""
@@ -120,57 +185,80 @@ class SessionStore:
         """Put a message back at the front of its queue."""
         self._return(session_of(tag), [tag], "RPUSH")
 
-    def survey(self, *text: str) -> Survey:
-        """Return the expired sessions, and those whose mark contains a text if one is given."""
-        now_ms, *pairs = self._run(scripts.SURVEY, "", *text)
-        left_s = {}
-        for mark, expiry_ms in zip(pairs[::2], pairs[1::2]):  # noqa: B905 - Python 3.8
-            with suppress(ValueError):  # Cyme has not written it
-                left_s[Session.parse(mark)] = (expiry_ms - now_ms) / 1000
-        return Survey(now_ms, left_s)
+    # The end of a session
 
     def close_own(self, session: Session, running: Collection[str]) -> None:
         """Close a session of the calling worker, and return all its messages but some tags."""
-        tags = (each.decode() for each in self._run(scripts.CLOSE, session.id))
-        self._return_all(session, [each for each in tags if each not in running])
+        self._run(scripts.CLOSE, session.id)
+        self.return_all(session, running)
+        self._run(scripts.REMOVE, session.id, session.mark)
 
     def close_dead(self, session: Session, reason: str) -> int:
         """Close a dead worker's session, and free its permits; return how many tasks went back.
 
         A silent worker that has renewed its mark meanwhile keeps its session.
         """
-        tags = self._run(scripts.CLOSE, session.id, *([session.mark] if reason == SILENT else []))
-        if tags is None:
+        if not self._run(scripts.CLOSE, session.id, *([session.mark] if reason == SILENT else [])):
             return 0
         with suppress(self._refusal):  # this user may not use limits, so there are no permits
             keys = [self._prefix + _LIMIT_SESSIONS]
             self._script(scripts.END_PERMITS)(keys, [session.worker.key])
-        death = Return(session.worker.node, reason, time.time())
-        return self._return_all(session, (each.decode() for each in tags), death)
-
-    def _return_all(
-        self, session: Session, tags: Iterable[str], death: Return | None = None
-    ) -> int:
-        # The newest goes first, so the oldest ends up at the very front.
-        ordered = sorted(tags, key=lambda tag: -int(tag.rpartition(":")[2]))
-        count = sum(
-            self._return(session.id, ordered[first : first + _PAGE], "RPUSH", death)
-            for first in range(0, len(ordered), _PAGE)
-        )
+        count = self.return_all(session, (), Return(session.worker.node, reason, time.time()))
         self._run(scripts.REMOVE, session.id, session.mark)
+        return count
+
+    def return_all(
+        self, session: Session, kept: Collection[str], death: Return | None = None
+    ) -> int:
+        """Return all messages but some tags of a session that takes no more; return their count."""
+        count = self._empty_inboxes(self.keys_of(session.id))
+        for find_tags in (self.tags_of, self._unlisted_tags_of):
+            tags = {each for each in find_tags(session) if each not in kept}
+            # The newest goes first, so the oldest ends up at the very front.
+            ordered = sorted(tags, key=lambda tag: -int(tag.rpartition(":")[2]))
+            for page in _pages(ordered, _PAGE):
+                count += self._return(session.id, page, "RPUSH", death)
+        return count
+
+    def _unlisted_tags_of(self, session: Session) -> list[str]:
+        """Find a session's tags in Kombu's keys, because Redis may have evicted the session's."""
+        found = self._client.zscan_iter(self._times, f"{session.id}:*", _SCAN_COUNT)
+        return [tag.decode() for tag, _ in found]
+
+    def _empty_inboxes(self, keys: Keys) -> int:
+        count = 0
+        for page in _pages([each.decode() for each in self._client.smembers(keys.inboxes)], _PAGE):
+            pairs = [each for key in page for each in (key, keys.inbox(key))]
+            count += self._script(scripts.EMPTY_INBOXES)([*keys, *pairs])
         return count
 
     def _return(
         self, session_id: str, tags: Sequence[str], push: str, death: Return | None = None
     ) -> int:
-        lists, arguments = [], []
-        replies = self._run(scripts.READ, session_id, *tags)
-        for tag, (entry, record) in zip(tags, replies):  # noqa: B905 - Python 3.8
-            if entry:
+        count, keys = 0, self.keys_of(session_id)
+        while tags:
+            lists, arguments = [], []
+            replies = self._run(scripts.READ, session_id, *tags)
+            for tag, (entry, record) in zip(tags, replies):  # noqa: B905 - Python 3.8
                 state, _, key = entry.partition(b" ")
-                lists.append(key)
-                arguments += [tag, *_way_back(record or b"", state == b"started", push, death)]
-        return int(self._script(scripts.RETURN)([*self.keys_of(session_id), *lists], arguments))
+                # Without a record, the script only forgets the tag, and any key will do.
+                lists.append(key or (self._list_of(record) if record else keys.taken))
+                arguments += [tag, *_way_back(record, state == b"started", push, death)]
+            count += self._script(scripts.RETURN)([*keys, *lists], arguments)
+            tags = tags[len(replies) :]
+        return count
+
+    def _list_of(self, record: bytes) -> str:
+        text, _, queue = record[1:-1].rpartition(_ROUTE)
+        try:
+            priority = self._channel._get_message_priority(json.loads(text))  # noqa: SLF001 - no API
+        except (ValueError, RecursionError):
+            priority = 0
+        return list_key(self._channel, json.loads(queue), priority)
+
+    def _record(self, script: str, tag: str, key: str, queue: str, message: str) -> Any:
+        arguments = (tag, self.record_time(), key, json.dumps(queue), message)
+        return self._run(script, session_of(tag), *arguments)
 
     def _run(self, script: str, session_id: str, *arguments: object) -> Any:
         return self._script(script)(self.keys_of(session_id), arguments)
@@ -186,12 +274,27 @@ def session_of(tag: str) -> str:
     return tag.rpartition(":")[0]
 
 
-def record_time() -> float:
-    """Return the time for a record, which is later than the return of a dead worker's messages.
+def list_key(channel: Any, queue: str, priority: int) -> str:
+    """Return the key of the list that has a queue's messages of a priority."""
+    return f"{channel.global_keyprefix or ''}{channel._q_for_pri(queue, priority)}"  # noqa: SLF001 - no API
 
-    So even the shortest visibility timeout of any worker waits for that.
-    """
-    return time.time() + scripts.MARK_S + GAP_MS / 1000
+
+def _pages(items: Sequence[str], size: int) -> Iterator[Sequence[str]]:
+    return (items[first : first + size] for first in range(0, len(items), size))
+
+
+def _parsed(marks: Iterable[tuple[bytes, Any]]) -> dict[Session, float]:
+    """Return the expiry of each mark that Cyme has written."""
+    expiries_ms = {}
+    for mark, expiry_ms in marks:
+        with suppress(ValueError):
+            expiries_ms[Session.parse(mark)] = float(expiry_ms)
+    return expiries_ms
+
+
+def _survey_of(now_ms: int, pairs: Sequence[bytes]) -> Survey:
+    expiries_ms = _parsed(zip(pairs[::2], pairs[1::2]))  # noqa: B905 - Python 3.8
+    return Survey(now_ms, {each: (at - now_ms) / 1000 for each, at in expiries_ms.items()})
 
 
 def _way_back(
@@ -203,7 +306,7 @@ def _way_back(
         message["headers"]["redelivered"] = True
         message["properties"]["delivery_info"]["redelivered"] = True
     except (KeyError, TypeError, ValueError, RecursionError):  # the next worker refuses it
-        return push, record[1:].rpartition(b', "", ')[0]
+        return push, record[1:].rpartition(_ROUTE)[0]
     if death is not None:
         before = return_of(message["properties"])
         deaths = (before.deaths if before else 0) + has_started

@@ -2,21 +2,40 @@
 
 Each connection of a worker's consumer has a *session* at Redis (``worker_protocol.sessions``). A
 session has a *mark*, which expires unless it is renewed, and lists the messages that the worker
-has taken. ``fetcher`` takes messages, ``messages`` settles them, and ``keeper`` renews the mark.
-*Closing* a session returns its messages to the front of their queues.
+has taken. *Closing* a session returns its messages to the front of their queues.
+
+A worker gets messages in two ways. It *waits* in line on the few lists that are in use, and Redis
+serves it in turn with all other workers. It *tracks* its other lists: Redis notifies it of a
+change, and it sends a *take*. ``rules`` decides on these requests, and ``fetcher`` sends them.
+``messages`` settles what they bring, and ``keeper`` renews the mark.
+
+Why a free slot gets a waiting task at once:
+
+1. A list without a wait counts as empty only after a take has found it so. The same script makes
+   Redis track the list, so no message can arrive unnoticed in between.
+2. Only the answer of a later take undoes a notification. An acknowledgement does not.
+3. The consumer's loop asks ``rules`` each time before it sleeps. Another thread or greenlet that
+   makes room wakes the loop. No step waits for a timeout.
+4. No other worker keeps the task meanwhile, unless ``BRPOP`` would have given it to that worker
+   too. A worker that fills its last slot goes to the end of all lines, and is slower to answer a
+   notification than an idle one. It takes several messages at once only from a backlog.
 
 Why no message is lost:
 
-1. One script removes a message from its list, and records it in Kombu's ``unacked`` and in the
-   session. So a message is always in a list or in a record, even if the answer never arrives.
-2. A worker waits without taking: Redis notifies it when a list changes (``CLIENT TRACKING``).
+1. A take is one script. It removes a message from its list, and records it in Kombu's ``unacked``
+   and in the session. So the message is safe even if the answer never arrives.
+2. A wait moves its message into an *inbox* of the session. The script that records it is sent
+   together with the wait, so it needs nothing more from the worker. If it does not run, the end of
+   the session empties the inbox.
 3. A record goes only when the worker acknowledges or rejects its message, or in the script that
    puts the message back into its list.
 4. A closed session takes no more messages. So a request that was delayed in the network cannot put
    a message into a session that nobody will close again.
 5. Every session is closed in the end: by its worker when that reconnects, and otherwise by whoever
-   has proof of its death. If nothing of Cyme runs any more, the records stop being renewed, and any
+   has proof of its death. If nothing of Cyme runs any more, the records are not extended, and any
    worker returns them after the visibility timeout.
+6. Redis may lose keys. A worker writes missing records again before it drops its own copies. The
+   tags of a session are in Kombu's keys too, and the next renewal restores a lost mark.
 
 Why a task runs twice only if its worker died with it, or counted as dead:
 
@@ -30,8 +49,8 @@ Why a task runs twice only if its worker died with it, or counted as dead:
    If a task blocks that thread too, or the process is paused, the worker's branch renews the mark.
 5. An outage of Redis lets all marks expire. So an observer trusts an expired mark only after it has
    reached Redis for long enough that a living worker would have renewed it.
-6. Each renewal also moves the time of the records into the future. Kombu goes by that time, so no
-   worker finds them older than its visibility timeout.
+6. The time of a record is in the future, and the worker *extends* it before it has passed. Kombu
+   goes by that time, so no worker finds the record older than its visibility timeout.
 7. A worker that reconnects keeps the messages of its running tasks, and starts no other task of the
    earlier session. It repeats an acknowledgement until Redis has confirmed it.
 

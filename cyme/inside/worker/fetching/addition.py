@@ -7,24 +7,27 @@ each message in a second step. One that refuses the sessions leaves everything t
 from __future__ import annotations
 
 import logging
+import os
 import sys
-import time
+import threading
 from contextlib import suppress
 from itertools import count
+from operator import attrgetter
 from typing import Any
 from weakref import WeakSet
 
 from celery import bootsteps
 from celery.worker import state
 from kombu.transport import virtual
-from kombu.utils.eventio import READ
-from kombu.utils.json import dumps
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
-from cyme.inside.worker.fetching.fetcher import TAKE_MAX, Fetcher
+from cyme.inside.worker.fetching.events import Events
+from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.keeper import Keeper
-from cyme.inside.worker.fetching.link import Refused
-from cyme.inside.worker.fetching.messages import Messages
+from cyme.inside.worker.fetching.lists import has_known_order
+from cyme.inside.worker.fetching.messages import Messages, record_of
+from cyme.inside.worker.fetching.replies import Refused
+from cyme.inside.worker.fetching.starts import Starts, flush_unsent_jobs
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.additions import KEEPS_KEY
@@ -33,19 +36,28 @@ from cyme.worker_protocol.sessions.store import SessionStore
 
 logger = logging.getLogger(__name__)
 
+_MAY_LOSE = "A message is lost if this worker dies while it takes that message"
+
+_server_of = attrgetter("hostname", "port", "virtual_host")
+
 
 def install(hooks: Hooks) -> None:
     with hooks.app.connection_for_read() as connection:  # it is not opened
         is_redis = connection.get_transport_cls().driver_type == "redis"
         if not is_redis or not connection.transport_options.get("ack_emulation", True):
             return
+        errors = (*connection.connection_errors, *connection.channel_errors)
     kombu = sys.modules["kombu.transport.redis"]
-    messages = Messages(hooks.worker.hostname, is_solo=hooks.is_solo)
+    messages = Messages(hooks.worker.hostname)
     fetching = Fetching(kombu, messages, can_block=hooks.can_tasks_block)
     note_queues(hooks)
     hooks.add_step("consumer", ReliableFetch, fetching=fetching)
-    hooks.before_start(messages)
+    hooks.extend_consumer(_Waking, fetching=fetching)
+    if prefork := sys.modules.get("celery.concurrency.asynpool"):
+        hooks.wrap(prefork.AsynPool, "flush", flush_unsent_jobs)
+    hooks.before_start(Starts(messages, lambda: fetching.fetcher, errors, is_solo=hooks.is_solo))
     hooks.on_message(_report_return)
+    hooks.wrap(kombu.Channel, "_put_fanout", fetching.put_fanout)
     hooks.wrap(kombu.QoS, "append", fetching.append)
     hooks.wrap(kombu.QoS, "ack", fetching.acknowledge)
     hooks.wrap(kombu.QoS, "reject", fetching.reject)
@@ -92,23 +104,37 @@ class ReliableFetch(bootsteps.StartStopStep):  # type: ignore[misc]
         return {KEEPS_KEY: self.fetching.has_session}
 
 
+class _Waking:
+    """A mixin for Celery's ``Consumer``, whose loop would do a deferred call only at a timeout."""
+
+    fetching: Fetching
+
+    def call_soon(self, *args: Any, **kwargs: Any) -> Any:
+        call = super().call_soon(*args, **kwargs)  # type: ignore[misc]
+        self.fetching.wake()
+        return call
+
+
 class Fetching:
     """Serves the channel from which the consumer takes its tasks. Other channels stay Kombu's.
 
     Args:
         kombu: The module of Kombu's transport, which imports redis-py.
-        can_block: Whether a task can block the event loop. Such a worker takes one message at a
-            time, and waits for each acknowledgement.
+        can_block: Whether a task can block the event loop.
+
+    Attributes:
+        fetcher: None while Kombu takes the messages, and between two connections.
     """
 
     def __init__(self, kombu: Any, messages: Messages, *, can_block: bool) -> None:
         self._kombu, self._messages, self._can_block = kombu, messages, can_block
-        self._keeper = Keeper(messages)
+        self._keeper, self._events = Keeper(messages), Events()
+        self._thread = 0  # or greenlet, of the consumer
         self._consumer: Any = None
         self._channel: Any = None  # it has the current session
         self._channels: WeakSet[Any] = WeakSet()  # they have had a session
         self._poller: Any = None
-        self._fetcher: Fetcher | None = None
+        self.fetcher: Fetcher | None = None
         self._arriving = ""  # the tag of the message that is being delivered
         self._numbers = count()
         self._refusal = ""
@@ -124,45 +150,39 @@ class Fetching:
         channel = consumer.task_consumer.channel
         with channel.conn_or_acquire() as client:
             store = SessionStore(channel, client.connection_pool)
-        errors = (*consumer.connection_errors, channel.ResponseError)
         try:
             store.check()
-            self._messages.open(store, errors, self._goes_on)
+            self._messages.open(store, self._goes_on)
         except channel.ResponseError as exc:
             self._warn("The tasks of a dead worker wait for the visibility timeout", exc)
             return
         self._channel, self._poller = channel, channel.connection.cycle
         self._channels.add(channel)
         self._keeper.follow(channel)
-        is_single = self._can_block or consumer.app.conf.get("worker_disable_prefetch")
+        if not has_known_order(channel):
+            logger.warning("%s, because the application orders the queues itself.", _MAY_LOSE)
+            return
         fetcher = Fetcher(
-            channel,
-            self._messages,
-            deliver=self._deliver,
-            wake_after=self._wake_after,
-            batch=1 if is_single else TAKE_MAX,
+            consumer, self._messages, self._events, self._deliver, can_block=self._can_block
         )
         try:
-            fetcher.link.open()
+            fetcher.start()
         except Refused as exc:
-            fetcher.link.close()
-            self._warn("A message is lost if this worker dies while it takes that message", exc)
+            self._warn(_MAY_LOSE, exc)
             return
-        self._fetcher = fetcher
+        self.fetcher, self._thread = fetcher, threading.get_ident()
         self._close_brpop()
-        self._listen(fetcher)
 
     def stop(self) -> None:
-        fetcher, self._fetcher = self._fetcher, None
+        fetcher, self.fetcher = self.fetcher, None
         if fetcher is None:
             return
-        self._unlisten(fetcher)
         # After a lost connection, the next one takes care of both.
         with suppress(*self._consumer.connection_errors, self._channel.ResponseError):
             if _is_stopping():
-                self._messages.flush(self._messages.store)
                 fetcher.finish()
-        fetcher.link.close()
+                self._messages.finish()
+        fetcher.stop()
 
     def _goes_on(self, request: Any) -> bool:
         if request.acknowledged:  # the event loop is about to settle it
@@ -193,40 +213,15 @@ class Fetching:
 
     # In the event loop
 
-    def _listen(self, fetcher: Fetcher) -> None:
-        if hub := self._consumer.hub:
-            hub.add_reader(fetcher.link.fd, fetcher.read)
-            hub.on_tick.add(self._ask)
-        else:
-            self._poller.poller.register(fetcher.link.fd, READ)
-
-    def _unlisten(self, fetcher: Fetcher) -> None:
-        if hub := self._consumer.hub:
-            hub.remove(fetcher.link.fd)
-            hub.on_tick.discard(self._ask)
-        else:
-            self._poller.poller.unregister(fetcher.link.fd)
-
-    def _ask(self) -> None:
-        fetcher = self._fetcher
-        if fetcher is None:
-            return
-        if fetcher.is_cut_off():
-            self._unlisten(fetcher)
-            fetcher.link.close()
-            fetcher.link.open()
-            self._listen(fetcher)
-        fetcher.ask()
-
-    def _wake_after(self, seconds: float) -> None:
-        if hub := self._consumer.hub:
-            hub.call_later(seconds, lambda: None)
-        else:
-            time.sleep(seconds)
+    def wake(self) -> None:
+        """Make the consumer's loop pass again, unless it is about to. Any thread may call this."""
+        fetcher = self.fetcher
+        if fetcher is not None and (self._can_block or threading.get_ident() != self._thread):
+            fetcher.loop.wake()
 
     def _deliver(self, text: str, queue: str, tag: str) -> None:
         channel = self._channel
-        if self._fetcher is None or queue not in channel._active_queues:  # noqa: SLF001
+        if self.fetcher is None or queue not in channel._active_queues:  # noqa: SLF001
             self._messages.store.put_back(tag)  # its consumer was cancelled meanwhile
             return
         self._arriving = tag
@@ -238,21 +233,39 @@ class Fetching:
                 self._messages.settle(tag, requeue=False)
 
     def register_brpop(self, original: Any, poller: Any, channel: Any) -> None:
-        if self._fetcher is None or channel is not self._channel:
+        if self.fetcher is None or channel is not self._channel:
             original(poller, channel)
 
     def poll(self, original: Any, poller: Any, *args: Any, **kwargs: Any) -> Any:
         """Ask before a worker without an event loop waits."""
-        if poller is self._poller and not self._consumer.hub:
-            self._ask()
+        if poller is self._poller and self.fetcher is not None and not self._consumer.hub:
+            self.fetcher.ask()
         return original(poller, *args, **kwargs)
 
     def handle_event(self, original: Any, poller: Any, fd: int, event: int) -> Any:
-        fetcher = self._fetcher
-        if fetcher is None or poller is not self._poller or fd != fetcher.link.fd:
+        fetcher = self.fetcher
+        if fetcher is None or poller is not self._poller or fd not in fetcher.loop.readers:
             return original(poller, fd, event)
-        fetcher.read()
+        fetcher.loop.readers[fd]()
         return True
+
+    def put_fanout(
+        self, original: Any, channel: Any, exchange: str, message: Any, key: str, **options: Any
+    ) -> None:
+        fetcher = self.fetcher
+        if fetcher is None or _is_stopping() or not self._sends_events(channel):
+            original(channel, exchange, message, key, **options)
+            return
+        topic = channel._get_publish_topic(exchange, key)  # noqa: SLF001 - as the original does
+        fetcher.publish(channel.global_keyprefix + topic, message)
+
+    def _sends_events(self, channel: Any) -> bool:
+        """Return whether a channel carries the worker's events to the server of its tasks."""
+        consumer = self._consumer
+        own = getattr(consumer.event_dispatcher, "connection", None)
+        if own is not channel.connection.client or consumer.pid != os.getpid():
+            return False
+        return bool(_server_of(own) == _server_of(consumer.connection))
 
     # In place of Kombu's record of unacknowledged messages
 
@@ -260,30 +273,30 @@ class Fetching:
         channel = self._channel
         if qos.channel is channel and self._arriving:
             message.delivery_tag, self._arriving = self._arriving, ""
-        elif qos.channel is channel and (queue := self._popped_from(message)):
+        elif qos.channel is channel and self._is_popped(message):
             message.delivery_tag = f"{self._messages.prefix}{next(self._numbers)}"
-            raw = message._raw  # noqa: SLF001 - as Kombu records it
-            key = channel._q_for_pri(queue, channel._get_message_priority(raw))  # noqa: SLF001
-            key = channel.global_keyprefix + key
-            self._messages.store.record(message.delivery_tag, key, queue, dumps(raw))
+            self._messages.store.record(message.delivery_tag, *record_of(message))
         else:
             original(qos, message, tag)
             return
+        self._messages.note_delivered(message)
         virtual.QoS.append(qos, message, message.delivery_tag)
 
-    def _popped_from(self, message: Any) -> str:
-        """Return the queue from which ``BRPOP`` has taken a message; empty for a broadcast."""
+    def _is_popped(self, message: Any) -> bool:
+        """Return whether ``BRPOP`` has taken a message from a list, which a broadcast lacks."""
         queue = getattr(message._raw, "queue", "")  # noqa: SLF001 - ``note_queues`` has set it
-        is_popped = self._fetcher is None and message.channel is self._channel
-        return queue if is_popped and queue not in self._channel.active_fanout_queues else ""
+        is_popped = self.fetcher is None and message.channel is self._channel
+        return is_popped and queue not in ("", *self._channel.active_fanout_queues)
 
     def acknowledge(self, original: Any, qos: Any, tag: str) -> None:
         if not self._messages.owns(tag):
             original(qos, tag)
             return
         virtual.QoS.ack(qos, tag)
-        if self._fetcher is not None and qos.channel is self._channel and not self._can_block:
-            self._fetcher.acknowledge(tag)
+        fetcher = self.fetcher
+        if fetcher is not None and qos.channel is self._channel:
+            fetcher.acknowledge(tag)
+            self.wake()
         else:
             self._messages.settle(tag, requeue=False)
 
@@ -293,6 +306,7 @@ class Fetching:
             return
         virtual.QoS.ack(qos, tag)
         self._messages.settle(tag, requeue=requeue)
+        self.wake()
 
     def restore_unacked(self, original: Any, qos: Any, *args: Any, **kwargs: Any) -> Any:
         """Leave the messages of a lost connection to the next one, which knows what runs."""

@@ -1,216 +1,307 @@
-"""Takes a worker's messages from Redis, in place of Kombu's ``BRPOP``.
+"""Sends the requests that ``rules`` decides on, in place of Kombu's ``BRPOP``.
 
-The fetcher has one request under way at a time, and the event loop reads the answer:
-
-* a *take* acknowledges messages, and takes as many as the prefetch count allows;
-* a *look* asks whether any list has a message.
-
-Both make Redis notify the worker of the next change of a list, once all lists are empty. All idle
-workers of a queue get that notification, so they answer it with a look, which costs Redis least.
+The main link carries takes, notifications and all commands whose answer nobody waits for. Each wait
+has a link of its own, because Redis serves no other command on a blocked connection.
 """
 
 from __future__ import annotations
 
 import json
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
-from functools import lru_cache
-from hashlib import sha1
+from contextlib import suppress
+from functools import partial
 from math import inf
-from typing import Any, NamedTuple
+from typing import Any
 
-from kombu.utils.scheduling import priority_cycle, round_robin_cycle, sorted_cycle
+from celery.worker import state
 
-from cyme.inside.worker.fetching.link import CHANGED, LINK_REPLY_TIMEOUT_S, Link, Refused, packed
+from cyme.inside.worker.fetching.events import Events
+from cyme.inside.worker.fetching.link import Link, private_pool
+from cyme.inside.worker.fetching.lists import Lists, Source
+from cyme.inside.worker.fetching.loop import Loop
 from cyme.inside.worker.fetching.messages import Messages
+from cyme.inside.worker.fetching.replies import Push, Refused
+from cyme.inside.worker.fetching.rules import Capacity, EndTurn, Planner, Take, Unblock, Wait
+from cyme.inside.worker.fetching.waiting import WaitingLinks
 from cyme.worker_protocol.sessions import scripts
-from cyme.worker_protocol.sessions.store import record_time, session_of
+from cyme.worker_protocol.sessions.store import session_of
 
-#: A take has at most this many messages, and this many acknowledgements.
+#: A take has at most this many messages.
 TAKE_MAX = 16
-ACKS_MAX = 500
 
-#: Without a notification, the worker looks this often, in seconds. That finds a dead connection.
-LOOK_S = 3.0
-#: After a look that found nothing, the next one waits this long, in seconds. That bounds the load
-#: on Redis when many idle workers share a stream of tasks.
-EMPTY_FETCH_PAUSE_S = 0.02
-
-#: A stopping worker waits this long for its last take, in seconds.
+#: A wait lasts this many seconds. A worker that freezes can still get a message for so long.
+WAIT_TIMEOUT_S = 5
+#: It lasts as long as ``BRPOP`` does while a task runs that may block the worker.
+SHORT_WAIT_TIMEOUT_S = 1
+#: The worker checks its tracked lists this often, in seconds. That also finds a dead connection.
+LOOK_PERIOD_S = 10.0
+#: A connection is dead if Redis answers another one after this one was silent for so many seconds.
+SILENT_LINK_S = 15.0
+#: A stopping worker waits this long for each of its last answers, in seconds.
 LAST_ANSWER_S = 2.0
-
-_SHA = sha1(scripts.TAKE.encode()).hexdigest()  # noqa: S324 - Redis names a script so
+#: The worker names an inbox to Redis again after this many seconds, in case Redis has lost that.
+INBOX_NOTICE_PERIOD_S = 600.0
 
 #: With these errors a plain worker ends, because a reconnect does not help.
 _LASTING = ("WRONGTYPE", "NOPERM")
 
 
-class _Take(NamedTuple):
-    queues: Sequence[str]
-    first: int  # the number in the tag of its first message
-    most: int
-    acks: Sequence[str]
-
-
-class _Lists(NamedTuple):
-    """The parts of requests that depend only on the order of the queues."""
-
-    look: tuple[int, bytes]
-    take: tuple[int, bytes]
-
-
 class Fetcher:
-    """Serves one channel in one session. Only the consumer's thread or greenlet calls it.
+    """Serves one channel in one session. Only the consumer calls it, unless a method says so.
 
     Args:
         deliver: Gets a message's text, its queue and its tag.
-        wake_after: Makes the event loop call ``ask`` again after so many seconds.
-        batch: The most messages of one take.
+        can_block: Whether a task can block the consumer, as in a solo or a greenlet pool.
     """
 
     def __init__(
         self,
-        channel: Any,
+        consumer: Any,
         messages: Messages,
-        *,
+        events: Events,
         deliver: Callable[[str, str, str], None],
-        wake_after: Callable[[float], object],
-        batch: int,
+        *,
+        can_block: bool,
     ) -> None:
-        self._channel, self._messages, self._prefix = channel, messages, messages.prefix
-        self._deliver, self._wake_after = deliver, wake_after
-        self._cycle = channel._queue_cycle  # noqa: SLF001 - the order of the queues
-        # An application's own order may change with each message.
-        is_known = type(self._cycle) in (round_robin_cycle, priority_cycle, sorted_cycle)
-        self._batch = batch if is_known else 1
-        self._look_s = max(LOOK_S, getattr(channel, "brpop_timeout", None) or 0)
-        self._lists_of = lru_cache(maxsize=64)(self._pack_lists)
-        self._consumed: list[str] = []
-        self._queue_count = 0
-        self._acks: list[str] = []
-        self._number = 0
-        self._take: _Take | None = None
-        self._is_asking = self._is_script_loaded = False
-        self._has_messages = True
-        self._heard_at = time.monotonic()
-        self._look_at = self._paused_until = -inf
-        self.link = Link(channel._get_pool().make_connection())  # noqa: SLF001 - as the application sets it up
+        self._consumer, self._channel = consumer, consumer.task_consumer.channel
+        self._messages, self._deliver, self._can_block = messages, deliver, can_block
+        self._store, self._prefix, self._events = messages.store, messages.prefix, events
+        self._keys = self._store.keys_of(session_of(self._prefix))
+        self._is_solo = can_block and not consumer.pool.is_green
+        self._lists = Lists(self._channel, consumer.app.conf)
+        is_single = can_block or consumer.app.conf.get("worker_disable_prefetch")
+        self._planner = Planner(batch=1 if is_single else TAKE_MAX, can_block=can_block)
+        self._pool = private_pool(self._channel)
+        self.loop = Loop(consumer, self._channel.connection.cycle)
+        self._waiting = WaitingLinks(self._pool, self.loop)
+        self._acks: deque[str] = deque()
+        self._noticed_at: dict[str, float] = {}
+        self._number = 0  # of the next tag
+        self._is_taking = False
+        self._look_at = self._wake_at = -inf
+
+    def start(self) -> None:
+        """Connect. Raises ``Refused`` if this Redis sends no notifications."""
+        self._open_link()
+        self.loop.start(self.ask)
+        self.loop.add(self._link.fd, self._read)
+        self._waiting.open()
+
+    def finish(self) -> None:
+        """Leave all lines for good, and read the last answers."""
+        self._perform(EndTurn(scripts.LAST_TURN))
+        self._link.flush()
+        while self._link.silent_since < inf and self._link.is_readable(LAST_ANSWER_S):
+            self._link.read(self._link.receive())
+
+    def stop(self) -> None:
+        self.loop.stop()
+        self._waiting.close()
+        self._link.close()
+
+    # For any thread or greenlet
+
+    def publish(self, topic: str, event: object) -> None:
+        self._events.publish(self._link, topic, event)
 
     def acknowledge(self, tag: str) -> None:
-        """Send an acknowledgement with the next request, before the event loop waits again."""
+        """Send an acknowledgement before the consumer waits again, or a task can block it."""
         self._messages.note_settled(tag, requeue=False)
-        self._acks.append(tag)
+        if self._can_block:
+            self._link.post(*self._acknowledgement([tag]))
+        else:
+            self._acks.append(tag)
 
-    def is_cut_off(self) -> bool:
-        """Return whether Redis has closed the link as idle, while a task blocked the event loop."""
-        if self._is_asking or time.monotonic() - self._heard_at < 2 * self._look_s:
-            return False
-        try:
-            while self.link.is_readable():
-                self.read()
-        except ConnectionError:
-            self._has_messages, self._heard_at = True, time.monotonic()
-            return True
-        return False
+    def note_start(self, tag: str) -> None:
+        self._link.post(self._script(scripts.START, [], [tag]), self._on_started)
+
+    # In the consumer's loop
 
     def ask(self) -> None:
-        """Send the request that is due, if any. The event loop calls this before it waits."""
+        """Send the requests that are due. The loop calls this before it waits."""
         if self._messages.is_given_up:
             raise ConnectionError(scripts.CLOSED_ERROR)
         now = time.monotonic()
-        if self._is_asking:
-            if now - self._heard_at > LINK_REPLY_TIMEOUT_S and not self.link.is_readable():
-                raise ConnectionError(
-                    f"Redis has not answered for {LINK_REPLY_TIMEOUT_S:g} seconds."
-                )
+        if self._lists.follow():
+            self._planner.on_consuming(self._lists.by_likelihood())
+        if self._is_solo and any(each.is_readable() for each in self._links()):
+            return  # an urgent message may have arrived during the last task
+        while self._acks and not self._is_taking:  # otherwise they go with the next take
+            count = min(len(self._acks), scripts.ARGUMENTS_MAX)
+            self._link.send(*self._acknowledgement([self._acks.popleft() for _ in range(count)]))
+        for request in self._planner.decide(self._capacity(), now):
+            self._perform(request)
+        if now >= self._look_at:
+            self._look(now)
+        self._link.flush()
+        due_at = self._planner.due_at
+        if due_at < inf and not now < self._wake_at <= due_at:
+            self._wake_at = due_at
+            self.loop.wake_after(due_at - now)
+
+    def leave_lines(self) -> None:
+        """Leave new messages to other workers, because a task is about to block this one."""
+        for request in self._planner.decide(Capacity(0, 0, 0), time.monotonic()):
+            self._perform(request)
+        with suppress(ConnectionError):
+            self._link.flush()
+
+    def _capacity(self) -> Capacity:
+        qos, controller = self._channel.qos, self._consumer.controller
+        slots = 1 if self._is_solo else controller.max_concurrency or controller.concurrency
+        return Capacity(
+            room=(qos.can_consume_max_estimate() or TAKE_MAX) if qos.can_consume() else 0,
+            free_slots=max(0, slots - len(state.reserved_requests)),
+            connections=self._waiting.resize(self._planner.wanted_connections),
+        )
+
+    def _perform(self, request: Take | Wait | EndTurn | Unblock) -> None:
+        if isinstance(request, Take):
+            self._take(request)
+        elif isinstance(request, Wait):
+            self._wait(request)
+        elif isinstance(request, EndTurn):
+            self._link.send(self._script(scripts.END_TURN, [], [request.turn]))
+        else:  # if Redis refuses this, the wait times out or passes its message on
+            self._link.send(("CLIENT", "UNBLOCK", self._waiting.busy[request.key].id))
+
+    # Takes
+
+    def _take(self, take: Take) -> None:
+        sources = self._lists.in_order(take.keys)[: scripts.ARGUMENTS_MAX]
+        first, self._number = self._number, self._number + take.most
+        arguments = [*self._terms(take), self._prefix, first, take.most]
+        for each in sources:
+            arguments += (each.rank, json.dumps(each.queue))
+        words = self._script(scripts.TAKE, [each.key for each in sources], arguments)
+        self._link.send(words, partial(self._on_taken, sources, first))
+        self._is_taking = True
+
+    def _on_taken(self, sources: Sequence[Source], first: int, reply: Any) -> None:
+        self._is_taking = False
+        if self._checked(reply) is None:
+            self._planner.on_take_late()
             return
-        if (consumed := self._channel._active_queues) != self._consumed:  # noqa: SLF001 - no copy
-            self._consumed, self._has_messages = list(consumed), True
-            self._queue_count = len(self._channel.active_queues)  # without broadcasts
-        most = self._room() if self._has_messages and self._queue_count else 0
-        if most or self._acks:
-            self._send_take(most)
-        elif now >= self._look_at:
-            self.link.send(*self._lists_of(self._order()).look)
+        taken = [(sources[place - 1], text) for place, text in reply[0]]
+        empty = [sources[place - 1].key for place in reply[1]]
+        self._planner.on_taken([source.key for source, _ in taken], empty, time.monotonic())
+        for number, (source, text) in enumerate(taken, first):
+            self._lists.on_delivery(source.queue)
+            self._deliver(text, source.queue, f"{self._prefix}{number}")
+
+    # Waits
+
+    def _wait(self, wait: Wait) -> None:
+        link, now = self._waiting.acquire(wait.key), time.monotonic()
+        queue, inbox = self._lists.queue_of(wait.key), self._keys.inbox(wait.key)
+        tag, self._number = f"{self._prefix}{self._number}", self._number + 1
+        if now - self._noticed_at.get(wait.key, -inf) > INBOX_NOTICE_PERIOD_S:
+            self._noticed_at[wait.key] = now
+            link.send(self._script(scripts.NOTE_INBOX, [], [wait.key]))
+        may_block = self._can_block and state.reserved_requests
+        timeout_s = SHORT_WAIT_TIMEOUT_S if may_block else WAIT_TIMEOUT_S
+        moved: list[Any] = []
+        # BLMOVE does the same, but needs Redis 6.2.
+        link.send(("BRPOPLPUSH", wait.key, inbox, timeout_s), moved.append)
+        arguments = [*self._terms(wait), tag, json.dumps(queue)]
+        link.send(
+            self._script(scripts.CLAIM, [wait.key, inbox], arguments),
+            lambda claim: self._on_claimed(wait.key, queue, tag, moved[0], claim),
+        )
+        link.flush()
+
+    def _on_claimed(self, key: str, queue: str, tag: str, moved: Any, claim: Any) -> None:
+        self._waiting.release(key)
+        now = time.monotonic()
+        if isinstance(moved, Refused):  # a full Redis refuses it, and still allows takes
+            self._planner.on_wait_refused(key, now)
+        elif moved is None or self._checked(claim) == scripts.PASSED_ON:
+            self._planner.on_wait_ended(key, now)
         else:
+            # Without an answer, Redis has lost the inbox, or the session's end has emptied it.
+            if claim is None and not self._store.record_again(tag, key, queue, moved):
+                raise ConnectionError(scripts.CLOSED_ERROR)
+            self._planner.on_wait_ended(key, now, has_message=True, has_more=claim != 0)
+            self._lists.on_delivery(queue)
+            self._deliver(moved, queue, tag)
+
+    # The main link
+
+    def _open_link(self) -> None:
+        link = Link(self._pool, self._on_push)
+        # With NOLOOP, the worker's own takes cause no notification.
+        link.open(("CLIENT", "TRACKING", "ON", "NOLOOP"))
+        self._events.repeat(link)
+        self._link = link
+
+    def _read(self) -> None:
+        try:
+            data = self._link.receive()
+        except ConnectionError:
+            if self._is_taking or not self._can_block:
+                raise
+            # Redis closes a connection as idle while a long task blocks the worker.
+            self.loop.remove(self._link.fd)
+            self._link.close()
+            self._open_link()
+            self.loop.add(self._link.fd, self._read)
+            self._planner.on_untracked()
+            self._messages.flush(self._store)
+        else:
+            self._link.read(data)
+
+    def _on_push(self, push: Push) -> None:
+        if push.items[0] != "invalidate":
             return
-        self._is_asking, self._heard_at, self._look_at = True, now, now + self._look_s
+        keys = push.items[1]
+        if keys is None:  # a database was flushed
+            self._planner.on_untracked()
+        elif self._keys.closed in keys:
+            self._link.send(("EXISTS", self._keys.closed), self._on_closed)
+        self._planner.on_changed(keys or ())
 
-    def read(self) -> None:
-        """Read what has arrived, and deliver its messages."""
-        replies = self.link.read()
-        self._heard_at = time.monotonic()
-        for reply in replies:
-            if reply is CHANGED:
-                self._on_change()
-                continue
-            take, self._take, self._is_asking = self._take, None, False
-            if isinstance(reply, Refused):
-                self._on_refusal(str(reply), take)
-            elif take is not None:
-                self._on_taken(take, reply)
-            else:
-                self._has_messages = reply > 0
-                self._paused_until = -inf if reply else self._heard_at + EMPTY_FETCH_PAUSE_S
+    def _look(self, now: float) -> None:
+        self._look_at = now + LOOK_PERIOD_S
+        for link in self._links():
+            # A Redis that stands still answers nobody, and a reconnect would only do harm.
+            is_overdue = self._messages.reached_at > link.silent_since + SILENT_LINK_S
+            if is_overdue and not link.is_readable(LAST_ANSWER_S):
+                raise ConnectionError("Redis answers on a new connection, but not on this one.")
+        if self._link.silent_since == inf:
+            self._link.send(("EXISTS", self._keys.closed, *self._planner.tracked), self._on_look)
 
-    def finish(self) -> None:
-        """Wait for the take that is under way. Its messages would stay until the worker ends."""
-        while self._take is not None and self.link.is_readable(LAST_ANSWER_S):
-            self.read()
+    def _on_look(self, reply: Any) -> None:
+        if self._checked(reply):
+            self._planner.on_untracked()
 
-    def _room(self) -> int:
-        qos = self._channel.qos
-        if not qos.can_consume():
-            return 0
-        return min(self._batch, qos.can_consume_max_estimate() or self._batch)
+    def _on_closed(self, reply: Any) -> None:
+        self._messages.is_given_up |= reply == 1
 
-    def _order(self) -> tuple[str, ...]:
-        return tuple(self._cycle.consume(self._queue_count))
+    def _on_started(self, is_open: Any) -> None:
+        self._messages.is_given_up |= is_open == 0
 
-    def _send_take(self, most: int) -> None:
-        order, acks = self._order(), self._acks[:ACKS_MAX]
-        del self._acks[:ACKS_MAX]
-        self._take = _Take(order, self._number, most, acks)
-        script = ("EVALSHA", _SHA) if self._is_script_loaded else ("EVAL", scripts.TAKE)
-        arguments = (self._number, most, int(record_time()), *acks)
-        count, words = self._lists_of(order).take
-        self.link.send(count + 2 + len(arguments), packed(script) + words + packed(arguments))
-        self._number += most
+    def _acknowledgement(self, tags: list[str]) -> tuple[Sequence[object], Callable[[Any], None]]:
+        def on_reply(reply: Any) -> None:
+            self._checked(reply)
+            self._messages.confirm(tags)
 
-    def _pack_lists(self, queues: tuple[str, ...]) -> _Lists:
-        channel = self._channel
-        lists = [
-            channel.global_keyprefix + channel._q_for_pri(queue, step)  # noqa: SLF001 - as for BRPOP
-            for step in channel.priority_steps
-            for queue in queues
-        ]
-        keys = [*self._messages.store.keys_of(session_of(self._prefix)), *lists]
-        takes_turns = int(type(self._cycle) is round_robin_cycle)
-        take = [len(keys), *keys, takes_turns, len(queues), *map(json.dumps, queues), self._prefix]
-        look = ["EXISTS", *keys[4:]]  # a closed session counts as a message, so a take reports it
-        return _Lists((len(look), packed(look)), (len(take), packed(take)))
+        return self._script(scripts.ACKNOWLEDGE, [], tags), on_reply
 
-    def _on_change(self) -> None:
-        if not self._has_messages and self._look_at > self._paused_until:
-            self._look_at = self._paused_until
-            if self._look_at > self._heard_at:
-                self._wake_after(self._look_at - self._heard_at)
+    def _links(self) -> list[Link]:
+        return [self._link, *self._waiting.busy.values()]
 
-    def _on_refusal(self, error: str, take: _Take | None) -> None:
-        if take is not None and error.startswith("NOSCRIPT"):
-            self._is_script_loaded = False
-            self._acks += take.acks
-        elif any(word in error for word in _LASTING):
-            raise self._channel.ResponseError(error)
-        else:
-            raise ConnectionError(error)
+    def _terms(self, request: Take | Wait) -> list[object]:
+        return [request.turn, int(request.ends_turn), self._store.record_time()]
 
-    def _on_taken(self, take: _Take, taken: list[Any]) -> None:
-        self._is_script_loaded = True
-        self._messages.confirm(take.acks)
-        if len(taken) < 2 * take.most:
-            self._has_messages = False
-        for number, at in enumerate(range(0, len(taken), 2), take.first):
-            queue = take.queues[taken[at] - 1]
-            self._cycle.rotate(queue)
-            self._deliver(taken[at + 1].decode(errors="replace"), queue, f"{self._prefix}{number}")
+    def _script(self, script: str, keys: list[str], arguments: Sequence[object]) -> list[object]:
+        return ["EVAL", script, len(self._keys) + len(keys), *self._keys, *keys, *arguments]
+
+    def _checked(self, reply: Any) -> Any:
+        if not isinstance(reply, Refused):
+            return reply
+        self._messages.is_given_up |= scripts.CLOSED_ERROR in str(reply)
+        if any(word in str(reply) for word in _LASTING):
+            raise self._channel.ResponseError(str(reply))
+        raise ConnectionError(str(reply))

@@ -12,6 +12,7 @@ import _thread
 import time
 from typing import Any
 
+from cyme.inside.worker.fetching.link import private_pool
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.native_threads import native
 from cyme.worker_protocol.sessions.returns import SILENT
@@ -32,7 +33,7 @@ class Keeper:
 
     def follow(self, channel: Any) -> None:
         """Use the server of the consumer's new channel. The first call starts the thread."""
-        pool = channel._get_pool()  # noqa: SLF001 - a new one, with the application's options
+        pool = private_pool(channel)
         for name in ("socket_timeout", "socket_connect_timeout"):
             if name in pool.connection_kwargs:
                 pool.connection_kwargs[name] = KEEPER_REDIS_TIMEOUT_S
@@ -55,8 +56,7 @@ class Keeper:
         assert self._target is not None
         store, pool = self._target
         try:
-            self._messages.keep(store)
-            for session in self._observer.silent(store.survey()):
+            for session in self._observer.silent(self._messages.keep(store)):
                 store.close_dead(session, SILENT)
         finally:
             pool.disconnect()

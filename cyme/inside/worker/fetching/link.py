@@ -1,70 +1,117 @@
-"""A connection on which Redis notifies a worker when a key changes that the worker has read.
+"""A connection to Redis on which the sender does not wait for the replies.
 
-redis-py opens it, with the application's login, TLS and Sentinel. From then on it speaks RESP 3
-(https://redis.io/docs/latest/develop/reference/protocol-spec/), and this module reads it. The
-application's redis-py may be too old for that, and no version reads a reply without blocking.
+redis-py opens it, with the application's login, TLS and Sentinel. Any thread or greenlet may send.
+The event loop reads, and passes each reply to the callback of its command.
 """
 
 from __future__ import annotations
 
 import select
-from collections.abc import Iterable
-from typing import Any
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from hashlib import sha1
+from math import inf
+from typing import Any, NamedTuple
 
-#: Redis has this long to answer, in seconds.
-LINK_REPLY_TIMEOUT_S = 30.0
+from cyme.inside.worker.fetching.replies import Push, Refused, Replies
 
-#: Stands for a notification among the replies.
-CHANGED = object()
+#: A call that must wait for Redis fails after this many seconds.
+LINK_TIMEOUT_S = 30.0
 
 _READ_BYTES = 64 * 1024
-_END = b"\r\n"
 
 
-class Refused(Exception):
-    """An error reply of Redis."""
+def ignore(_reply: object) -> None:
+    """The callback of a command whose failure does no harm."""
 
 
-class _Incomplete(Exception):
-    """More bytes of the reply must arrive."""
+class _Sent(NamedTuple):
+    words: Sequence[object]
+    on_reply: Callable[[Any], object]
+    at: float
 
 
 class Link:
     """Its methods raise ``ConnectionError`` if the connection fails.
 
     Args:
-        connection: A connection of redis-py that nobody else uses.
+        pool: A pool of redis-py, which knows how to connect.
+
+    Attributes:
+        id: Redis's id of the connection.
     """
 
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
+    def __init__(self, pool: Any, on_push: Callable[[Push], object] = ignore) -> None:
+        self._connection = pool.connection_class(**pool.connection_kwargs)
+        self._on_push = on_push
         self._socket: Any = None
-        self._unread = bytearray()
-        self.fd = -1
+        self._replies = Replies()
+        self._lock = threading.RLock()  # a signal handler may send too
+        self._unsent: list[bytes] = []
+        self._unanswered: deque[_Sent] = deque()
+        self._digests: dict[object, str] = {}  # of the scripts that Redis has
+        self._heard_at = -inf
+        self.fd = self.id = -1
 
-    def open(self) -> None:
-        """Connect. Raises ``Refused`` if this Redis sends no notifications."""
-        self._connection.connect()
-        self._socket = self._connection._sock  # noqa: SLF001 - as Kombu polls it
-        self._socket.settimeout(LINK_REPLY_TIMEOUT_S)
-        self.fd = self._socket.fileno()
-        # With NOLOOP, the worker's own changes cause no notification.
-        for words in (["HELLO", 3], ["CLIENT", "TRACKING", "ON", "NOLOOP"]):
-            self.send(len(words), packed(words))
-            while not (replies := self.read()):
-                pass
-            if isinstance(replies[0], Refused):
-                raise replies[0]
+    @property
+    def silent_since(self) -> float:
+        """Since when Redis owes a reply and has sent nothing; infinite if it owes none."""
+        return max(self._unanswered[0].at, self._heard_at) if self._unanswered else inf
+
+    def open(self, *commands: Sequence[object]) -> None:
+        """Connect, and run some commands. Raises ``Refused`` if Redis refuses one."""
+        replies: list[Any] = []
+        try:
+            self._connection.connect()
+            self._socket = self._connection._sock  # noqa: SLF001 - as Kombu polls it
+            self._socket.settimeout(LINK_TIMEOUT_S)
+            self.fd = self._socket.fileno()
+            for words in (("HELLO", 3), *commands):
+                self.send(words, replies.append)
+            self.flush()
+            while self._unanswered:
+                self.read(self.receive())
+        except BaseException:
+            self.close()
+            raise
+        for reply in replies:
+            if isinstance(reply, Refused):
+                self.close()
+                raise reply
+        self.id = dict(zip(replies[0][::2], replies[0][1::2])).get("id", -1)  # noqa: B905 - Python 3.8
 
     def close(self) -> None:
         self._connection.disconnect()
 
-    def send(self, count: int, words: bytes) -> None:
-        """Send a command of so many ``packed`` words."""
-        try:
-            self._socket.sendall(b"*%d\r\n%b" % (count, words))
-        except OSError as exc:  # Celery would ignore a timeout
-            raise ConnectionError(f"Error while writing to Redis: {exc}") from exc
+    def send(self, words: Sequence[object], on_reply: Callable[[Any], object] = ignore) -> None:
+        """Add a command to the next ``flush``. An error reaches the callback as a ``Refused``."""
+        with self._lock:
+            self._unanswered.append(_Sent(words, on_reply, time.monotonic()))
+            encoded = [str(each).encode() for each in self._shortened(words)]
+            self._unsent.append(b"*%d\r\n" % len(encoded))
+            self._unsent += [b"$%d\r\n%b\r\n" % (len(each), each) for each in encoded]
+
+    def post(self, words: Sequence[object], on_reply: Callable[[Any], object]) -> None:
+        """Send a command at once, and leave a failure of the connection to its reader."""
+        self.send(words, on_reply)
+        with suppress(ConnectionError):
+            self.flush()
+
+    def flush(self) -> None:
+        if not self._unsent:
+            return
+        with self._lock:
+            unsent, self._unsent = self._unsent, []
+            try:
+                self._socket.sendall(b"".join(unsent))
+            except OSError as exc:  # Celery would ignore a timeout
+                with suppress(OSError):  # nothing may follow half a command
+                    self._socket.shutdown(socket.SHUT_RDWR)
+                raise ConnectionError(f"Error while writing to Redis: {exc}") from exc
 
     def is_readable(self, timeout_s: float = 0.0) -> bool:
         if not hasattr(select, "poll"):  # eventlet removes it
@@ -73,48 +120,47 @@ class Link:
         poller.register(self.fd, select.POLLIN)
         return bool(poller.poll(timeout_s * 1000))
 
-    def read(self) -> list[Any]:
-        """Read once, and return the replies that are complete. An error is a ``Refused``."""
+    def receive(self) -> bytes:
         try:
-            data = self._socket.recv(_READ_BYTES)
+            with self._lock:  # two threads must not use a connection with TLS at once
+                data: bytes = self._socket.recv(_READ_BYTES)
         except OSError as exc:
             raise ConnectionError(f"Error while reading from Redis: {exc}") from exc
         if not data:
             raise ConnectionError("Connection closed by server.")
-        self._unread += data
-        replies, at = [], 0
-        try:
-            while at < len(self._unread):
-                reply, at = _parse(self._unread, at)
-                replies.append(reply)
-        except _Incomplete:
-            pass
-        del self._unread[:at]
-        return replies
+        self._heard_at = time.monotonic()
+        return data
+
+    def read(self, data: bytes) -> None:
+        """Pass on the replies that some received bytes complete."""
+        for reply in self._replies.feed(data):
+            if isinstance(reply, Push):
+                self._on_push(reply)
+                continue
+            if not self._unanswered:  # a proxy may explain why it closes the connection
+                raise ConnectionError(f"Redis has sent {reply!r} unasked.")
+            sent = self._unanswered.popleft()
+            if isinstance(reply, Refused) and str(reply).startswith("NOSCRIPT"):
+                self._digests.clear()
+                self.send(sent.words, sent.on_reply)
+                self.flush()
+            else:
+                sent.on_reply(reply)
+
+    def _shortened(self, words: Sequence[object]) -> Sequence[object]:
+        """Name a script by its digest from its second use on."""
+        if words[0] != "EVAL":
+            return words
+        if digest := self._digests.get(words[1]):
+            return ("EVALSHA", digest, *words[2:])
+        self._digests[words[1]] = sha1(str(words[1]).encode()).hexdigest()  # noqa: S324 - Redis's choice
+        return words
 
 
-def packed(words: Iterable[object]) -> bytes:
-    encoded = [str(each).encode() for each in words]
-    return b"".join([b"$%d\r\n%b\r\n" % (len(each), each) for each in encoded])
-
-
-def _parse(data: bytearray, at: int) -> tuple[Any, int]:
-    """Return the value that begins at an offset, and its end."""
-    end = data.find(_END, at)
-    if end < 0:
-        raise _Incomplete
-    kind, head, at = chr(data[at]), data[at + 1 : end], end + len(_END)
-    if kind == "$":
-        end = at + int(head)
-        if end + len(_END) > len(data):
-            raise _Incomplete
-        return data[at:end], end + len(_END)
-    if kind in "*%>":  # an array, a map and a notification
-        items = []
-        for _ in range(int(head) * (2 if kind == "%" else 1)):
-            item, at = _parse(data, at)
-            items.append(item)
-        return CHANGED if kind == ">" else items, at
-    if kind == "-":
-        return Refused(head.decode(errors="replace")), at
-    return int(head) if kind == ":" else head, at
+def private_pool(channel: Any) -> Any:
+    """Return a new pool with the application's options."""
+    pool = channel._get_pool()  # noqa: SLF001 - it creates one
+    options = pool.connection_kwargs
+    if "health_check_interval" in options:  # a new connection would begin with a ping
+        options["health_check_interval"] = 0
+    return pool

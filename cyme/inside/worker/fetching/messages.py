@@ -2,47 +2,45 @@
 
 from __future__ import annotations
 
-import logging
 import threading
-from collections.abc import Callable, Collection
+import time
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from itertools import count
+from math import inf
 from typing import Any
 
-from celery.worker import state
+from kombu.utils.json import dumps
 
-from cyme.inside.worker.gate import Gate
 from cyme.worker_protocol.sessions.identity import Identity, Session
-from cyme.worker_protocol.sessions.returns import RETURNED
-from cyme.worker_protocol.sessions.store import SessionStore
-
-logger = logging.getLogger(__name__)
+from cyme.worker_protocol.sessions.scripts import MARK_S
+from cyme.worker_protocol.sessions.store import SessionStore, Survey, list_key, session_of
 
 
-class Messages(Gate):
+class Messages:
     """Any thread may call its methods, but only the consumer calls ``open``.
-
-    Args:
-        is_solo: Celery sends even an early acknowledgement only after the task then.
 
     Attributes:
         prefix: The beginning of the tags of the current session.
         is_given_up: Another process has closed the current session.
+        reached_at: When the last renewal began that Redis has answered.
         unsettled: The tags that Celery has settled and Redis has not confirmed, and whether each
             message goes back to its queue.
     """
 
     store: SessionStore
 
-    def __init__(self, node: str, *, is_solo: bool) -> None:
-        self._worker, self._is_solo = Identity.of_this_process(node), is_solo
+    def __init__(self, node: str) -> None:
+        self._worker = Identity.of_this_process(node)
         self._key = self._worker.key
         self._numbers = count(1)
-        self._errors: tuple[type[Exception], ...] = ()
         self._lock = threading.Lock()
         self._session: Session | None = None
         self._earlier: list[Session] = []  # they may still have messages
         self._begun: dict[str, Any] = {}  # the requests of unsettled tasks, by their tags
+        self._delivered: dict[str, Any] = {}  # the messages that Redis should have a record of
+        self._extended_at = time.time()  # by the clock that Kombu reads
+        self.reached_at = -inf
         self.prefix = ""
         self.is_given_up = False
         self.unsettled: dict[str, bool] = {}
@@ -50,37 +48,44 @@ class Messages(Gate):
     def owns(self, tag: object) -> bool:
         return isinstance(tag, str) and tag.startswith(self._key)
 
-    def open(
-        self,
-        store: SessionStore,
-        errors: tuple[type[Exception], ...],
-        goes_on: Callable[[Any], bool],
-    ) -> Session:
+    @property
+    def may_count_as_dead(self) -> bool:
+        return time.monotonic() - self.reached_at > MARK_S / 2
+
+    # Sessions
+
+    def open(self, store: SessionStore, goes_on: Callable[[Any], bool]) -> None:
         """Open the session of a new connection, and close the earlier ones.
 
         Args:
-            errors: The errors of a call of Redis.
             goes_on: Returns whether Celery will still settle the message of a request.
         """
-        session = Session(next(self._numbers), self._worker)
-        self.store, self._errors = store, errors
+        session, self.store = Session(next(self._numbers), self._worker), store
+        self._repair(store, self._delivered.copy())
         store.renew(session)
         with self._lock:
             earlier, self._session = self._session, session
             self.prefix, self.is_given_up = f"{session.id}:", False
-            for tag, request in self._begun.copy().items():
-                if not goes_on(request):
+            for tag in self._delivered.copy():
+                request = self._begun.get(tag)
+                if request is None or not goes_on(request):
                     self._begun.pop(tag, None)
+                    self._delivered.pop(tag, None)
         if earlier is not None:
             self._earlier.append(earlier)
         self.keep(store)
-        return session
 
-    def keep(self, store: SessionStore) -> None:
+    def keep(self, store: SessionStore) -> Survey:
         """Renew the sessions, repeat what has failed, and return what this worker will not run."""
-        session, earlier = self._session, self._earlier.copy()
-        if session is not None and not store.renew(session) and session is self._session:
+        session, earlier, began_at = self._session, self._earlier.copy(), time.monotonic()
+        assert session is not None
+        is_open, survey = store.renew(session)
+        if not is_open and session is self._session:
             self.is_given_up = True
+        self.reached_at = began_at
+        if abs(time.time() - self._extended_at) >= store.extension_period_s:
+            store.extend(list(self._delivered.copy()))
+            self._extended_at = time.time()
         # A tag is in ``unsettled`` before it leaves ``_begun``, so this order misses none.
         running = {*self._begun.copy(), *self.unsettled.copy()}
         self.flush(store)
@@ -91,10 +96,53 @@ class Messages(Gate):
             else:
                 with suppress(ValueError):
                     self._earlier.remove(each)
+        return survey
+
+    def finish(self) -> None:
+        """Return the messages that are still on their way to a stopping worker."""
+        assert self._session is not None
+        self.flush(self.store)
+        self._repair(self.store, self._delivered.copy())
+        self.store.return_all(self._session, {*self._delivered.copy(), *self.unsettled.copy()})
+
+    def _repair(self, store: SessionStore, messages: Mapping[str, Any]) -> None:
+        """Write the records that Redis has lost, before the worker drops its own copies."""
+        tags = [each for each in messages if each.startswith(self.prefix)]
+        for tag, looks_moved in store.unrecorded(session_of(self.prefix), tags):
+            message = messages[tag]
+            if looks_moved and _may_have_moved(message):
+                continue
+            store.record_again(tag, *record_of(message))
+            if tag not in self._delivered:  # another thread has settled it meanwhile
+                self.settle(tag, requeue=False)
+
+    # Messages
+
+    def note_delivered(self, message: Any) -> None:
+        message.cyme_delivered_at = time.time()
+        self._delivered[message.delivery_tag] = message
+
+    def begin(self, tag: str, request: Any) -> bool:
+        """Note that a task begins, unless its message goes back to its queue."""
+        with self._lock:
+            may_begin = tag.startswith(self.prefix) and not self.is_given_up
+            if may_begin:
+                self._begun[tag] = request
+        return may_begin
+
+    def give_up(self, tag: str) -> bool:
+        """Undo ``begin`` for a session that is closed, unless this worker has closed it since."""
+        with self._lock:
+            is_current = tag.startswith(self.prefix)
+            if is_current:
+                self.is_given_up = True
+                self._begun.pop(tag, None)
+        return is_current
 
     def note_settled(self, tag: str, *, requeue: bool) -> None:
         self.unsettled[tag] = requeue
         self._begun.pop(tag, None)
+        self._delivered.pop(tag, None)
 
     def confirm(self, tags: Collection[str]) -> None:
         for tag in tags:
@@ -102,7 +150,11 @@ class Messages(Gate):
 
     def settle(self, tag: str, *, requeue: bool) -> None:
         """Acknowledge or reject a message, and wait for Redis."""
-        self.note_settled(tag, requeue=requeue)
+        try:
+            if requeue and (message := self._delivered.get(tag)):
+                self._repair(self.store, {tag: message})
+        finally:
+            self.note_settled(tag, requeue=requeue)
         self.store.settle(tag, requeue=requeue)
         self.confirm([tag])
 
@@ -111,43 +163,15 @@ class Messages(Gate):
             store.settle(tag, requeue=requeue)
             self.confirm([tag])
 
-    # At the gate
 
-    def needs_free_process(self, request: Any) -> bool:
-        # A task that waits in the pool must not be blamed for a death.
-        return RETURNED in request.message.properties
+def record_of(message: Any) -> tuple[str, str, str]:
+    """Return the list, the queue and the text of a delivered message."""
+    raw, channel = message._raw, message.channel  # noqa: SLF001 - as Kombu records it
+    priority = channel._get_message_priority(raw)  # noqa: SLF001
+    return list_key(channel, raw.queue, priority), raw.queue, dumps(raw)
 
-    def admit(self, request: Any) -> bool:
-        tag = request.message.delivery_tag
-        if request.acknowledged or not self.owns(tag):
-            return True
-        with self._lock:
-            is_admitted = tag.startswith(self.prefix) and not self.is_given_up
-            if is_admitted:
-                self._begun[tag] = request
-        if is_admitted and self._may_return(request) and not self._note_start(tag):
-            self._begun.pop(tag, None)
-            is_admitted = False
-        if not is_admitted:  # its message goes back to its queue, or is there already
-            state.reserved_requests.discard(request)
-            if state.requests.get(request.id) is request:  # and not a new delivery of the task
-                del state.requests[request.id]
-        return is_admitted
 
-    def _may_return(self, request: Any) -> bool:
-        """Return whether a task can return after it has started. A call of Redis notes its start.
-
-        One that has returned before may have killed its worker faster than that acknowledged it.
-        """
-        return request.task.acks_late or self._is_solo or RETURNED in request.message.properties
-
-    def _note_start(self, tag: str) -> bool:
-        try:
-            is_open = self.store.start(tag)
-        except self._errors as exc:  # a plain worker would run it too
-            logger.debug("Redis has not noted the start of a task: %r", exc)
-            return True
-        if not is_open and tag.startswith(self.prefix):
-            self.is_given_up = True
-            return False
-        return True
+def _may_have_moved(message: Any) -> bool:
+    """Return whether a limit may have parked a message, or its visibility timeout may be over."""
+    age_s = time.time() - message.cyme_delivered_at
+    return hasattr(message, "cyme_is_parking") or age_s > float(message.channel.visibility_timeout)

@@ -1,0 +1,90 @@
+"""Starts only the tasks whose messages the worker still has, and follows them to their end."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from celery.worker import state
+
+from cyme.inside.worker.fetching.fetcher import Fetcher
+from cyme.inside.worker.fetching.messages import Messages
+from cyme.inside.worker.gate import Gate
+from cyme.worker_protocol.sessions.returns import RETURNED
+
+logger = logging.getLogger(__name__)
+
+
+class Starts(Gate):
+    """Notes at Redis that a task starts, if its message can return after that.
+
+    Args:
+        fetcher: Returns the current fetcher, if there is one.
+        errors: The errors of a call of Redis.
+        is_solo: Celery sends even an early acknowledgement only after the task then.
+    """
+
+    def __init__(
+        self,
+        messages: Messages,
+        fetcher: Callable[[], Fetcher | None],
+        errors: tuple[type[Exception], ...],
+        *,
+        is_solo: bool,
+    ) -> None:
+        self._messages, self._fetcher = messages, fetcher
+        self._errors, self._is_solo = errors, is_solo
+
+    def needs_free_process(self, request: Any) -> bool:
+        # A task that waits in the pool must not be blamed for a death.
+        return RETURNED in request.message.properties
+
+    def admit(self, request: Any) -> bool:
+        tag, fetcher = request.message.delivery_tag, self._fetcher()
+        if self._is_solo and fetcher is not None:
+            fetcher.leave_lines()
+        if request.acknowledged or not self._messages.owns(tag):
+            return True
+        if self._messages.begin(tag, request) and self._note_start(request, fetcher):
+            return True
+        # Its message goes back to its queue, or is there already.
+        state.reserved_requests.discard(request)
+        if state.requests.get(request.id) is request:  # and not a new delivery of the task
+            del state.requests[request.id]
+        return False
+
+    def _note_start(self, request: Any, fetcher: Fetcher | None) -> bool:
+        """Return False if the session turns out to be closed."""
+        # A task that has returned may have killed its worker faster than that could send anything.
+        tag, is_suspect = request.message.delivery_tag, RETURNED in request.message.properties
+        if not (request.task.acks_late or self._is_solo or is_suspect):
+            return True
+        if fetcher is not None and not is_suspect and not self._messages.may_count_as_dead:
+            fetcher.note_start(tag)
+            return True
+        try:
+            return self._messages.store.start(tag) or not self._messages.give_up(tag)
+        except self._errors as exc:  # a plain worker would run it too
+            logger.debug("Redis has not noted the start of a task: %r", exc)
+            return True
+
+
+def flush_unsent_jobs(flush: Callable[[Any], None], pool: Any) -> None:
+    """Keep the running jobs of a pool of processes at a reconnect.
+
+    Up to Celery 5.5, the pool forgets them. Nothing would acknowledge their messages then, so the
+    worker would have to return those, and each task would run twice.
+    """
+    jobs = pool._cache  # noqa: SLF001 - billiard's jobs
+    sent = {key: job for key, job in jobs.items() if _is_sent(job)}
+    flush(pool)
+    for key, job in sent.items():
+        if key not in jobs and not job.ready():
+            jobs[key] = job
+            pool._busy_workers.add(job._write_to.inqW_fd)  # noqa: SLF001 - as since Celery 5.6
+
+
+def _is_sent(job: Any) -> bool:
+    process = getattr(job, "_write_to", None)
+    return process is not None and process.is_alive()
