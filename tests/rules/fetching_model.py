@@ -1,4 +1,4 @@
-"""A model of Redis and of workers around the real ``Planner``, whose events a seed puts in order."""
+"""A model of Redis and of workers around the real ``Planner``. A seed orders its events."""
 
 from collections import defaultdict, deque
 from functools import partial

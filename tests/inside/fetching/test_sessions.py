@@ -8,8 +8,8 @@ import redis
 
 from cyme.inside.worker.fetching import keeper
 from cyme.worker_protocol.sessions.returns import ENDED, SILENT
-from cyme.worker_protocol.sessions.store import SessionStore
 from tests import own_servers
+from tests.inside.fetching.ground import BLOCKING, is_settled, sessions_of, store_of
 from tests.inside.limited_shop import opened
 from tests.system.marks import rare
 from tests.waiting import eventually
@@ -17,41 +17,6 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.redis]
 
 POOLS = ["prefork", *map(rare, ("threads", "gevent", "eventlet"))]
-
-BLOCKING = """
-@app.task(name="block")
-def block():
-    note("start", "block")
-    while not Path("open-None").exists():  # no other greenlet runs meanwhile
-        os.system("sleep 0.1")
-"""
-
-
-@pytest.fixture
-def url(tmp_path):
-    port = own_servers.free_port()
-    with own_servers.redis_server(tmp_path, port=port):
-        eventually(lambda: own_servers.answers(redis.Redis(port=port)))
-        yield f"redis://127.0.0.1:{port}/0"
-
-
-@pytest.fixture
-def client(url):
-    with redis.from_url(url) as client:
-        yield client
-
-
-def store_of(shop):
-    channel = shop.celery.connection_for_read().default_channel
-    return SessionStore(channel, channel.pool)
-
-
-def sessions_of(shop):
-    return store_of(shop).sessions("@")
-
-
-def is_settled(client):
-    return not client.exists("unacked", "unacked_index") and not client.keys("unacked.cyme.*-[0-9]")
 
 
 @pytest.mark.parametrize("pool", POOLS)

@@ -1,0 +1,141 @@
+"""A real worker loses and repeats no task when Redis loses keys, stands still or falls silent."""
+
+import json
+import os
+import signal
+from base64 import b64decode
+
+import pytest
+
+from cyme.worker_protocol.sessions.returns import ENDED
+from tests.inside.fetching.ground import is_settled, sessions_of, store_of
+from tests.inside.limited_shop import opened
+from tests.redis_scripts import only_declared_keys
+from tests.system.marks import rare
+
+pytestmark = [pytest.mark.slow, pytest.mark.redis]
+
+QUICK_TIMERS = """
+from cyme.inside.worker.fetching import fetcher, keeper
+from cyme.worker_protocol.sessions import store
+fetcher.LOOK_PERIOD_S = keeper.KEEPER_ROUND_PERIOD_S = store._EXTENSION_PERIOD_MAX_S = 0.5
+fetcher.WAIT_TIMEOUT_S, fetcher.SILENT_LINK_S = 1, 3
+"""
+
+
+def fill(shop, pool="prefork"):
+    """Start a worker with one running task and two reserved ones."""
+    shop.start(pool, options=["-c1"])
+    shop.send("running", held=True)
+    shop.until(lambda: shop.names("start"))
+    shop.send("reserved")
+    shop.send("low", options={"priority": 6})
+    shop.until(lambda: shop.output().count("] received") == 3)
+
+
+def waiting(shop, client):
+    """Return the names of the tasks in two lists of the queue, from their fronts."""
+    lists = [client.lrange(shop.name + suffix, 0, -1) for suffix in ("", "\x06\x166")]
+    return [
+        [json.loads(each)["headers"]["argsrepr"].split("'")[1] for each in reversed(messages)]
+        for messages in lists
+    ]
+
+
+@pytest.mark.parametrize("keys", ["*", *map(rare, ("unacked", "unacked_index", "unacked.cyme*"))])
+def test_a_reconnect_after_a_loss_of_keys_runs_each_task_once(url, client, tmp_path, keys):
+    with opened(url, tmp_path, task_acks_late=True) as shop, only_declared_keys(url):
+        fill(shop)
+        client.delete(*client.keys(keys))
+        shop.proxy.cut()
+        shop.until(lambda: shop.output().count("] received") == 5)
+        shop.open()
+        shop.until(lambda: len(shop.names("end")) == 3 and is_settled(client))
+        assert shop.names("start") == ["low", "reserved", "running"]
+
+
+@pytest.mark.rare
+def test_a_stopping_worker_returns_the_tasks_that_only_it_has(url, client, tmp_path):
+    with opened(url, tmp_path) as shop:
+        fill(shop)
+        client.delete("unacked", "unacked_index")
+        shop.workers[0].terminate()
+        shop.until(lambda: waiting(shop, client) == [["reserved"], ["low"]])
+        shop.open()
+        shop.until(lambda: shop.workers[0].poll() is not None)
+        assert waiting(shop, client) == [["reserved"], ["low"]]
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("keys", ["unacked_index", "unacked.cyme*"])
+def test_the_tasks_of_a_dead_worker_return_after_a_loss_of_keys(url, client, tmp_path, keys):
+    with opened(url, tmp_path, task_acks_late=True) as shop:
+        fill(shop)
+        (session,) = sessions_of(shop)
+        os.killpg(shop.workers[0].pid, signal.SIGKILL)
+        client.delete(*client.keys(keys))
+        assert store_of(shop).close_dead(session, ENDED) == 3
+        shop.until(lambda: waiting(shop, client) == [["running", "reserved"], ["low"]])
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("has_script", [True, False])
+def test_a_message_that_a_frozen_worker_has_awaited_returns(url, client, tmp_path, has_script):
+    patient = "from cyme.inside.worker.fetching import fetcher; fetcher.WAIT_TIMEOUT_S = 60"
+    with opened(url, tmp_path, patient) as shop:
+        shop.start("prefork")
+        shop.until(lambda: client.info("clients")["blocked_clients"])
+        shop.send("first")
+        shop.until(lambda: shop.names("end") and is_settled(client))
+        shop.until(lambda: client.info("clients")["blocked_clients"])
+        os.killpg(shop.workers[0].pid, signal.SIGSTOP)
+        if not has_script:
+            client.script_flush()
+        shop.send("a")
+        assert (client.llen(shop.name), client.hlen("unacked")) == (0, has_script)
+        assert store_of(shop).close_dead(*sessions_of(shop), ENDED) == 1
+        assert waiting(shop, client) == [["a"], []]
+        os.killpg(shop.workers[0].pid, signal.SIGCONT)
+        shop.until(lambda: "out of reach" in shop.output() and "a" in shop.names("end"))
+
+
+@pytest.mark.rare
+def test_a_worker_waits_for_a_redis_that_stands_still_but_not_on_a_dead_connection(url, tmp_path):
+    with opened(url, tmp_path, QUICK_TIMERS) as shop:
+        shop.start("prefork")
+        shop.proxy.freeze()
+        shop.stays(lambda: "broker lost" not in shop.output(), 8)
+        shop.proxy.thaw()
+        shop.send("a")
+        shop.until(lambda: shop.names("end"))
+        assert "broker lost" not in shop.output()
+        shop.proxy.forget()
+        shop.until(lambda: "but not on this one" in shop.output())
+        shop.send("b")
+        shop.until(lambda: shop.names("end") == ["a", "b"])
+
+
+@pytest.mark.rare
+def test_a_worker_extends_its_records_without_the_list_of_its_session(url, client, tmp_path):
+    with opened(url, tmp_path, QUICK_TIMERS, task_acks_late=True) as shop:
+        fill(shop)
+        client.delete(*client.keys("unacked.cyme*"))
+        client.zadd("unacked_index", dict.fromkeys(client.hkeys("unacked"), 0))
+        shop.until(lambda: client.zcount("unacked_index", client.time()[0], "+inf") == 3)
+
+
+@pytest.mark.rare
+def test_an_event_that_a_lost_connection_has_not_confirmed_is_sent_again(url, client, tmp_path):
+    def is_reported():
+        published = events.get_message(ignore_subscribe_messages=True)
+        return published and b"task-succeeded" in b64decode(json.loads(published["data"])["body"])
+
+    with opened(url, tmp_path) as shop, client.pubsub() as events:
+        shop.start("threads", options=["-E"])
+        shop.send("a", held=True)
+        shop.until(lambda: shop.names("start") and is_settled(client))
+        events.psubscribe("*task.multi")
+        shop.proxy.cut_at(b"task.multi")
+        shop.open()
+        shop.until(is_reported)
+        assert "broker lost" in shop.output()
