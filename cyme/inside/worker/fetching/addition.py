@@ -263,7 +263,7 @@ class Fetching:
         """Return whether a channel carries the worker's events to the server of its tasks."""
         consumer = self._consumer
         own = getattr(consumer.event_dispatcher, "connection", None)
-        if own is not channel.connection.client or consumer.pid != os.getpid():
+        if channel.closed or own is not channel.connection.client or consumer.pid != os.getpid():
             return False
         return bool(_server_of(own) == _server_of(consumer.connection))
 
