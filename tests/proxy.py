@@ -82,7 +82,7 @@ class FreezingProxy:
                     source.shutdown(socket.SHUT_RDWR)
                     break
                 target.sendall(data)
-                self.has_polled |= b"BRPOP" in data or b"takes_turns" in data
+                self.has_polled |= b"BRPOP" in data
         except OSError:
             pass
         finally:

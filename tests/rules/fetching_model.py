@@ -5,7 +5,16 @@ from functools import partial
 from math import inf
 from random import Random
 
-from cyme.inside.worker.fetching.rules import WAITS_MAX, Capacity, EndTurn, Planner, Take, Wait
+from cyme.inside.worker.fetching.rules import (
+    WAITS_MAX,
+    Capacity,
+    EndTurn,
+    Planner,
+    Pop,
+    Probe,
+    Take,
+    Wait,
+)
 
 
 class Model:
@@ -14,6 +23,7 @@ class Model:
     def __init__(self, seed, keys, *, allows_unblock=True, reorders=False):
         self.chance, self.allows_unblock = Random(seed), allows_unblock
         self.reorders = reorders  # whether an answer can overtake one on another connection
+        self.has_plain_worker = False
         self.lists = dict.fromkeys(keys, 0)
         self.lines, self.trackers = defaultdict(deque), defaultdict(list)
         self.wires = defaultdict(deque)  # each direction of a connection keeps its order
@@ -39,10 +49,17 @@ class Model:
         while self.lists[key] and self.lines[key]:
             worker, wait = self.lines[key].popleft()
             self.change(key, -1)
-            worker.claim(wait)
+            if isinstance(wait, Pop):
+                for other in wait.keys - {key}:
+                    self.lines[other].remove((worker, wait))
+                worker.answer("all", worker.planner.on_pop_ended, 1)
+            else:
+                worker.claim(wait)
 
     def end_wait(self, worker, key):
-        for entry in [each for each in self.lines[key] if each[0] is worker]:
+        for entry in [
+            each for each in self.lines[key] if each[0] is worker and type(each[1]) is Wait
+        ]:
             self.lines[key].remove(entry)
             worker.answer(key, lambda: worker.planner.on_wait_ended(key, self.now))
 
@@ -102,12 +119,22 @@ class Worker:
         elif isinstance(request, Wait) and model.refuses_waits:
             self.answer(request.key, lambda: self.planner.on_wait_refused(request.key, model.now))
         elif isinstance(request, Wait):
-            model.lines[request.key].append((self, request))
-            model.serve(request.key)
+            self.block(request, [request.key])
+        elif isinstance(request, Probe):
+            if model.has_plain_worker:
+                self.answer("main", lambda: self.planner.on_plain_worker(model.now))
+        elif isinstance(request, Pop):
+            self.block(request, sorted(request.keys))
         elif isinstance(request, EndTurn):
             self.ended_turn = max(self.ended_turn, request.turn)
         elif model.allows_unblock:
             model.end_wait(self, request.key)
+
+    def block(self, request, keys):
+        for key in keys:
+            self.model.lines[key].append((self, request))
+        for key in keys:
+            self.model.serve(key)
 
     def take(self, take):
         model, keys, sources = self.model, sorted(take.keys), []

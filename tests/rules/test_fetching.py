@@ -3,7 +3,16 @@
 import pytest
 
 from cyme.inside.worker.fetching import rules
-from cyme.inside.worker.fetching.rules import Capacity, EndTurn, Planner, Take, Unblock, Wait
+from cyme.inside.worker.fetching.rules import (
+    Capacity,
+    EndTurn,
+    Planner,
+    Pop,
+    Probe,
+    Take,
+    Unblock,
+    Wait,
+)
 from tests.rules.fetching_model import Model
 
 KEYS = "abcdef"
@@ -41,6 +50,8 @@ def play(seed):
         )
     for _ in range(60):
         worker, key = chance.choice(model.workers), chance.choice(list(model.lists))
+        model.has_plain_worker = seed % 4 == 1
+        model.now += chance.choice([0] * 30 + [rules.POPPING_S])
         model.refuses_waits = chance.random() < 0.01
         for _ in range(chance.choice([0, 1, 1, 1, 1, 2, 12])):
             model.push(key)
@@ -116,7 +127,7 @@ def test_a_worker_joins_the_lines_where_others_were_faster_until_those_are_unuse
     planner.on_taken([], "a", 0.5)
     assert lose_race(planner, "b", 1) == [Wait("b", 0, ends_turn=True)]
     assert lose_race(planner, "c", 2) == [Wait("c", 0, ends_turn=True)]
-    assert lose_race(planner, "d", 3) == []
+    assert lose_race(planner, "d", 3) == [Probe()]
     planner.on_wait_ended("e", 4)
     assert planner.decide(IDLE, 4)[0] == Wait("d", 0, ends_turn=True)
     assert planner.wanted_connections == rules.WAITS_MAX
@@ -147,3 +158,14 @@ def test_a_refused_wait_is_tried_again_after_a_pause():
     planner.on_taken([], "a", 0)
     assert planner.decide(IDLE, 1) == []
     assert planner.decide(IDLE, rules.REFUSED_WAIT_PAUSE_S) == [Wait("a", 0, ends_turn=True)]
+
+
+def test_a_worker_pops_for_a_while_beside_a_plain_one():
+    planner = waiting_planner()
+    planner.on_plain_worker(0)
+    assert planner.decide(IDLE, 0) == [EndTurn(0), Unblock("a")]
+    planner.on_wait_ended("a", 0)
+    assert planner.decide(IDLE, 0) == [Pop(frozenset(KEYS))]
+    assert planner.decide(IDLE, 0) == []
+    planner.on_pop_ended()
+    assert planner.decide(IDLE, rules.POPPING_S) == [Take(frozenset("a"), 1, 1, ends_turn=True)]

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import redis
 from kombu import Connection
+from kombu.utils.scheduling import CYCLE_ALIASES
 
 from cyme.brokers.interfaces import OwnWorkers, ReturnedTasks
 from cyme.worker_protocol.sessions.identity import Session
@@ -24,6 +25,10 @@ MARKS_SURVEY_PERIOD_S: Final = 20.0
 
 #: After Redis has refused a step, the branch tries again in this many seconds.
 RETRY_AFTER_REFUSAL_S: Final = 30.0
+
+_MAY_LOSE: Final = (
+    "A worker that dies while it takes a message loses that message, as a plain one does."
+)
 
 
 class Sessions:
@@ -77,8 +82,10 @@ class Sessions:
 def fetch_refusal(connection: Connection) -> str:
     """Return what the reliable fetch cannot do on a Redis, and why; empty if it is whole."""
     channel = connection.default_channel
+    store = SessionStore(channel, channel.pool)
     try:
-        SessionStore(channel, channel.pool).check()
+        store.check()
+        popping = store.popping_worker()
     except redis.ResponseError as exc:
         return (
             "The tasks of a dead worker wait for the visibility timeout, and a longer task runs "
@@ -88,9 +95,13 @@ def fetch_refusal(connection: Connection) -> str:
         client: Any = redis.Redis(connection_pool=channel.pool)
         client.execute_command("CLIENT", "TRACKING", "OFF")
     except redis.ResponseError as exc:
+        return f"{_MAY_LOSE} Redis refuses CLIENT TRACKING: {_first(exc)}."
+    if channel.queue_order_strategy not in CYCLE_ALIASES:
+        return f"{_MAY_LOSE} The application has its own queue_order_strategy."
+    if popping:
         return (
-            "A worker that dies while it takes a message loses that message, as a plain one does. "
-            f"Redis refuses CLIENT TRACKING: {_first(exc)}."
+            f"{_MAY_LOSE} This applies to {popping}, and to any worker that shares more than three "
+            "queues or priorities with a plain worker. It could not take turns with that otherwise."
         )
     return ""
 

@@ -181,6 +181,25 @@ end
 return count
 """
 
+#: Returns 1 if a plain worker has a recent record with one of some routing keys, and then notes the
+#: caller in the further key. Its tags have no colon. The arguments are the time, the caller's node
+#: name, the seconds to keep that, and the routing keys.
+PROBE = f"""{_PRELUDE}
+local now = tonumber(ARGV[1])
+for _, tag in ipairs(redis.call('ZREVRANGEBYSCORE', times, now + 30, now - 30, 'LIMIT', 0, 5)) do
+    if not string.find(tag, ':') and redis.call('HSTRLEN', records, tag) < {BYTES_MAX} then
+        local route = string.match(redis.call('HGET', records, tag) or '', '"([^"]*)"]$', -300)
+        for at = 4, #ARGV do
+            if ARGV[at] == route then
+                redis.call('SET', further[1], ARGV[2], 'EX', ARGV[3])
+                return 1
+            end
+        end
+    end
+end
+return 0
+"""
+
 #: Records a message that ``BRPOP`` has taken.
 RECORD = f"{_WRITING} record(unpack(ARGV))"
 

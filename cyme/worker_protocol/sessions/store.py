@@ -55,6 +55,11 @@ class Keys(NamedTuple):
     turn: str
     inboxes: str
 
+    @property
+    def popping(self) -> str:
+        """Names a worker that uses ``BRPOP`` because of a plain worker."""
+        return f"{self.marks}.popping"
+
     def inbox(self, key: str) -> str:
         """Return the list into which a wait moves a message of the list with this key."""
         return f"{self.inboxes}.{key}"
@@ -131,6 +136,10 @@ class SessionStore:
     def check(self) -> None:
         """Raise ``ResponseError`` if Redis refuses something that a session needs."""
         self._run(scripts.CHECK, "check")
+
+    def popping_worker(self) -> str:
+        """Return a worker that uses ``BRPOP`` because of a plain worker; empty if none does."""
+        return str(self._client.get(self.keys_of("").popping) or b"", errors="replace")
 
     # Marks
 

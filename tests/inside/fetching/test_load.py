@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from cyme.brokers.control.sessions import fetch_refusal
 from cyme.inside.worker.fetching import keeper
 from tests.inside.fetching.ground import BLOCKING, is_settled
 from tests.inside.limited_shop import opened
@@ -37,6 +38,20 @@ def test_a_worker_takes_turns_with_a_plain_one(url, tmp_path, pool, priorities):
             run_one(shop, priority=priorities[number % len(priorities)])
         shares = Counter(each[3] for each in shop.notes("other"))
         assert min(shares[each.pid] for each in shop.workers) >= 6
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("is_plain", [True, False])
+def test_only_a_plain_worker_on_many_lists_makes_a_worker_pop(url, tmp_path, is_plain):
+    queues = [f"q{number}" for number in range(30)]
+    with opened(url, tmp_path, FIRST_IS_PLAIN * is_plain) as shop:
+        shop.start("prefork", "prefork", options=["-Q", ",".join(queues)])
+        shop.send("later", options={"queue": "q9", "countdown": 600})
+        for queue in queues:
+            run_one(shop, queue=queue)
+        with shop.celery.connection_for_read() as connection:
+            assert (f"applies to {shop.name}@1" in fetch_refusal(connection)) == is_plain
+        assert Counter(each[3] for each in shop.notes("other"))[shop.workers[1].pid] >= 6 * is_plain
 
 
 @pytest.mark.rare

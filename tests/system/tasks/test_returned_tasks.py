@@ -43,6 +43,7 @@ app.task(name="early", bind=True, acks_late=False)(late.run.__func__)
 @app.task(name="poison")
 def poison():
     note("poison")
+    time.sleep(0.5)  # the worker reserves the next task meanwhile
     os.killpg(0, signal.SIGKILL)
 """
 

@@ -37,6 +37,8 @@ Why no message is lost:
 6. Redis may lose keys. A worker writes missing records again before it drops its own copies. The
    tags of a session are in Kombu's keys too, and the next renewal restores a lost mark.
 
+Points 1 and 2 do not apply to a worker that must use ``BRPOP``; see ``addition`` and ``rules``.
+
 Why a task runs twice only if its worker died with it, or counted as dead:
 
 1. Each delivery has its own tag, which names the session. Closing a session returns only the

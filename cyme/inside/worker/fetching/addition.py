@@ -19,12 +19,12 @@ from weakref import WeakSet
 from celery import bootsteps
 from celery.worker import state
 from kombu.transport import virtual
+from kombu.utils.scheduling import CYCLE_ALIASES
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.fetching.events import Events
 from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.keeper import Keeper
-from cyme.inside.worker.fetching.lists import has_known_order
 from cyme.inside.worker.fetching.messages import Messages, record_of
 from cyme.inside.worker.fetching.replies import Refused
 from cyme.inside.worker.fetching.starts import Starts, flush_unsent_jobs
@@ -159,7 +159,7 @@ class Fetching:
         self._channel, self._poller = channel, channel.connection.cycle
         self._channels.add(channel)
         self._keeper.follow(channel)
-        if not has_known_order(channel):
+        if channel.queue_order_strategy not in CYCLE_ALIASES:
             logger.warning("%s, because the application orders the queues itself.", _MAY_LOSE)
             return
         fetcher = Fetcher(

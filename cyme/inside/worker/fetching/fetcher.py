@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -23,7 +23,17 @@ from cyme.inside.worker.fetching.lists import Lists, Source
 from cyme.inside.worker.fetching.loop import Loop
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.fetching.replies import Push, Refused
-from cyme.inside.worker.fetching.rules import Capacity, EndTurn, Planner, Take, Unblock, Wait
+from cyme.inside.worker.fetching.rules import (
+    POPPING_S,
+    Capacity,
+    EndTurn,
+    Planner,
+    Pop,
+    Probe,
+    Request,
+    Take,
+    Wait,
+)
 from cyme.inside.worker.fetching.waiting import WaitingLinks
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.store import session_of
@@ -43,6 +53,9 @@ SILENT_LINK_S = 15.0
 LAST_ANSWER_S = 2.0
 #: The worker names an inbox to Redis again after this many seconds, in case Redis has lost that.
 INBOX_NOTICE_PERIOD_S = 600.0
+
+#: Stands for the list of a pop among the waiting links.
+_ALL_LISTS = ""
 
 #: With these errors a plain worker ends, because a reconnect does not help.
 _LASTING = ("WRONGTYPE", "NOPERM")
@@ -93,10 +106,12 @@ class Fetcher:
         """Leave all lines for good, and read the last answers."""
         self._perform(EndTurn(scripts.LAST_TURN))
         self._link.flush()
-        while self._link.silent_since < inf and self._link.is_readable(LAST_ANSWER_S):
-            self._link.read(self._link.receive())
+        self._link.drain(LAST_ANSWER_S)
 
     def stop(self) -> None:
+        if popping := self._waiting.busy.get(_ALL_LISTS):  # its answer is the only copy
+            with suppress(*self._consumer.connection_errors, self._channel.ResponseError):
+                popping.drain(LAST_ANSWER_S)
         self.loop.stop()
         self._waiting.close()
         self._link.close()
@@ -157,11 +172,15 @@ class Fetcher:
             connections=self._waiting.resize(self._planner.wanted_connections),
         )
 
-    def _perform(self, request: Take | Wait | EndTurn | Unblock) -> None:
+    def _perform(self, request: Request) -> None:
         if isinstance(request, Take):
             self._take(request)
         elif isinstance(request, Wait):
             self._wait(request)
+        elif isinstance(request, Pop):
+            self._pop(request)
+        elif isinstance(request, Probe):
+            self._probe()
         elif isinstance(request, EndTurn):
             self._link.send(self._script(scripts.END_TURN, [], [request.turn]))
         else:  # if Redis refuses this, the wait times out or passes its message on
@@ -196,7 +215,7 @@ class Fetcher:
     def _wait(self, wait: Wait) -> None:
         link, now = self._waiting.acquire(wait.key), time.monotonic()
         queue, inbox = self._lists.queue_of(wait.key), self._keys.inbox(wait.key)
-        tag, self._number = f"{self._prefix}{self._number}", self._number + 1
+        tag = self._next_tag()
         if now - self._noticed_at.get(wait.key, -inf) > INBOX_NOTICE_PERIOD_S:
             self._noticed_at[wait.key] = now
             link.send(self._script(scripts.NOTE_INBOX, [], [wait.key]))
@@ -227,6 +246,33 @@ class Fetcher:
             self._lists.on_delivery(queue)
             self._deliver(moved, queue, tag)
 
+    # Beside a plain worker
+
+    def _probe(self) -> None:
+        queues = self._consumer.task_consumer.queues
+        routes = sorted({route for each in queues for route in (each.name, each.routing_key)})
+        arguments = [time.time(), self._consumer.hostname, int(POPPING_S), *routes]
+        words = self._script(scripts.PROBE, [self._keys.popping], arguments)
+        self._link.send(words, self._on_probed)
+
+    def _on_probed(self, has_found: Any) -> None:
+        if has_found == 1:
+            self._planner.on_plain_worker(time.monotonic())
+
+    def _pop(self, pop: Pop) -> None:
+        queues = {each.key: each.queue for each in self._lists.in_order(pop.keys)}
+        link = self._waiting.acquire(_ALL_LISTS)
+        link.post(("BRPOP", *queues, SHORT_WAIT_TIMEOUT_S), partial(self._on_popped, queues))
+
+    def _on_popped(self, queues: Mapping[str, str], reply: Any) -> None:
+        self._waiting.release(_ALL_LISTS)
+        self._planner.on_pop_ended()
+        if self._checked(reply) is not None:
+            (key, text), tag = reply, self._next_tag()
+            self._messages.record(tag, key, queues[key], text)
+            self._lists.on_delivery(queues[key])
+            self._deliver(text, queues[key], tag)
+
     # The main link
 
     def _open_link(self) -> None:
@@ -243,14 +289,20 @@ class Fetcher:
             if self._is_taking or not self._can_block:
                 raise
             # Redis closes a connection as idle while a long task blocks the worker.
-            self.loop.remove(self._link.fd)
-            self._link.close()
-            self._open_link()
-            self.loop.add(self._link.fd, self._read)
-            self._planner.on_untracked()
-            self._messages.flush(self._store)
+            self._reopen_link()
         else:
             self._link.read(data)
+
+    def _reopen_link(self) -> None:
+        self.loop.remove(self._link.fd)
+        self._link.close()
+        try:
+            self._open_link()
+        except Refused as exc:  # the next connection does without notifications
+            raise ConnectionError(str(exc)) from exc
+        self.loop.add(self._link.fd, self._read)
+        self._planner.on_untracked()
+        self._messages.flush(self._store)
 
     def _on_push(self, push: Push) -> None:
         if push.items[0] != "invalidate":
@@ -288,6 +340,10 @@ class Fetcher:
             self._messages.confirm(tags)
 
         return self._script(scripts.ACKNOWLEDGE, [], tags), on_reply
+
+    def _next_tag(self) -> str:
+        self._number += 1
+        return f"{self._prefix}{self._number - 1}"
 
     def _links(self) -> list[Link]:
         return [self._link, *self._waiting.busy.values()]

@@ -24,6 +24,9 @@ LINK_TIMEOUT_S = 30.0
 
 _READ_BYTES = 64 * 1024
 
+#: These refusals say nothing about what Redis allows.
+_PASSING = ("BUSY", "LOADING", "MASTERDOWN", "ERR max number of clients")
+
 
 def ignore(_reply: object) -> None:
     """The callback of a command whose failure does no harm."""
@@ -81,7 +84,7 @@ class Link:
         for reply in replies:
             if isinstance(reply, Refused):
                 self.close()
-                raise reply
+                raise ConnectionError(str(reply)) if str(reply).startswith(_PASSING) else reply
         self.id = dict(zip(replies[0][::2], replies[0][1::2])).get("id", -1)  # noqa: B905 - Python 3.8
 
     def close(self) -> None:
@@ -146,6 +149,11 @@ class Link:
                 self.flush()
             else:
                 sent.on_reply(reply)
+
+    def drain(self, timeout_s: float) -> None:
+        """Read the outstanding replies, unless Redis is silent for so long."""
+        while self._unanswered and self.is_readable(timeout_s):
+            self.read(self.receive())
 
     def _shortened(self, words: Sequence[object]) -> Sequence[object]:
         """Name a script by its digest from its second use on."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from kombu.utils.scheduling import priority_cycle, round_robin_cycle, sorted_cycle
+from kombu.utils.scheduling import round_robin_cycle
 
 from cyme.worker_protocol.sessions.store import list_key
 
@@ -17,11 +17,6 @@ class Source(NamedTuple):
     position: int
     key: str
     queue: str
-
-
-def has_known_order(channel: Any) -> bool:
-    """Return whether Kombu orders the queues. An application's own order may do anything."""
-    return type(channel._queue_cycle) in (round_robin_cycle, priority_cycle, sorted_cycle)  # noqa: SLF001 - no API
 
 
 class Lists:

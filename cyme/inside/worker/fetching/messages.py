@@ -39,6 +39,7 @@ class Messages:
         self._earlier: list[Session] = []  # they may still have messages
         self._begun: dict[str, Any] = {}  # the requests of unsettled tasks, by their tags
         self._delivered: dict[str, Any] = {}  # the messages that Redis should have a record of
+        self._unrecorded: tuple[str, str, str, str] | None = None
         self._extended_at = time.time()  # by the clock that Kombu reads
         self.reached_at = -inf
         self.prefix = ""
@@ -62,6 +63,8 @@ class Messages:
         """
         session, self.store = Session(next(self._numbers), self._worker), store
         self._repair(store, self._delivered.copy())
+        if self._unrecorded:
+            self.record(*self._unrecorded)
         store.renew(session)
         with self._lock:
             earlier, self._session = self._session, session
@@ -117,6 +120,12 @@ class Messages:
                 self.settle(tag, requeue=False)
 
     # Messages
+
+    def record(self, tag: str, key: str, queue: str, text: str) -> None:
+        """Record a popped message. If that fails, the next connection returns the message."""
+        self._unrecorded = tag, key, queue, text
+        self.store.record(tag, key, queue, text)
+        self._unrecorded = None
 
     def note_delivered(self, message: Any) -> None:
         message.cyme_delivered_at = time.time()

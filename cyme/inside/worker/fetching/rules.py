@@ -15,13 +15,17 @@ connection, so they arrive in the order in which they happened.
 ``BRPOP`` waits on all lists at once, and leaves all of them with its first message. Several
 requests do the same here, because they belong to one *turn*. The request that fills the worker's
 last free slot ends the turn at Redis, and the other requests of that turn then take nothing.
+
+A plain worker waits on all lists, so it wins every message of a list that this worker only tracks.
+Beside one, a worker with more lists in use than waits therefore *pops* as the plain one does.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from math import inf
-from typing import NamedTuple
+from typing import NamedTuple, Union
 
 #: A worker waits on at most this many lists, because each needs a connection.
 WAITS_MAX = 3
@@ -40,6 +44,11 @@ LOST_RACE_DELAY_S = 0.01
 
 #: After Redis has refused a wait, the worker relies on notifications for this many seconds.
 REFUSED_WAIT_PAUSE_S = 10.0
+
+#: A worker with too many lists in use sends at most this many probes in so many seconds.
+PROBES_MAX, PROBES_PERIOD_S = 40, 60.0
+#: If it finds one, it pops for this many seconds. Then it needs new evidence.
+POPPING_S = 300.0
 
 
 class Capacity(NamedTuple):
@@ -85,6 +94,19 @@ class Unblock(NamedTuple):
     key: str
 
 
+class Probe(NamedTuple):
+    """Asks whether a plain worker has just taken a message of this worker's queues."""
+
+
+class Pop(NamedTuple):
+    """Blocks on all lists at once. Its message has no record until the worker has read it."""
+
+    keys: frozenset[str]
+
+
+Request = Union[Take, Wait, EndTurn, Unblock, Probe, Pop]  # noqa: UP007 - Python 3.8
+
+
 class Planner:
     """The state of one session's requests.
 
@@ -108,9 +130,10 @@ class Planner:
         self._unblocked: set[str] = set()
         self._turn, self._ended_turn = 0, -1
         self._in_a_row = 0
-        self._must_take = False
+        self._must_take = self._must_probe = self._has_pop = False
+        self._probed_at = deque([-inf] * PROBES_MAX, maxlen=PROBES_MAX)
         self._ready_since = self.due_at = inf
-        self._lost_at = self._refused_at = -inf
+        self._lost_at = self._refused_at = self._pops_until = -inf
 
     @property
     def wanted_connections(self) -> int:
@@ -149,6 +172,7 @@ class Planner:
             self._use(sources[0], now)
         self._notified.difference_update(sources)
         for key in sorted(self._notified.intersection(empty)):  # another worker got its message
+            self._must_probe |= len({key, *self._used_at}) > WAITS_MAX
             self._use(key, now)
             self._lost_at = now
         self._ready.difference_update(empty)
@@ -182,14 +206,34 @@ class Planner:
         self._refused_at = now
         self.on_wait_ended(key, now)
 
+    def on_plain_worker(self, now: float) -> None:
+        self._pops_until = now + POPPING_S
+        self._used_at = dict(list(self._used_at.items())[-1:])  # one connection is enough
+
+    def on_pop_ended(self) -> None:
+        self._has_pop = False
+
     # Decisions
 
-    def decide(self, capacity: Capacity, now: float) -> list[Take | Wait | EndTurn | Unblock]:
+    def decide(self, capacity: Capacity, now: float) -> list[Request]:
         """Return the requests to send now. The caller asks after each event."""
-        requests: list[Take | Wait | EndTurn | Unblock] = []
+        self.due_at = inf
+        if self._has_pop:
+            return []
+        requests: list[Request] = []
+        if now < self._pops_until and capacity.connections:
+            if capacity.room and self._keys and not self._waits and self._take is None:
+                self._stop_waiting()
+                self._has_pop = True
+                return [Pop(self._keys)]
+            # Takes go on until the last wait has ended.
+            requests += self._leave_lines(capacity._replace(room=0))
+        if self._must_probe and now - self._probed_at[0] > PROBES_PERIOD_S:
+            self._probed_at.append(now)
+            requests.append(Probe())
+        self._must_probe = False
         if self._waits:
             requests += self._leave_lines(capacity)
-        self.due_at = inf
         if not capacity.room or self._turn <= self._ended_turn:
             self._stop_waiting()
             return requests
@@ -254,7 +298,7 @@ class Planner:
 
     def _lists_to_await(self, capacity: Capacity, now: float) -> list[str]:
         self._forget_unused(now)
-        if now - self._refused_at < REFUSED_WAIT_PAUSE_S:
+        if now - self._refused_at < REFUSED_WAIT_PAUSE_S or now < self._pops_until:
             return []
         return list(reversed(self._used_at))[: capacity.connections]
 
