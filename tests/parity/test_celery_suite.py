@@ -17,12 +17,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from benchmarks.environments import CACHE
 from tests import servers
 from tests.parity.brokers import own_broker
 from tests.parity.table import rows
 from tests.system.branches import clean_environment
 from tests.system.clusters import together
-from tests.system.environments import CACHE, environment
+from tests.system.environments import environment
 from tests.system.marks import RABBITMQ, REDIS
 from tests.waiting import eventually
 

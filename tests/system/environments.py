@@ -1,20 +1,16 @@
 """The interpreters of this machine, and environments of them that are kept in the user's cache."""
 
-import fcntl
-import hashlib
 import os
 import re
-import shutil
-import subprocess
 import tomllib
 from functools import cache
 from pathlib import Path
 
+from benchmarks.environments import cached_python, create_conda, create_venv
 from tests.house.checkout import ROOT
 from tests.servers import require_package_index
 
 OLDEST = (3, 8)
-CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "cyme-ci"
 DEPENDENCIES = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
 
 #: Where pyenv, uv and conda keep interpreters.
@@ -42,51 +38,18 @@ def interpreters():
 def environment(name, python, packages):
     """Return the interpreter of a virtual environment with some packages, and without Cyme."""
 
-    def make(place):
-        if shutil.which("uv"):
-            _run("uv", "venv", "-q", "--python", python, place)
-        else:
-            _run(python, "-m", "venv", place)
+    def create(place):
+        require_package_index()
+        create_venv(python, place)
 
-    return _kept(name, Path(python).resolve(), make, packages)
+    return cached_python(name, Path(python).resolve(), create, packages)
 
 
 def conda_environment(program, packages, version="3.12"):
     """Return the interpreter of an environment of conda or mamba with some packages."""
 
-    def make(place):
-        _run(program, "create", "-qy", "-p", place, "-c", "conda-forge", f"python={version}", "pip")
+    def create(place):
+        require_package_index()
+        create_conda(program, (f"python={version}", "pip"), place)
 
-    return _kept(f"conda-{version}", program, make, packages)
-
-
-def _kept(name, maker, make, packages):
-    key = hashlib.sha256(repr((str(maker), list(packages))).encode()).hexdigest()[:12]
-    place = CACHE / f"{name}-{key}"
-    python, complete = place / "bin" / "python", place / "complete"
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / f"{place.name}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not complete.exists():
-            require_package_index()
-            shutil.rmtree(place, ignore_errors=True)
-            make(place)
-            if shutil.which("uv"):
-                _run(
-                    "uv",
-                    "pip",
-                    "install",
-                    "-q",
-                    "--compile-bytecode",
-                    "--python",
-                    python,
-                    *packages,
-                )
-            else:
-                _run(python, "-m", "pip", "install", "-qq", *packages)
-            complete.touch()
-    return python
-
-
-def _run(*command):
-    subprocess.run([str(word) for word in command], check=True)
+    return cached_python(f"conda-{version}", program, create, packages)
