@@ -1,0 +1,44 @@
+"""Generates ordinary days of a Celery application: a set-up, its traffic and its faults.
+
+A day is frozen data without a clock, so real workers and a simulation can both play it::
+
+    day = generate(7, length_s=3600, rate_per_s=200, workers=50)
+    for job in day.traffic.jobs():
+        ...
+
+The same arguments give the same day. Each part has its own stream of random numbers, so a new or
+overridden part changes only what depends on it. Times count in seconds from the start of the day.
+"""
+
+from cyme.testing.days.day import SHORT_DAY_S, Day, generate
+from cyme.testing.days.faults import Fault, FaultKind
+from cyme.testing.days.setups import Setup
+from cyme.testing.days.traffic import (
+    Burst,
+    ErrorKind,
+    Flow,
+    Job,
+    Outage,
+    Span,
+    Task,
+    TaskKind,
+    Traffic,
+)
+
+__all__ = [
+    "SHORT_DAY_S",
+    "Burst",
+    "Day",
+    "ErrorKind",
+    "Fault",
+    "FaultKind",
+    "Flow",
+    "Job",
+    "Outage",
+    "Setup",
+    "Span",
+    "Task",
+    "TaskKind",
+    "Traffic",
+    "generate",
+]

@@ -1,0 +1,99 @@
+"""The workers and the broker of a day."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from cyme.testing.days.chance import stream
+
+SMALL_PLAN_BYTES = 30 * 2**20
+
+#: The values of each field with their weights. Small set-ups are the usual ones.
+WEIGHTS: Mapping[str, Mapping[Any, float]] = {
+    "broker": {
+        "redis-7.0": 5,
+        "redis-8.8": 5,
+        "valkey-9": 7,
+        "rabbitmq-3.10": 1,
+        "rabbitmq-4.2": 1,
+    },
+    "celery": {"5.3": 1, "5.4": 1, "5.5": 2, "5.6": 2, "5.7": 3},
+    "pool": {"prefork": 7, "threads": 2, "gevent": 2, "solo": 1},
+    "slots": {1: 2, 2: 3, 4: 4, 8: 1},
+    "workers": {1: 16, 2: 12, 3: 4, 4: 5, 6: 1, 8: 1},
+    "plain_workers": {0: 5, 1: 1},
+    "acks_late": {False: 1, True: 1},
+    "prefetch_multiplier": {1: 3, 2: 1, 4: 5, 16: 1},
+    "queues": {1: 8, 2: 3, 5: 4, 15: 2, 50: 2},
+    "priorities": {1: 6, 3: 1, 10: 2},
+    "round_trip_s": {0.0: 7, 0.002: 2, 0.08: 1},
+    "is_small_plan": {False: 5, True: 1},
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Setup:
+    """Equal workers that all consume from all queues of one broker."""
+
+    broker: str
+    celery: str
+    pool: str
+    slots: int  # of each worker
+    workers: int
+    plain_workers: int  # the last so many of the workers have no manager, as during a migration
+    acks_late: bool
+    prefetch_multiplier: int
+    queues: int
+    priorities: int
+    round_trip_s: float
+    is_small_plan: bool  # a hosted Redis with little memory and few connections
+
+    @property
+    def is_amqp(self) -> bool:
+        return _is_amqp(self.broker)
+
+    @property
+    def all_slots(self) -> int:
+        return self.workers * self.slots
+
+    @property
+    def managed_workers(self) -> int:
+        return self.workers - self.plain_workers
+
+    @property
+    def queue_names(self) -> tuple[str, ...]:
+        return tuple(f"q{number}" for number in range(self.queues))
+
+    @property
+    def small_plan_connections(self) -> int:
+        """The connections of a plan that just suffices for plain workers and a sender."""
+        return max(20, 5 + self.workers * (8 + 2 * self.slots))
+
+
+def draw_setup(seed: int, overrides: Mapping[str, Any]) -> Setup:
+    """Return the set-up of a seed. Raises ``ValueError`` if the overrides allow none."""
+    if unknown := overrides.keys() - WEIGHTS.keys():
+        raise ValueError(f"A set-up has no {min(unknown)}. Use one of {', '.join(WEIGHTS)}.")
+    fields = {name: stream(seed, name).weighted(each) for name, each in WEIGHTS.items()}
+    fields.update(overrides)
+    for name in ("broker", "celery", "pool"):
+        if fields[name] not in WEIGHTS[name]:
+            raise ValueError(f"The {name} must be one of {', '.join(WEIGHTS[name])}.")
+    for name in ("slots", "workers", "queues", "priorities"):
+        if fields[name] < 1:
+            raise ValueError(f"The number of {name} must be at least 1.")
+    possible = {
+        "slots": 1 if fields["pool"] == "solo" else fields["slots"],
+        "plain_workers": min(fields["plain_workers"], fields["workers"] - 1),
+        "is_small_plan": fields["is_small_plan"] and not _is_amqp(fields["broker"]),
+    }
+    for name, value in possible.items():
+        if overrides.get(name, value) != value:
+            raise ValueError(f"The rest of the set-up of seed {seed} needs {name}={value}.")
+    return Setup(**fields | possible)
+
+
+def _is_amqp(broker: str) -> bool:
+    return broker.startswith("rabbitmq-")
