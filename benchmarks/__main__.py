@@ -15,6 +15,7 @@ import click
 import msgspec
 from rich.console import Console
 
+from benchmarks.day.command import day
 from benchmarks.questions import QUESTIONS
 from benchmarks.report import Report, comparison, made_with, table
 from benchmarks.run import BenchmarkFailed, Run
@@ -22,7 +23,18 @@ from benchmarks.run import BenchmarkFailed, Run
 NAMED = {question.__name__: (question, bars) for question, bars in QUESTIONS.items()}
 
 
-@click.group()
+class Commands(click.Group):
+    """``run day`` is a command of its own, because it shares few options with the questions."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[:2] == ["run", "day"]:
+            return "run day", day, args[2:]
+        return super().resolve_command(ctx, args)
+
+
+@click.group(cls=Commands)
 def main() -> None:
     """Measure Cyme beside its peers."""
 
@@ -32,6 +44,7 @@ def list_questions() -> None:
     """List the questions."""
     for name, (question, _) in NAMED.items():
         click.echo(f"{name:<12} {(inspect.getdoc(question) or '').splitlines()[0]}")
+    click.echo(f"{day.name:<12} {day.help}")
 
 
 @main.command()
@@ -43,6 +56,7 @@ def run(names: tuple[str, ...], *, quick: bool, path: Path | None, broker: str) 
     """Answer the questions NAMES, or all of them.
 
     Give a broker that is used for nothing else: queues of the workers are left on it.
+    The question 'day' runs alone: see 'run day --help'.
     """
     console = Console()
     report = Report(made_with(broker, quick=quick))

@@ -28,9 +28,9 @@ class Report(msgspec.Struct):
     failures: dict[str, str] = {}
 
 
-def made_with(broker: str, *, quick: bool) -> dict[str, str]:
+def made_with(broker: str, *, quick: bool, checkout: Path = ROOT) -> dict[str, str]:
     """Return the conditions of a run: the rounds, the code, and the machine's current state."""
-    git = ["git", "-C", str(ROOT), "describe", "--always", "--dirty", "--exclude=*"]
+    git = ["git", "-C", str(checkout), "describe", "--always", "--dirty", "--exclude=*"]
     commit = subprocess.run(git, check=False, capture_output=True, text=True)
     processors = re.findall("model name.*: (.*)", Path("/proc/cpuinfo").read_text())
     installed = {each.name.lower(): each.version for each in metadata.distributions()}

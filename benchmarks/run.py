@@ -47,9 +47,14 @@ class Run:
     directory: Path  # is empty, and removed afterwards
     quick: bool = False  # whether to take short rounds
     broker: str = ""  # its URL; the branches bring their own if it is empty
+    checkout: Path = ROOT  # whose Cyme runs
     #: The samples of each figure, whose name ends with the unit.
     figures: dict[str, list[float]] = field(default_factory=dict)
     _started: list[psutil.Popen] = field(default_factory=list)
+
+    @property
+    def python(self) -> Path:
+        return Path(sys.executable) if self.checkout == ROOT else self.checkout / ".venv/bin/python"
 
     def either(self, full: T, quick: T) -> T:
         """Return one of two values, by the length of the run."""
@@ -99,18 +104,17 @@ class Run:
         raise BenchmarkFailed(f"Waited {waited_s:.0f} s in vain for {what}.")
 
     def start(
-        self, *arguments: str | Path, variables: Mapping[str, str] | None = None, cwd: Path = ROOT
+        self,
+        *arguments: str | Path,
+        variables: Mapping[str, str] | None = None,
+        cwd: Path | None = None,
     ) -> psutil.Popen:
         """Start a Python program with pipes for input and output; ``end`` kills it."""
-        environment = {name: value for name, value in os.environ.items() if name[:5] != "CYME_"}
-        environment.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed package has its bytecode
-        if self.broker:
-            environment |= {"CYME_BROKER": self.broker, "CELERY_BROKER_URL": self.broker}
         with (self.directory / "log").open("ab") as log:
             process = psutil.Popen(
-                [sys.executable, *arguments],
-                cwd=cwd,
-                env={**environment, **(variables or {}), DIRECTORY_VARIABLE: str(self.directory)},
+                [self.python, *arguments],
+                cwd=cwd or self.checkout,
+                env=self._environment(variables),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
@@ -118,6 +122,33 @@ class Run:
             )
         self._started.append(process)
         return process
+
+    def spawn(
+        self,
+        name: str,
+        *command: str | Path,
+        variables: Mapping[str, str] | None = None,
+        cwd: Path | None = None,
+    ) -> psutil.Popen:
+        """Start any program, which may fail and logs to ``NAME.log``; ``end`` kills it."""
+        with (self.directory / f"{name}.log").open("ab") as log:
+            return psutil.Popen(
+                command,
+                cwd=cwd or self.directory,
+                env=self._environment(variables),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                # Linux shares the processors among sessions, and each worker of Cyme has its own.
+                start_new_session=True,
+            )
+
+    def _environment(self, variables: Mapping[str, str] | None) -> dict[str, str]:
+        environment = {name: value for name, value in os.environ.items() if name[:5] != "CYME_"}
+        environment.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed package has its bytecode
+        if self.broker:
+            environment |= {"CYME_BROKER": self.broker, "CELERY_BROKER_URL": self.broker}
+        return {**environment, **(variables or {}), DIRECTORY_VARIABLE: str(self.directory)}
 
     def stop(self, process: psutil.Popen) -> None:
         """End a started program with TERM. Its status then is no failure."""
@@ -163,13 +194,17 @@ class Run:
         paths = ("-D", self.directory / id_, "--state-dir", self.directory / "state")
         return self.start("-m", "cyme", "127.0.0.1:0", "-i", id_, *paths, "--cluster", CLUSTER)
 
-    def end(self) -> None:
-        """Kill all started processes and their descendants, including workers and the broker."""
-        while found := [
+    def processes(self) -> list[psutil.Process]:
+        """Return the started processes and their descendants, also those that have detached."""
+        return [
             process
             for process in psutil.process_iter(["environ"])
             if (process.info["environ"] or {}).get(DIRECTORY_VARIABLE) == str(self.directory)
-        ]:
+        ]
+
+    def end(self) -> None:
+        """Kill all started processes and their descendants, including workers and the broker."""
+        while found := self.processes():
             for process in found:
                 with suppress(psutil.NoSuchProcess):
                     process.kill()

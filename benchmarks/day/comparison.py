@@ -1,0 +1,167 @@
+"""Compares the two sides of a day, and names the bars that Cyme misses."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from statistics import median
+
+from benchmarks.day.excuses import explains_delay, explains_double, explains_loss
+from benchmarks.day.ledger import Attempt, Ledger, worker_name
+from benchmarks.day.side import Outcome
+from benchmarks.report import number, quantile
+from cyme.testing.days import Setup
+
+WAITING, DONE = "waiting p99, s", "all done, s"
+IDLE_COMMANDS, IDLE_WRITES = "idle commands a minute", "idle MB written a minute"
+NEIGHBOURS = "share of the plain neighbours"
+#: Cyme's figure may be plain Celery's times a factor, plus a margin.
+BARS = {
+    WAITING: (1.2, 0.05),
+    DONE: (1.1, 0.0),
+    IDLE_COMMANDS: (3.0, 0.0),
+    IDLE_WRITES: (1.0, 0.2),
+    NEIGHBOURS: (1.0, 0.25),
+    "refused tasks": (1.1, 0.0),
+    "refused connections": (1.1, 0.0),
+}
+#: Celery converts a countdown between two clocks.
+CLOCK_ERROR_S = 0.05
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Round:
+    """One play of a day on both sides."""
+
+    cyme: dict[str, float]
+    plain: dict[str, float]
+    #: The attempts that went wrong under Cyme alone and without an excuse, by what went wrong.
+    wrong: dict[str, list[str]]
+    #: How long Cyme's slots were busy with tasks that plain Celery never finished.
+    extra_work_s: float
+
+
+def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
+    ours, theirs = cyme.ledger, plain.ledger
+    comparable = _undisturbed(ours) & _undisturbed(theirs)
+    ran_once = [
+        key for key, each in theirs.attempts.items() if len(each.started) == len(each.ended) == 1
+    ]
+    redelivers = (
+        setup.is_amqp
+        or setup.plain_workers > 0
+        or any(len(each.started) > 1 for each in theirs.attempts.values())
+    )
+
+    def is_lost(attempt: Attempt) -> bool:
+        excuses = (explains_loss(each, attempt, setup) for each in ours.incidents)
+        return attempt.is_missing and not any(excuses)
+
+    def is_doubled(attempt: Attempt) -> bool:
+        # Each run of a task sends its retry or its next stage.
+        messages = max([1, *(len(each.ended) for each in attempt.after)])
+        excuses = (
+            explains_double(each, attempt, setup, redelivers=redelivers) for each in ours.incidents
+        )
+        return len(attempt.started) > messages + sum(excuses)
+
+    wrong = {
+        "lost": [key for key in ran_once if is_lost(ours.attempts[key])],
+        "doubled": [key for key in ran_once if is_doubled(ours.attempts[key])],
+        "early": [key for key, each in ours.attempts.items() if _is_early(each)],
+        "out of order": [] if any(_overtaken(theirs, setup)) else list(_overtaken(ours, setup)),
+    }
+    extra_s = [
+        each.task.run_s
+        for key, each in ours.attempts.items()
+        if each.ended and not theirs.attempts[key].ended
+    ]
+    return Round(
+        cyme=_figures(ours, comparable, setup) | cyme.usage,
+        plain=_figures(theirs, comparable, setup) | plain.usage,
+        wrong={what: keys for what, keys in wrong.items() if keys},
+        extra_work_s=sum(extra_s) / setup.all_slots,
+    )
+
+
+def wrong_runs(rounds: Sequence[Round]) -> list[str]:
+    """Describe the runs that went wrong in any round. Noise excuses none."""
+    wrong = {what: keys for each in rounds for what, keys in each.wrong.items()}
+    return [f"{len(keys)} {what} ({', '.join(keys[:3])})" for what, keys in wrong.items()]
+
+
+def missed_bars(setup: Setup, rounds: Sequence[Round]) -> Iterator[str]:
+    """Describe each median that exceeds both its bar and the noise of plain Celery."""
+    for name, (factor, margin) in BARS.items():
+        # RabbitMQ writes to its disk long after the cause.
+        if name not in rounds[0].cyme or (name == IDLE_WRITES and setup.is_amqp):
+            continue
+        cyme, plain, noise = summary(rounds, name)
+        limit = max(factor * plain + margin, plain + noise)
+        if name in {WAITING, DONE}:
+            limit += median(each.extra_work_s for each in rounds)
+        if cyme > limit:
+            yield f"{name}: {number(cyme)} against {number(plain)} (limit {number(limit)})"
+
+
+def summary(rounds: Sequence[Round], name: str) -> tuple[float, float, float]:
+    """Return a figure's median under Cyme, its median under plain Celery, and the range there."""
+    plain = [each.plain[name] for each in rounds]
+    return median(each.cyme[name] for each in rounds), median(plain), max(plain) - min(plain)
+
+
+def _undisturbed(ledger: Ledger) -> set[str]:
+    return {
+        key
+        for key, each in ledger.attempts.items()
+        if each.ended and each.is_expected
+        if not any(explains_delay(incident, each) for incident in ledger.incidents)
+    }
+
+
+def _figures(ledger: Ledger, comparable: set[str], setup: Setup) -> dict[str, float]:
+    attempts, timed = ledger.attempts.values(), [ledger.attempts[key] for key in comparable]
+    waits_s = [each.wait_s for each in timed] or [0.0]
+    figures = {
+        "runs": sum(len(each.started) for each in attempts),
+        "runs compared": len(timed),
+        "never ended": sum(each.is_missing for each in attempts),
+        "started again": sum(len(each.started) > 1 for each in attempts),
+        "refused tasks": sum(len(each.refused) for each in attempts),
+        "waiting median, s": median(waits_s),
+        WAITING: quantile(waits_s, 0.99),
+        DONE: max((each.ended[0].at - ledger.began_at for each in timed), default=0.0),
+    }
+    if setup.plain_workers:
+        neighbours = set(map(worker_name, range(setup.managed_workers, setup.workers)))
+        taken = sum(each.started[0].worker in neighbours for each in timed)
+        figures[NEIGHBOURS] = taken / max(1, len(timed))
+    return figures
+
+
+def _is_early(attempt: Attempt) -> bool:
+    """Return whether an attempt started before its countdown or its predecessors had ended."""
+    # Celery counts a member of a chord twice if it runs twice.
+    if not attempt.started or any(len(each.ended) > 1 for each in attempt.after):
+        return False
+    cause_at = attempt.sending[0].at if attempt.sending else attempt.sent_at
+    return cause_at is None or attempt.started[0].at < cause_at + attempt.delay_s - CLOCK_ERROR_S
+
+
+def _overtaken(ledger: Ledger, setup: Setup) -> Iterator[str]:
+    """Yield the tasks that a worker took after a later one of the same queue and priority.
+
+    A fault may reorder a queue, so only the time before the first one counts.
+    """
+    lanes = defaultdict(list)
+    for key, each in ledger.attempts.items():
+        # Several slots start their tasks in any order.
+        marks = each.started if setup.slots == 1 else each.received
+        if not (marks and each.sent) or each.delay_s:
+            continue
+        if all(marks[0].at < incident.began_at for incident in ledger.incidents):
+            lanes[marks[0].worker, each.task.queue, each.task.priority].append((key, marks[0].at))
+    for lane in lanes.values():
+        yield from (key for (key, at), (_, next_at) in pairwise(lane) if next_at < at)

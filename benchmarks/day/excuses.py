@@ -1,0 +1,71 @@
+"""Which lost, doubled or late runs a fault explains.
+
+Chance decides which task a fault hits, so the two sides lose different ones. A fault explains a run
+only if the ledger shows that the run was exposed to it. A pause and a graceful restart of a worker
+explain nothing.
+"""
+
+from __future__ import annotations
+
+from benchmarks.day.ledger import Attempt, Incident, Mark, worker_name
+from cyme.testing.days import FaultKind, Setup
+
+#: An acknowledgement or a message can reach the broker this long after its line in the ledger.
+IN_FLIGHT_S = 1.5
+CLOSING = {FaultKind.DISCONNECT, FaultKind.RESTART, FaultKind.DATA_LOSS}
+
+
+def explains_loss(incident: Incident, attempt: Attempt, setup: Setup) -> bool:
+    kind, sent_at = incident.fault.kind, attempt.sent_at
+    if sent_at is None:
+        return False
+    # A task writes its last line before its worker sends the retry or the next stage.
+    handoffs = [] if attempt.received else [each.ended[0] for each in attempt.after]
+    handoffs = [each for each in handoffs if _is_near(incident, each.at)]
+    if kind is FaultKind.WORKER_KILL:
+        return not setup.acks_late and _is_on_victim(incident, attempt.started + handoffs)
+    if attempt.started:
+        return False
+    was_sent = (attempt.sending[0].at if attempt.sending else sent_at) <= incident.ended_at
+    if kind is FaultKind.EVICTION:
+        return was_sent and not attempt.received
+    # A plain neighbour strands what it has or is just taking when its connection closes.
+    managed = {worker_name(number) for number in range(setup.managed_workers)}
+    may_be_stranded = setup.plain_workers > 0 and not any(
+        each.worker in managed for each in attempt.received[-1:]
+    )
+    is_gone = was_sent and (kind is FaultKind.DATA_LOSS or may_be_stranded)
+    return kind in CLOSING and (is_gone or bool(handoffs))
+
+
+def explains_double(
+    incident: Incident, attempt: Attempt, setup: Setup, *, redelivers: bool
+) -> bool:
+    """``redelivers`` is whether plain workers get a message again after their connection closed."""
+    acknowledged = (attempt.ended if setup.acks_late else attempt.started)[:1]
+    if any(each.at + IN_FLIGHT_S < incident.began_at for each in acknowledged):
+        return False
+    if incident.fault.kind is FaultKind.WORKER_KILL:
+        return _is_on_victim(incident, attempt.started)
+    was_sent = attempt.sent_at is not None and attempt.sent_at <= incident.ended_at
+    return incident.fault.kind in CLOSING and redelivers and was_sent
+
+
+def explains_delay(incident: Incident, attempt: Attempt) -> bool:
+    """Return whether a worker was killed while it had the attempt, or one that leads to it."""
+    if incident.fault.kind is not FaultKind.WORKER_KILL:
+        return False
+    is_open = all(each.at > incident.began_at for each in attempt.ended)
+    return (is_open and _is_on_victim(incident, attempt.received)) or any(
+        explains_delay(incident, each) for each in attempt.after
+    )
+
+
+def _is_near(incident: Incident, at: float) -> bool:
+    return incident.began_at - IN_FLIGHT_S <= at <= incident.ended_at + IN_FLIGHT_S
+
+
+def _is_on_victim(incident: Incident, marks: list[Mark]) -> bool:
+    assert incident.fault.worker is not None
+    victim = worker_name(incident.fault.worker)
+    return any(each.worker == victim and each.at <= incident.ended_at for each in marks)

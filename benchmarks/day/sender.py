@@ -1,0 +1,59 @@
+"""Sends the jobs of a day, as the application's web server would."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import Any
+
+import celery
+import redis
+from kombu.exceptions import OperationalError
+
+from benchmarks.run import TIMEOUT_S
+from cyme.testing.days import Job, Task
+
+
+class Sender:
+    """Sends no job twice, so a second run is never its doing."""
+
+    def __init__(self, app: celery.Celery, ledger: Path) -> None:
+        self._app, self._ledger = app, ledger
+        self._producer: Any = None
+
+    def connect(self) -> None:
+        connection = self._app.connection_for_write(transport_options={"confirm_publish": True})
+        connection.ensure_connection(interval_start=0.1, interval_step=0, timeout=TIMEOUT_S)
+        self._producer = self._app.amqp.Producer(connection, auto_declare=False)
+
+    def send(self, job: Job) -> None:
+        """Send a job. If the connection fails meanwhile, nobody expects the job to run."""
+        stages = [[self._signature(task) for task in stage] for stage in job.stages]
+        for signature in stages[0]:
+            signature.set(countdown=job.countdown_s or None)
+        steps = [celery.group(each) if len(each) > 1 else each[0] for each in stages]
+        canvas = celery.chain(*steps) if len(steps) > 1 else steps[0]
+        connection = self._producer.connection
+        self._write("sending", job)
+        try:
+            canvas.apply_async(producer=self._producer, retry=False)
+        except (OperationalError, redis.RedisError, *connection.connection_errors) as error:
+            if "maxmemory" in str(error):
+                self._write("refused", job)
+            else:
+                connection.collect()
+                self.connect()
+        else:
+            self._write("sent", job)
+
+    def _signature(self, task: Task) -> Any:
+        kind, errors = task.kind, [each.exception if each else "" for each in task.attempts]
+        arguments = (task.id, task.run_s, errors, kind.retry_delay_s, "x" * kind.size_bytes)
+        signature = self._app.tasks[kind.name].si(*arguments)
+        return signature.set(queue=task.queue, priority=task.priority)
+
+    def _write(self, step: str, job: Job) -> None:
+        with self._ledger.open("a") as file:
+            file.writelines(
+                f"{time.time():.6f} {step} {each.id} 0 sender\n" for each in job.stages[0]
+            )

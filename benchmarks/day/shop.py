@@ -1,0 +1,53 @@
+"""The application of a day. Its tasks do what their arguments say, and write the ledger.
+
+Workers run a copy of this file in environments that have only Celery.
+"""
+
+from __future__ import annotations
+
+import builtins
+import json
+import os
+import time
+from pathlib import Path
+from typing import Any
+
+from celery import Celery, signals
+from kombu import Exchange, Queue
+
+
+def create(directory: Path) -> Celery:
+    """Return the application that ``shop.json`` in a directory describes."""
+    described = json.loads((directory / "shop.json").read_text())
+    ledger = os.open(directory / "ledger", os.O_WRONLY | os.O_APPEND)
+    app = Celery("shop")
+    queues = [Queue(name, Exchange(name), name) for name in described["queues"]]
+    app.conf.update(described["settings"], task_queues=queues)
+
+    def write(step: str, task_id: str, attempt: int, node: str) -> None:
+        worker = node.partition("@")[0]
+        os.write(ledger, f"{time.time():.6f} {step} {task_id} {attempt} {worker}\n".encode())
+
+    def received(request: Any, **_: Any) -> None:
+        if request.name in described["tasks"]:
+            write("received", request.args[0], request.request_dict["retries"], request.hostname)
+
+    def work(
+        task: Any, task_id: str, run_s: float, errors: list[str], delay_s: float, _ballast: str
+    ) -> None:
+        attempt, node = task.request.retries, task.request.hostname
+        write("started", task_id, attempt, node)
+        time.sleep(run_s)
+        write("ended", task_id, attempt, node)
+        if errors[attempt]:
+            error = getattr(builtins, errors[attempt])(task_id)
+            raise task.retry(exc=error, countdown=delay_s, max_retries=len(errors) - 1)
+
+    signals.task_received.connect(received, weak=False)
+    for name, needs_result in described["tasks"].items():
+        app.task(name=name, bind=True, ignore_result=not needs_result)(work)
+    return app
+
+
+if __name__ == "shop":
+    app = create(Path(os.environ["BENCHMARK"]))

@@ -1,0 +1,183 @@
+"""Plays a day on one side, which has its own broker, workers and sender."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from dataclasses import dataclass, replace
+from itertools import takewhile
+from threading import Thread
+from typing import Any
+
+from benchmarks.day import shop
+from benchmarks.day.brokers import WEEK_S, RabbitMQ, Redis
+from benchmarks.day.excuses import explains_loss
+from benchmarks.day.ledger import Incident, Ledger
+from benchmarks.day.sender import Sender
+from benchmarks.day.workers import Workers
+from benchmarks.run import TIMEOUT_S, Run
+from cyme.testing.days import Day
+
+SAMPLE_PERIOD_S = 0.5
+#: A side gives up on its missing tasks after so long without progress. Cyme's side waits longer if
+#: no fault explains them, because each would count as lost.
+PATIENCE_S, LONG_PATIENCE_S = 8.0, 30.0
+#: The last acknowledgements and events are not part of the idle time.
+AFTERMATH_S = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    ledger: Ledger
+    usage: dict[str, float]
+
+
+class Side:
+    def __init__(self, run: Run, day: Day, *, is_managed: bool) -> None:
+        self._run, self._day, self._is_managed = run, day, is_managed
+        self._broker = (RabbitMQ if day.setup.is_amqp else Redis)(run, day.setup)
+        self._workers = Workers(run, day.setup, day.setup.managed_workers if is_managed else 0)
+        self._path, self._read_bytes = run.directory / "ledger", 0
+
+    def prepare(self) -> None:
+        """Return when all workers answer, and have the tasks that wait from the start."""
+        self._ledger = Ledger.planned(self._day)
+        self._path.touch()
+        self._broker.start()
+        self._run.broker = self._broker.url
+        (self._run.directory / "shop.json").write_text(json.dumps(self._application()))
+        self._workers.start()
+        app = shop.create(self._run.directory)
+        app.conf.broker_url = self._broker.direct_url
+        app.set_default()
+        count = self._day.setup.workers
+        self._run.wait_until(
+            lambda: len(app.control.ping(timeout=2, limit=count)) == count, "all workers answer"
+        )
+        self._sender = Sender(app, self._path)
+        self._sender.connect()
+        for job in takewhile(lambda job: job.at_s < 0, self._day.traffic.jobs()):
+            self._sender.send(job)
+        self._watch(self._has_backlog, TIMEOUT_S)
+
+    def play(self, began_at: float, idle_s: float) -> Outcome:
+        self._ledger.began_at = began_at
+        self._sleep_until(-1.0)
+        self._broker.peaks.clear()
+        before, before_s = self._broker.sample(), self._workers.processor_s()
+        actors = [_in_thread(self._send_jobs), _in_thread(self._cause_faults)]
+        self._watch(lambda: all(map(Future.done, actors)), self._day.traffic.length_s + TIMEOUT_S)
+        for actor in actors:
+            actor.result(timeout=0)
+        self._watch(self._is_over, TIMEOUT_S)
+        time.sleep(AFTERMATH_S)
+        after_s, after = self._workers.processor_s(), self._broker.sample()
+        busy, peaks = after - before, self._broker.peaks
+        usage = {
+            **{f"processor of the {role}, s": after_s[role] - before_s[role] for role in after_s},
+            "commands": busy["commands"],
+            "connections": peaks["connections"],
+            "refused connections": after["refused"],
+            "memory, MB": peaks["memory"] / 1e6,
+            "written, MB": busy["written"] / 1e6,
+        }
+        if idle_s:
+            time.sleep(idle_s)
+            idle = self._broker.sample() - after
+            usage["idle commands a minute"] = idle["commands"] * 60 / idle_s
+            usage["idle MB written a minute"] = idle["written"] / 1e6 * 60 / idle_s
+        self._read_ledger()
+        return Outcome(self._ledger, usage)
+
+    def _application(self) -> dict[str, Any]:
+        setup = self._day.setup
+        # Celery's manual asks for a visibility timeout beyond the longest countdown.
+        transport: dict[str, Any] = {} if setup.is_amqp else {"visibility_timeout": WEEK_S}
+        settings = {
+            "broker_url": self._broker.url,
+            "broker_transport_options": transport,
+            "task_acks_late": setup.acks_late,
+            "task_default_queue": setup.queue_names[0],
+            "worker_concurrency": setup.slots,
+            "worker_prefetch_multiplier": setup.prefetch_multiplier,
+        }
+        if setup.priorities > 1 and setup.is_amqp:
+            settings["task_queue_max_priority"] = setup.priorities - 1
+        elif setup.priorities > 1:
+            transport["priority_steps"] = list(range(setup.priorities))
+        is_chord = {
+            kind.name: max(kind.canvas[:-1], default=1) > 1 for kind in self._day.traffic.kinds
+        }
+        if any(is_chord.values()):
+            store = replace(setup, broker="valkey-9", round_trip_s=0.0, is_small_plan=False)
+            results = Redis(self._run, store, "results")
+            results.start()
+            settings["result_backend"] = results.url
+        return {"settings": settings, "queues": setup.queue_names, "tasks": is_chord}
+
+    def _send_jobs(self) -> None:
+        for job in self._day.traffic.jobs():
+            if job.at_s >= 0:
+                self._sleep_until(job.at_s)
+                self._sender.send(job)
+
+    def _cause_faults(self) -> None:
+        for fault in self._day.faults:
+            self._sleep_until(fault.at_s)
+            began_at = time.time()
+            (self._broker if fault.worker is None else self._workers).suffer(fault)
+            self._ledger.incidents.append(Incident(fault, began_at, time.time()))
+            with (self._run.directory / "faults").open("a") as file:
+                print(self._ledger.incidents[-1], file=file)
+
+    def _sleep_until(self, at_s: float) -> None:
+        time.sleep(max(0.0, self._ledger.began_at + at_s - time.time()))
+
+    def _watch(self, is_over: Callable[[], bool], timeout_s: float) -> None:
+        deadline = time.monotonic() + timeout_s
+        while time.monotonic() < deadline:
+            self._workers.supervise()
+            self._broker.sample()
+            self._read_ledger()
+            if is_over():
+                return
+            time.sleep(SAMPLE_PERIOD_S)
+
+    def _read_ledger(self) -> None:
+        with self._path.open("rb") as file:
+            file.seek(self._read_bytes)
+            lines = [line for line in file.read().splitlines(keepends=True) if line[-1:] == b"\n"]
+        self._read_bytes += sum(map(len, lines))
+        self._ledger.read(line.decode() for line in lines)
+
+    def _has_backlog(self) -> bool:
+        has_all = all(each.received for each in self._ledger.attempts.values() if each.sent)
+        return has_all or time.time() > self._path.stat().st_mtime + PATIENCE_S
+
+    def _is_over(self) -> bool:
+        ledger = self._ledger
+        missing = [each for each in ledger.attempts.values() if each.is_missing]
+        is_expected = not self._is_managed or all(
+            any(explains_loss(incident, each, self._day.setup) for incident in ledger.incidents)
+            for each in missing
+        )
+        patience_s = PATIENCE_S if is_expected else LONG_PATIENCE_S
+        return not missing or time.time() > ledger.busy_until() + patience_s
+
+
+def _in_thread(function: Callable[[], None]) -> Future[None]:
+    """Unlike an executor's thread, this one does not keep an interrupted process alive."""
+    future = Future[None]()
+
+    def run() -> None:
+        try:
+            function()
+        except Exception as error:  # noqa: BLE001 - the future's reader raises it
+            future.set_exception(error)
+        else:
+            future.set_result(None)
+
+    Thread(target=run, daemon=True).start()
+    return future

@@ -1,0 +1,84 @@
+"""The workers of one side: instances of a branch, plain ``celery worker`` commands, or both."""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import suppress
+
+import psutil
+
+from benchmarks.day import shop
+from benchmarks.day.ledger import worker_name
+from benchmarks.day.programs import python_with
+from benchmarks.run import Run
+from cyme.testing.days import Fault, FaultKind, Setup
+
+
+class Workers:
+    """Cyme manages the first ``managed`` workers. The others restart as under systemd."""
+
+    def __init__(self, run: Run, setup: Setup, managed: int) -> None:
+        self._run, self._setup = run, setup
+        self._names = [worker_name(number) for number in range(setup.workers)]
+        self._managed = self._names[:managed]
+        self._code = run.directory / "code"
+        self._plain: dict[str, psutil.Popen] = {}
+        self._used_s: dict[tuple[str, int], float] = {}
+
+    def start(self) -> None:
+        self._python = python_with(self._setup.celery, self._run.python)
+        self._code.mkdir()
+        shutil.copy(shop.__file__, self._code)
+        for name in self._names[len(self._managed) :]:
+            self._start_plain(name)
+        if self._managed:
+            (branch,) = self._run.branches("one")
+            self._app = branch.client.add(
+                "shop",
+                self._run.broker,
+                celery_app="shop",
+                workdir=str(self._code),
+                python=str(self._python),
+                pool=self._setup.pool,
+            )
+            for name in self._managed:
+                self._app.instances.add(name)
+
+    def supervise(self) -> None:
+        """Start the plain workers again that have ended."""
+        for name, process in self._plain.items():
+            if process.poll() is not None:
+                self._start_plain(name)
+
+    def suffer(self, fault: Fault) -> None:
+        assert fault.worker is not None
+        name = worker_name(fault.worker)
+        self.processor_s()  # A process takes its figure with it.
+        if fault.kind is FaultKind.WORKER_KILL:
+            main = self._plain.get(name) or psutil.Process(self._app.instances.get(name).pids[0])
+            for process in (main, *main.children(recursive=True)):
+                with suppress(psutil.NoSuchProcess):
+                    process.kill()
+        elif name in self._plain:
+            self._plain[name].terminate()
+        else:
+            self._app.instances.restart(name)
+
+    def processor_s(self) -> dict[str, float]:
+        """Return the processor time so far of the ``workers`` and of the ``branch``."""
+        for process in self._run.processes():
+            with suppress(psutil.NoSuchProcess):
+                is_branch = process.cmdline()[1:3] == ["-m", "cyme"]
+                if is_branch or process.cwd() == str(self._code):
+                    role = "branch" if is_branch else "workers"
+                    self._used_s[role, process.pid] = sum(process.cpu_times()[:2])
+        totals = {"workers": 0.0, "branch": 0.0}
+        for (role, _), used_s in self._used_s.items():
+            totals[role] += used_s
+        return totals
+
+    def _start_plain(self, name: str) -> None:
+        command = ("-m", "celery", "-A", "shop", "worker", "-P", self._setup.pool)
+        self._plain[name] = self._run.spawn(
+            name, self._python, *command, "-n", f"{name}@plain", cwd=self._code
+        )
