@@ -6,6 +6,7 @@ day see the same load of the machine.
 
 from __future__ import annotations
 
+import gc
 import multiprocessing
 import os
 import signal
@@ -64,6 +65,7 @@ def _receive(pipe: Connection, timeout_s: float) -> Any:
 
 
 def _play_side(run: Run, side: Side, idle_s: float, pipe: Connection) -> None:
+    os.setsid()  # Linux would give all senders of one session the processor time of one worker.
     # These variables would win over the settings, and send the day to somebody's real broker.
     for name in [each for each in os.environ if each.startswith(("CELERY_", "BROKER_", "RESULT_"))]:
         del os.environ[name]
@@ -76,6 +78,7 @@ def _play_side(run: Run, side: Side, idle_s: float, pipe: Connection) -> None:
         outcome = BenchmarkFailed(f"{run.directory.name}: {traceback.format_exc()}")
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        gc.freeze()  # A collected result of Celery would call its backend, which ends now.
         run.end()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
     pipe.send(outcome)

@@ -36,6 +36,8 @@ class Verdict:
             case [Outcome() as cyme, Outcome() as plain]:
                 self.rounds.append(compare(self.day.setup, cyme, plain))
                 self.missed = [*wrong_runs(self.rounds), *missed_bars(self.day.setup, self.rounds)]
+                if not self.missed and not self.rounds[-1].cyme["runs compared"]:
+                    self.failure = "No task ran on both sides."
             case _:
                 self.failure = "".join(
                     str(each) for each in outcomes if isinstance(each, Exception)

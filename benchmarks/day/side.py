@@ -7,9 +7,12 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import takewhile
 from threading import Thread
 from typing import Any
+
+from celery import Celery
 
 from benchmarks.day import shop
 from benchmarks.day.brokers import WEEK_S, RabbitMQ, Redis
@@ -52,10 +55,7 @@ class Side:
         app = shop.create(self._run.directory)
         app.conf.broker_url = self._broker.direct_url
         app.set_default()
-        count = self._day.setup.workers
-        self._run.wait_until(
-            lambda: len(app.control.ping(timeout=2, limit=count)) == count, "all workers answer"
-        )
+        self._await_workers(app)
         self._sender = Sender(app, self._path)
         self._sender.connect()
         for job in takewhile(lambda job: job.at_s < 0, self._day.traffic.jobs()):
@@ -116,6 +116,13 @@ class Side:
             results.start()
             settings["result_backend"] = results.url
         return {"settings": settings, "queues": setup.queue_names, "tasks": is_chord}
+
+    def _await_workers(self, app: Celery) -> None:
+        count = self._day.setup.workers
+        app.control.mailbox.producer_pool = None  # Its connections would stay open all day.
+        with app.connection_for_write() as connection:
+            ping = partial(app.control.ping, timeout=2, limit=count, connection=connection)
+            self._run.wait_until(lambda: len(ping()) == count, "all workers answer")
 
     def _send_jobs(self) -> None:
         for job in self._day.traffic.jobs():

@@ -136,6 +136,8 @@ def near_countdowns(scale: Scale, chance: Chance) -> Parts:
 
 
 def far_countdowns(scale: Scale, chance: Chance) -> Parts:
+    if (scale.setup.broker, scale.setup.celery) == ("rabbitmq-4.2", "5.7"):
+        return  # They would fill a plain worker's prefetch window there, and no task would run.
     countdown = Span(scale.length_s + TOMORROW_S, scale.length_s + 2 * TOMORROW_S)
     kind = scale.kind("expire", chance, countdown=countdown, size_bytes=100)
     yield Burst(kind, scale.manageable(chance.weighted({30: 3, 300: 3, 3000: 1})), Span(-1, -1))
