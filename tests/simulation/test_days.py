@@ -1,0 +1,108 @@
+import os
+import subprocess
+import sys
+from dataclasses import replace
+from itertools import islice
+from statistics import median
+
+import pytest
+
+from cyme.testing.days import ErrorKind, FaultKind, Flow, Outage, Span, TaskKind, Traffic, generate
+from cyme.testing.days.setups import WEIGHTS
+
+
+@pytest.fixture(scope="module")
+def days():
+    return [generate(seed) for seed in range(200)]
+
+
+@pytest.mark.processes
+def test_a_seed_gives_the_same_day_in_every_process():
+    code = "from cyme.testing.days import *; d = generate(0); print((d, *d.traffic.jobs()), end='')"
+    other = subprocess.check_output(
+        [sys.executable, "-c", code], env={**os.environ, "PYTHONHASHSEED": "7"}, text=True
+    )
+    day = generate(0)
+    assert other == repr((day, *day.traffic.jobs()))
+
+
+def test_the_seeds_cover_every_set_up_and_fault(days):
+    assert len(set(days)) == len(days)
+    for name, values in WEIGHTS.items():
+        assert {getattr(day.setup, name) for day in days} == set(values)
+    assert {fault.kind for day in days for fault in day.faults} == set(FaultKind)
+
+
+def test_the_seeds_cover_every_kind_of_traffic(days):
+    kinds = {kind for day in days for kind in day.traffic.kinds}
+    assert {100, 20_000_000} <= {kind.size_bytes for kind in kinds}
+    assert {(1,), (1, 1, 1), (3,), (3, 1)} <= {kind.canvas for kind in kinds}
+    assert any(0 < kind.countdown.end_s < 25 for kind in kinds)
+    assert any(kind.countdown.start_s > 86_400 for kind in kinds)
+    assert any(kind.max_retries for kind in kinds)
+    assert any(day.traffic.idle_spells and day.traffic.outages for day in days)
+
+
+def test_jobs_come_in_order_and_fit_their_set_up(days):
+    for day in days[:30]:
+        jobs = list(day.traffic.jobs())
+        times, tasks = [job.at_s for job in jobs], [task for job in jobs for task in job.tasks]
+        assert times == sorted(times)
+        assert times[-1] < day.traffic.length_s
+        assert len({task.id for task in tasks}) == len(tasks)
+        assert {task.queue for task in tasks} <= set(day.setup.queue_names)
+        assert {task.priority for task in tasks} <= set(range(day.setup.priorities))
+        work_s = sum(task.run_s for job in jobs if job.at_s >= 0 for task in job.tasks)
+        assert work_s < day.setup.all_slots * day.traffic.length_s
+
+
+def test_an_override_changes_nothing_that_does_not_depend_on_it(days):
+    for day in days[:30]:
+        assert generate(day.seed, acks_late=True) == replace(
+            day, setup=replace(day.setup, acks_late=True)
+        )
+
+
+def test_another_flow_leaves_the_jobs_of_the_others_alone(days):
+    traffic, new = days[0].traffic, TaskKind(name="new")
+    more = replace(traffic, flows=(Flow(new, 5), *traffic.flows))
+    assert [job for job in more.jobs() if job.tasks[0].kind != new] == list(traffic.jobs())
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"colour": "red"}, "has no colour"),
+        ({"broker": "pigeon"}, "must be one of"),
+        ({"workers": 0}, "at least 1"),
+        ({"pool": "solo", "slots": 4}, "needs slots=1"),
+        ({"length_s": 0}, "above 0"),
+    ],
+)
+def test_an_impossible_day_is_refused(arguments, message):
+    with pytest.raises(ValueError, match=message):
+        generate(1, **arguments)
+
+
+def test_a_day_of_millions_yields_its_first_jobs_at_once():
+    day = generate(3, 86_400, rate_per_s=200, workers=50)
+    assert len(day.faults) > 100
+    assert list(islice(day.traffic.jobs(), 4000))[-1].at_s < 25
+
+
+def test_a_flow_keeps_its_rate_outside_idle_spells_and_has_a_long_tail():
+    flow = Flow(TaskKind(name="a", median_s=1, longest_s=15), 50)
+    jobs = list(Traffic(seed=1, length_s=100, flows=(flow,), idle_spells=(Span(20, 60),)).jobs())
+    durations = [job.tasks[0].run_s for job in jobs]
+    assert len(jobs) == pytest.approx(3000, rel=0.06)
+    assert (median(durations), max(durations)) == (pytest.approx(1, rel=0.1), 15)
+
+
+def test_a_retry_succeeds_once_the_outage_is_over():
+    away = ErrorKind("ConnectionError", "call")
+    flow = Flow(TaskKind(name="a", max_retries=1, retry_delay_s=1), 50)
+    traffic = Traffic(
+        seed=1, length_s=4, flows=(flow,), outages=(Outage(("a",), away, Span(1, 3)),)
+    )
+    by_second = {(int(job.at_s), job.tasks[0].attempts) for job in traffic.jobs()}
+    assert by_second == {(0, (None,)), (1, (away, away)), (2, (away, None)), (3, (None,))}
