@@ -15,7 +15,7 @@ A supervisor's test, in short::
     controls.down.add(broker.url)     # as if its broker were away
 
 ``cyme.testing.simulation`` runs whole clusters in virtual time, and ``python -m cyme.testing``
-replays the run of a seed.
+replays the run of a seed. ``cyme.testing.days`` generates the traffic and faults of ordinary days.
 """
 
 from cyme.testing.brokers import FakeControl, FakeControls
