@@ -11,8 +11,8 @@ from pathlib import Path
 import psutil
 from celery import Celery
 
-from benchmarks.questions.releases import paced
 from benchmarks.run import ROOT, BenchmarkFailed, Run
+from benchmarks.traffic import at_random, sending
 
 MIB = 1024**2
 
@@ -20,7 +20,7 @@ MIB = 1024**2
 def leak(run: Run) -> None:
     """Does max_memory contain a worker that leaks 50 MB a minute, and is a task lost?
 
-    A prefork worker of 8 processes runs 5 tasks a second. They take 0.5 s, every hundredth 20 s.
+    A prefork worker of 8 processes runs 5 tasks a second. They take 0.7 s on average, at most 20.
     """
     minutes, limit_mib = run.either((30, 300), (3, 220))
     per_s, leaked_bytes_per_s = 5.0, 50e6 / 60
@@ -30,13 +30,13 @@ def leak(run: Run) -> None:
     app.instances.add("leaky", wait_s=120)
     celery = Celery(broker=run.broker, set_as_current=False)
 
-    def send(number: int) -> None:
-        arguments = (number, 0.5 if number % 100 else 20.0, int(leaked_bytes_per_s / per_s))
+    def send(number: int, seconds: float) -> None:
+        arguments = (number, seconds, int(leaked_bytes_per_s / per_s))
         celery.send_task("benchmarks.leaks.leak", arguments, queue="naps")
 
     workers: set[int] = set()
     until = time.monotonic() + 60.0 * minutes
-    with paced(per_s, send) as sent:
+    with sending(at_random(per_s, median_s=0.3, sigma=1.3, longest_s=20.0), send) as sent:
         while time.monotonic() < until:
             if sizes := _memory_by_session(run.directory / "one" / "workers"):
                 workers.update(sizes)

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import math
-import random
 import signal
 import site
 import time
 import venv
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from itertools import count
+from contextlib import suppress
 from pathlib import Path
-from threading import Event, Thread
 
 from celery import Celery
 
 from benchmarks.run import ROOT, BenchmarkFailed, Branch, Run
+from benchmarks.traffic import at_random, sending
 from cyme.client import Release, ReleaseFailed
 
 #: The application that ``broken`` deploys. Its module ``payments`` is part of its environment.
@@ -45,36 +41,10 @@ _BROKEN = {
 }
 
 
-@contextmanager
-def paced(per_s: float, send: Callable[[int], object]) -> Iterator[list[int]]:
-    """Call ``send`` with a growing number at a fixed rate; the list has the numbers."""
-    is_over, began = Event(), time.monotonic()
-    sent: list[int] = []
-    numbers = count()
-
-    def keep_sending() -> None:
-        for number in numbers:
-            if is_over.wait(began + number / per_s - time.monotonic()):
-                return
-            send(number)
-            sent.append(number)
-
-    # One sender waits for each of the broker's answers, and falls behind on a busy machine.
-    senders = [Thread(target=keep_sending) for _ in range(8)]
-    for sender in senders:
-        sender.start()
-    try:
-        yield sent
-    finally:
-        is_over.set()
-        for sender in senders:
-            sender.join()
-
-
 def releases(run: Run) -> None:
     """Do releases lose or cut tasks, beside as many warm restarts of a plain Celery worker?
 
-    50 tasks a second of 0.1 to 120 seconds for each side, short ones more often than long ones.
+    50 tasks a second of up to 120 seconds for each side, short ones more often than long ones.
     """
     rounds, longest_s = run.either((50, 120.0), (3, 20.0))
     client = run.branches("one", "two")[0].client
@@ -88,13 +58,12 @@ def releases(run: Run) -> None:
     options = ("--pool=gevent", "--concurrency=2000", "--without-mingle", "--without-gossip")
     plain = run.start(*worker, *options, "--hostname=plain@0")
 
-    def send(number: int) -> None:
-        seconds = math.exp(random.uniform(math.log(0.1), math.log(longest_s)))
+    def send(number: int, seconds: float) -> None:
         for queue in ("naps", "plain"):
             celery.send_task("benchmarks.naps.nap", (f"{queue}-{number}", seconds), queue=queue)
 
     first_sent_at, good = time.monotonic(), 0
-    with paced(50.0, send) as sent:
+    with sending(at_random(50.0, median_s=3.5, sigma=2.0, longest_s=longest_s), send) as sent:
         for number in range(1, rounds + 1):
             began = time.monotonic()
             release = app.releases.add(env={"VERSION": str(number)}, watch=3)
@@ -129,7 +98,7 @@ def broken(run: Run) -> None:
     for name, branch in (("w1", "one"), ("w2", "two"), ("w3", "one")):
         app.instances.add(name, branch=branch, wait_s=60)
     celery = Celery(broker=run.broker, set_as_current=False)
-    with paced(10.0, lambda number: celery.send_task("shop.charge", (number,), queue="shop")):
+    with sending(at_random(10.0), lambda n, _: celery.send_task("shop.charge", (n,), queue="shop")):
         time.sleep(5.0)  # releases are compared with the tasks before them
         for is_killed in run.either((False, True), (False,)):
             for kind in _BROKEN:

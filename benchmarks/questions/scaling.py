@@ -8,8 +8,8 @@ from pathlib import Path
 
 from celery import Celery
 
-from benchmarks.questions.releases import paced
 from benchmarks.run import ROOT, BenchmarkFailed, Run
+from benchmarks.traffic import evenly, sending
 
 WAIT_UNDER_S = 30.0
 
@@ -34,9 +34,9 @@ def flood(run: Run) -> None:
     def send(name: object, seconds: float, **options: object) -> None:
         celery.send_task("benchmarks.naps.nap", (name, seconds), queue="naps", **options)
 
-    def probe(number: int) -> None:
+    def probe(number: int, seconds: float) -> None:
         sent_at[number] = time.time()
-        send(f"probe-{number}", 0)
+        send(f"probe-{number}", seconds)
 
     # The queue is paused while it fills, so the tasks arrive at once however slow the sender is.
     queue = app.queues.get("naps")
@@ -52,7 +52,7 @@ def flood(run: Run) -> None:
     began = time.time()
     queue.resume()
     seen_at: dict[str, float] = {}
-    with paced(1.0, probe):
+    with sending(evenly(1.0), probe):
         run.wait_until(
             lambda: _noted(ended, seen_at) and "probe-0" in seen_at, "the backlog goes", 0.5
         )

@@ -3,27 +3,27 @@
 from __future__ import annotations
 
 import os
-import random
 import signal
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from importlib.util import find_spec
 from itertools import count
-from threading import Event, Thread
 from typing import Any
 
 from celery import Celery
 
 from benchmarks.load import loading
 from benchmarks.run import APP, ROOT, BenchmarkFailed, Branch, Run, used_s
+from benchmarks.traffic import at_random, evenly, sending
 from cyme.branch.registry import running
 from cyme.client import App, Client, Instance
 from cyme.monitoring.history.history import WRITE_PERIOD_S
 from cyme.supervisor.rules.running import WORKS
+from cyme.testing.days import Traffic
 
 
 def burst(run: Run) -> None:
@@ -76,25 +76,9 @@ def _naps(run: Run, client: Client, **options: Any) -> App:
     return app
 
 
-@contextmanager
-def _sending(run: Run, per_s: float, shortest_s: float, longest_s: float) -> Iterator[list[float]]:
-    """Send tasks within a block; the list has how long each of them waits."""
-    app, over = Celery(broker=run.broker, set_as_current=False), Event()
-    sent: list[float] = []
-
-    def send() -> None:
-        began = time.monotonic()
-        while not over.wait(began + (len(sent) + 1) / per_s - time.monotonic()):
-            sent.append(random.uniform(shortest_s, longest_s))
-            app.send_task("benchmarks.naps.nap", (len(sent), sent[-1]), queue="naps")
-
-    sender = Thread(target=send)
-    sender.start()
-    try:
-        yield sent
-    finally:
-        over.set()
-        sender.join()
+def _sending(run: Run, traffic: Traffic) -> AbstractContextManager[list[int]]:
+    app = Celery(broker=run.broker, set_as_current=False)
+    return sending(traffic, lambda *nap: app.send_task("benchmarks.naps.nap", nap, queue="naps"))
 
 
 def _renewed_s(run: Run, app: App, names: list[str], act: Callable[[], object]) -> float:
@@ -111,7 +95,7 @@ def _renewed_s(run: Run, app: App, names: list[str], act: Callable[[], object]) 
 def stops(run: Run) -> None:
     """Are tasks lost by restarts, changes of code and drains?
 
-    20 tasks a second of 1 to 90 seconds; each time is until all workers run anew.
+    20 tasks a second of up to 90 seconds; each time is until all workers run anew.
     """
     restarts, changes, drains = run.either((20, 10, 5), (4, 2, 1))
     client = run.branches("one", "two")[0].client
@@ -120,7 +104,7 @@ def stops(run: Run) -> None:
     names = ["w1", "w2", "w3", "w4"]
     for name in names:
         app.instances.add(name, queues=["naps"], wait_s=60)
-    with _sending(run, 20.0, 1.0, run.either(90.0, 30.0)) as sent:
+    with _sending(run, at_random(20.0, median_s=35.0, longest_s=run.either(90.0, 30.0))) as sent:
         for number in range(restarts):
             name = names[number % len(names)]
             run.add("a restart, s", _renewed_s(run, app, [name], app.instances[name].restart))
@@ -150,7 +134,7 @@ def overload(run: Run) -> None:
         silent.instances.add(name, queues=["naps"], wait_s=60)
     for name in ("paused", "killed"):
         others.instances.add(name, wait_s=60)
-    with _sending(run, 1.0, 3600.0, 3600.0):
+    with _sending(run, evenly(1.0, 3600.0)):
         run.wait_until(
             lambda: {each.reason for each in silent.instances.values()} == {WORKS}, "silence"
         )
@@ -212,13 +196,13 @@ def _beside_flower(run: Run, branch: Branch) -> None:
 
     def round_of_tasks() -> int:
         before = len(ended.read_text().split())
-        with _sending(run, 200.0, 0.0, 0.0) as sent:
+        with _sending(run, evenly(200.0)) as sent:
             time.sleep(window_s)
         run.wait_until(lambda: len(ended.read_text().split()) >= before + len(sent), "all end")
         time.sleep(WRITE_PERIOD_S)  # the history's last write belongs to these tasks
         return len(sent)
 
-    with _sending(run, 2.0, 0.0, 0.0):
+    with _sending(run, evenly(2.0)):
         run.wait_until(seen, "Cyme sees a task", period_s=0.5)
     round_of_tasks()  # all have connected and warmed up
     expected = seen()

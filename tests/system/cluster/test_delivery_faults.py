@@ -69,13 +69,20 @@ app.task(name="work")(work)
 app.task(name="limited")(work)
 
 def send(count, per_s):
+    from cyme.testing.days import Flow, Span, TaskKind, Traffic
+
+    def flow(share, name="work", median_s=0.02, **kind):
+        kind = TaskKind(name=name, median_s=median_s, longest_s=10, priorities=6, **kind)
+        return Flow(kind, share * per_s)
+
+    rare = flow(0.01, countdown=Span(10, 20)), flow(0.002, median_s=10)
+    traffic = Traffic(seed=1, flows=(flow(0.888), flow(0.1, "limited"), *rare))
     began = time.monotonic()
-    for number in range(count):
-        time.sleep(max(0, began + number / per_s - time.monotonic()))
-        name = "limited" if number % 10 == 1 else "work"
-        seconds = 10 if number % 500 == 0 else 0.03
-        countdown = 15 if number % 100 == 2 else None
-        app.send_task(name, (number, seconds), countdown=countdown, priority=number % 2 * 3)
+    for number, job in zip(range(count), traffic.jobs()):
+        time.sleep(max(0, began + job.at_s - time.monotonic()))
+        (task,) = job.tasks
+        options = dict(countdown=job.countdown_s or None, priority=task.priority)
+        app.send_task(task.kind.name, (number, task.run_s), **options)
 """
 
 
