@@ -20,6 +20,9 @@ from cyme.models.application import Application
 from cyme.models.records import App
 from cyme.models.restart_order import RestartOrder
 
+#: ``cyme describe app`` waits this many seconds for a broker that hangs.
+STORAGE_TIMEOUT_S = 3.0
+
 
 class SettingReply(msgspec.Struct, frozen=True, kw_only=True):
     """A Celery setting, its value without secrets, and where the value comes from."""
@@ -65,6 +68,23 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     error: str
     load_failures: Sequence[LoadFailureReply]
     is_loading: bool
+
+
+class StorageReply(msgspec.Struct, frozen=True, kw_only=True):
+    """What Cyme keeps at an app's broker, for all apps that share its queues.
+
+    A figure is null if the broker does not report it. ``results`` counts those of queued URLs.
+    ``gave_way`` counts up to 5,000 copies of failed tasks that did not fit into the budget.
+    """
+
+    used_bytes: int | None
+    budget_bytes: int | None
+    broker_used_bytes: int | None
+    broker_limit_bytes: int | None
+    failed_tasks: int | None
+    results: int | None
+    gave_way: int | None
+    note: str
 
 
 class AppsResource(Resource):
@@ -131,6 +151,10 @@ class AppsResource(Resource):
             load_failures=in_use.load_failures,
             is_loading=in_use.is_loading,
         )
+
+    @operation("Show what Cyme keeps at an app's broker", "GET /{app}/storage")
+    def show_storage(self, req: ApiRequest, app: str) -> StorageReply:
+        return reply(StorageReply, self._service.vitals.storage(app, timeout_s=STORAGE_TIMEOUT_S))
 
     def _shown(self, req: ApiRequest, app: App) -> AppReply:
         names = self._service.instances.names(app.name)

@@ -96,6 +96,7 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
     not_kept: int | None
     in_chord: int
     cancelled: int
+    gave_way: int
 
 
 class RetriedReply(Struct, frozen=True):

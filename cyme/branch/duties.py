@@ -24,6 +24,7 @@ from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.watching import duty as watching
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.alerts import AlertKey, AlertKind, Condition
+from cyme.monitoring.broker_budgets import BrokerBudgets
 from cyme.monitoring.namespaces import Namespaces
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
 from cyme.service.service import Service
@@ -155,6 +156,7 @@ def start_duties(base: Base, service: Service, namespaces: Namespaces, duties: D
     run(service.release_driver)
     run(service.scaler)
     run(service.queue_monitor)
+    _start_budgets(base, service)
     run(duties.diagnoses)
     run(duties.runs)
     run(duties.scheduler)
@@ -168,6 +170,12 @@ def _start_tracing(base: Base, service: Service) -> None:
     traces = TraceExporter(collector_outbox(url), telemetry.sighting)
     telemetry.follow(traces.note)
     base.lifetimes.run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
+
+
+def _start_budgets(base: Base, service: Service) -> None:
+    budgets = BrokerBudgets(service.queue_monitor.pollers, base.clock)
+    service.telemetry.follow(budgets.note)
+    base.lifetimes.run(budgets)
 
 
 def _orphan_workers(base: Base, service: Service) -> OrphanWorkers:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from cyme.errors import Conflict, FailureKind
+from cyme.models.broker import BrokerStorage
 from cyme.models.inspection import Failure, Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker, Queue
 from cyme.models.scaling import WorkerLoad
@@ -251,6 +252,12 @@ class QueueProbe(Protocol):
         Raises:
             NotSupported: The broker cannot show messages without changing them.
         """
+
+    def storage(self, *, timeout_s: float) -> BrokerStorage:
+        """Return what Cyme keeps at the broker, and its budget."""
+
+    def make_room(self, *, timeout_s: float) -> float:
+        """Remove what exceeds that budget, and return the seconds until this is due again."""
 
     def close(self) -> None:
         """Close the connection; a later call opens a new one."""

@@ -54,16 +54,21 @@ class FailedTasks(Protocol):
     Attributes:
         sent: The ids of tasks that were sent again and that the broker has accepted.
         refused: The ids of tasks that no queue accepts any more; they are still kept.
+        vanished: The ids of tasks whose copies were gone when their turn came.
         unsure: The ids of tasks that were sent, but that the broker has not confirmed yet.
     """
 
     sent: set[str]
     refused: set[str]
+    vanished: set[str]
 
     @property
     def unsure(self) -> frozenset[str]: ...
 
     def __iter__(self) -> Iterator[FailedTask]: ...
+
+    def count_given_way(self, task_ids: Collection[str], /) -> int:
+        """Return how many of some tasks are known to have lost their copies to the budget."""
 
     def details(self, task: FailedTask) -> KeptDetails: ...
 

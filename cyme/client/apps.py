@@ -78,6 +78,10 @@ class App(RunsWorkers):
         """
         return self._calls.info("GET", path_of(self.name, "application"))
 
+    def storage(self) -> Info:
+        """Return what Cyme keeps at the app's broker: ``used_bytes``, ``budget_bytes``, ..."""
+        return self._calls.info("GET", path_of(self.name, "storage"))
+
     def queue_url(self, queue: str, url: str, **options: Unpack[UrlOptions]) -> Task:
         """Queue a URL for a worker to request, as ``cyme.client.tasks.queue_url`` does."""
         return queue_url(self._calls, self.name, queue, url, **options)

@@ -289,3 +289,17 @@ class Broker:
 
     def __repr__(self) -> str:
         return f"Broker({self.masked_url!r})"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BrokerStorage:
+    """The dispensable data that Cyme keeps at a broker. None stands for an unknown figure."""
+
+    used_bytes: int | None = None
+    budget_bytes: int | None = None
+    broker_used_bytes: int | None = None
+    broker_limit_bytes: int | None = None
+    failed_tasks: int | None = None
+    results: int | None = None  # of queued URLs
+    gave_way: int | None = None  # copies of failed tasks, as far as the broker remembers them
+    note: str = ""

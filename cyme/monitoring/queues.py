@@ -16,6 +16,7 @@ from cyme.brokers.interfaces import Inspections, ProbeOf
 from cyme.brokers.keys import Access, NamespaceOf, broker_key
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import FindApplication
+from cyme.models.broker import BrokerStorage
 from cyme.models.clock import Clock
 from cyme.models.names import node_name
 from cyme.models.records import Broker, Instance, Queue, Record
@@ -248,6 +249,11 @@ class QueueMonitor(PeriodicTask):
         """
         with self._poller_of(broker) as poller:
             return poller.probe.waiting(queue, count=count, timeout_s=timeout_s)
+
+    def storage(self, broker: Broker, *, timeout_s: float) -> BrokerStorage:
+        """Return what Cyme keeps at a broker, or raise ``BrokerUnavailable``."""
+        with self._poller_of(broker) as poller:
+            return poller.probe.storage(timeout_s=timeout_s)
 
     @contextmanager
     def _poller_of(self, broker: Broker) -> Iterator[BrokerQueuePoller]:

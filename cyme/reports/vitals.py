@@ -15,9 +15,10 @@ from cyme.controller.branches import Branches
 from cyme.controller.interfaces import Supervision
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
-from cyme.errors import NotFound
+from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.alerts import LATEST_KINDS, NEWER_KINDS, Alert, gravest_first
+from cyme.models.broker import BrokerStorage
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker
 from cyme.models.status import InstanceState
@@ -238,6 +239,14 @@ class Vitals(UseCases):
     ) -> tuple[WaitingTask, ...]:
         broker = self._reached(broker, app, queue, timeout_s)
         return tuple(self._queue_monitor.waiting(broker, queue, count=count, timeout_s=timeout_s))
+
+    def storage(self, app: str, *, timeout_s: float) -> BrokerStorage:
+        """Return what Cyme keeps at an app's broker. Without an answer, the note has the reason."""
+        broker = self._find.broker_of(self._find.app(app))
+        try:
+            return self._queue_monitor.storage(broker, timeout_s=timeout_s)
+        except (BrokerUnavailable, DeadlineExceeded) as exc:
+            return BrokerStorage(note=exc.detail)
 
     def _reached(self, broker: Broker, app: str, queue: str, timeout_s: float) -> Broker:
         """Return the broker that another branch named, with the application's options for it."""

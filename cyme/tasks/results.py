@@ -7,6 +7,7 @@ would move those results too; it names the backend for its own task in ``CYME_RE
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 from typing import Any
@@ -15,7 +16,11 @@ from celery import Celery, Task
 from celery.app.backends import by_url
 from kombu import Connection
 
+from cyme.worker_protocol.failed_tasks import AGE_S_MAX
 from cyme.worker_protocol.redis import URL_PREFIXES, settings_at_broker
+from cyme.worker_protocol.storage.store import Storage
+
+logger = logging.getLogger(__name__)
 
 VARIABLE = "CYME_RESULT_BACKEND"
 
@@ -41,6 +46,28 @@ class WebhookTask(Task):  # type: ignore[misc] # Celery is untyped
         return _own.backend
 
 
+class _WithinBudget:
+    """A mixin for Celery's backend on the Redis that is the broker."""
+
+    broker_options: dict[str, Any]
+    client: Any
+    expires: int
+    _storage: Storage | None = None
+
+    def prepare_expires(self, *args: Any, **kwargs: Any) -> int:
+        """Let no result outlive the index that counts it."""
+        lifetime_s = super().prepare_expires(*args, **kwargs)  # type: ignore[misc]
+        return min(lifetime_s or AGE_S_MAX, AGE_S_MAX)
+
+    def set(self, key: bytes, value: Any, *args: Any, **kwargs: Any) -> None:
+        super().set(key, value, *args, **kwargs)  # type: ignore[misc]
+        self._storage = self._storage or Storage(self.client, self.broker_options)
+        try:
+            self._storage.count_result(key, len(value), self.expires)
+        except Exception:  # the result is stored, so the task must not fail
+            logger.debug("A result could not be counted", exc_info=True)
+
+
 def _backend(app: Celery, url: str) -> Any:
     backend, backend_url = by_url(url, app.loader)
     if url.startswith("rpc"):
@@ -55,6 +82,8 @@ def _backend(app: Celery, url: str) -> Any:
         app.conf.update(
             result_expires=expires, **settings_at_broker(broker.transport_options, broker.ssl)
         )
+        options = {"broker_options": broker.transport_options}
+        backend = type(backend.__name__, (_WithinBudget, backend), options)
     return backend(app=app, url=backend_url, serializer="json")
 
 

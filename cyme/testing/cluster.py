@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from cyme.errors import Conflict, CymeError
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
+from cyme.models.broker import BrokerStorage
 from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
@@ -154,6 +155,11 @@ class FakeWatching:
         if self.depths.get(queue, 0) > count_max:
             raise Conflict("There are more.")
         return self.depths.pop(queue, 0)
+
+    def storage(self, broker: Broker, *, timeout_s: float) -> BrokerStorage:
+        if self.failure is not None:
+            raise self.failure
+        return BrokerStorage()
 
     def waiting(
         self, broker: Broker, queue: str, *, count: int, timeout_s: float

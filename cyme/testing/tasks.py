@@ -285,10 +285,15 @@ class FakeFailedTasks:
         self.fails_at: int | None = None
         self.sent: set[str] = set()
         self.refused: set[str] = set()
+        self.vanished: set[str] = set()
+        self.given_way: set[str] = set()
         self.unsure: frozenset[str] = frozenset()
 
     def __iter__(self) -> Iterator[FailedTask]:
         yield from list(self.kept)
+
+    def count_given_way(self, task_ids: Collection[str]) -> int:
+        return len(self.given_way.intersection(task_ids))
 
     def details(self, task: FailedTask) -> KeptDetails:
         return self.described.get(task.id, KeptDetails())

@@ -4,14 +4,12 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import celery
-import kombu
 import pytest
 from celery.worker import request as worker_request
 
 from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
 from cyme.inside.worker import failed_tasks, hooks
 from cyme.models.records import Broker
-from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.inside.installing import install
 from tests.system.marks import rare
@@ -137,28 +135,3 @@ def test_a_fault_is_logged_once_and_harms_nobody(caplog, monkeypatch):
     keeper.keep(requests[2])
     assert tried == [0, 2]
     assert len(caplog.records) == 1
-
-
-def test_redis_keeps_no_more_than_it_may(redis_url):
-    forget(redis_url)
-    with kombu.Connection(redis_url) as connection:
-        channel = connection.default_channel
-        client = channel.client
-
-        def keep(task_id, message, at, count_max=3, bytes_max=10, age_s_max=100):
-            limits = (count_max, bytes_max, age_s_max)
-            keys = (MESSAGES, MOMENTS)
-            script = failed_tasks.KEEP_SCRIPT
-            failed_tasks.evaluate(channel, script, keys, task_id, message, at, *limits)
-            return [each.decode() for each in client.zrange(MOMENTS, 0, -1)]
-
-        assert keep("a", "xx", 1) == ["a"]
-        assert keep("a", "x", 2) == ["a"], "a task that fails again is there once"
-        keep("b", "x", 3)
-        assert keep("c", "x", 4) == ["a", "b", "c"]
-        assert keep("d", "x", 5) == ["b", "c", "d"]
-        assert keep("e", "x" * 9, 6) == ["d", "e"]
-        assert keep("f", "x", 106) == ["e", "f"]
-        assert int(client.hget(MESSAGES, "")) == 10
-        assert client.hlen(MESSAGES) == 3
-        assert 0 < client.ttl(MESSAGES) <= 100

@@ -132,3 +132,15 @@ def test_the_oldest_ended_retries_make_room():
     assert rules.to_forget(["a", "b"], set(), 4) == []
     assert rules.to_forget(["a", "b", "c"], set(), 3) == ["a"]
     assert rules.to_forget(["a", "b", "c"], {"a"}, 2) == ["b", "c"]
+
+
+def test_a_retry_reports_the_copies_that_gave_way():
+    def reason(matched):
+        retry = replace(RUNNING, matched=matched, gave_way=2)
+        return rules.ended(retry, RetryState.DONE, "", 2.0, advice).reason
+
+    assert "to the application: 2." in reason(2)
+    assert advice() not in reason(2)
+    assert "to the application: at least 2." in reason(3)
+    refusal = rules.refusal("t", None, [replace(DONE, gave_way=1)], advice)
+    assert refusal.detail.startswith("The copy of the task 't' gave way")

@@ -10,6 +10,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from math import inf
 from typing import Any
 
 from amqp.exceptions import ChannelError
@@ -17,9 +18,11 @@ from kombu import Connection
 
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave, open_channel
+from cyme.brokers.connection.storage import Sweeper, amqp_storage, redis_storage, storage_at
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues.readers import statuses, waiting_tasks
 from cyme.errors import Conflict, NotSupported
+from cyme.models.broker import RABBITMQ, REDIS, BrokerStorage
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
 
@@ -34,6 +37,7 @@ class KombuProbe:
         self._connection: Connection | None = None
         self._channel: Any = None
         self._large: dict[str, float] = {}  # see ``statuses``
+        self._sweeper = Sweeper()
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
         def poll(deadline: float) -> Mapping[str, QueueStatus]:
@@ -63,6 +67,17 @@ class KombuProbe:
                 "'cyme why QUEUE' shows what is known without reading the queue."
             )
         return self._calls.make(lambda _: waiting_tasks(self._open(), queue, count), timeout_s)
+
+    def storage(self, *, timeout_s: float) -> BrokerStorage:
+        read = {RABBITMQ: amqp_storage, REDIS: redis_storage}.get(self._broker.kind)
+        if read is None:
+            return BrokerStorage(note="Cyme keeps no failed tasks at this kind of broker.")
+        return self._calls.make(lambda _: read(self._open()), timeout_s)
+
+    def make_room(self, *, timeout_s: float) -> float:
+        if self._broker.kind is not REDIS:
+            return inf  # the broker enforces the bounds of its queues
+        return self._calls.make(lambda _: self._sweeper.check(storage_at(self._open())), timeout_s)
 
     def close(self) -> None:
         connection, self._connection, self._channel = self._connection, None, None

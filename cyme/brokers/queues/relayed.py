@@ -7,10 +7,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
+from math import inf
 
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.relay import BrokerLate, Relay
 from cyme.errors import Conflict, CymeError
+from cyme.models.broker import BrokerStorage
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
@@ -19,7 +21,7 @@ from cyme.models.tasks import WaitingTask
 HIDDEN_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class RelayedProbe:
     """The ``QueueProbe`` port."""
 
@@ -50,6 +52,13 @@ class RelayedProbe:
 
     def waiting(self, queue: str, *, count: int, timeout_s: float) -> Sequence[WaitingTask]:
         raise self.broker.kind.refusal("Searches in queues")
+
+    def storage(self, *, timeout_s: float) -> BrokerStorage:
+        note = "Failed tasks and results are files in the directories of the branches."
+        return BrokerStorage(used_bytes=0, note=note)
+
+    def make_room(self, *, timeout_s: float) -> float:
+        return inf
 
     def close(self) -> None:
         """Do nothing: the interpreter ends when it is idle."""

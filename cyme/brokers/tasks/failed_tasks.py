@@ -10,7 +10,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
@@ -68,6 +68,7 @@ class _Answering:
         self._broker = broker
         self.sent = kept.sent
         self.refused = kept.refused
+        self.vanished = kept.vanished
 
     def __iter__(self) -> Iterator[FailedTask]:
         tasks = iter(self._kept)
@@ -77,6 +78,9 @@ class _Answering:
     @property
     def unsure(self) -> frozenset[str]:
         return self._kept.unsure
+
+    def count_given_way(self, task_ids: Collection[str]) -> int:
+        return self._take(self._kept.count_given_way, task_ids)
 
     def details(self, task: FailedTask) -> KeptDetails:
         return self._take(self._kept.details, task)

@@ -1,4 +1,4 @@
-"""Failed tasks in the queue ``cyme.failed``.
+"""Failed tasks in the queue ``cyme.failed`` and its overflow queue.
 
 A kept message is acknowledged once the broker has confirmed its resent copy. All others stay
 unacknowledged, and the broker requeues them in order when the channel closes. Each consumer has a
@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, cast
 
 import gevent
-from amqp.exceptions import NotFound
+from amqp.exceptions import AccessRefused, NotFound
 from kombu import Connection
 from kombu.utils.json import loads
 
@@ -23,7 +23,7 @@ from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import readdressed
 from cyme.models.tasks import KeptDetails
-from cyme.worker_protocol.failed_tasks import COUNT_MAX, QUEUE
+from cyme.worker_protocol.failed_tasks import COUNT_MAX, OVERFLOW_QUEUE, QUEUE
 from cyme.worker_protocol.rabbitmq import is_absent
 
 #: The prefetch count of each consumer.
@@ -59,6 +59,7 @@ class FailedTaskQueue:
     def __init__(self, connection: Connection) -> None:
         self.sent: set[str] = set()
         self.refused: set[str] = set()
+        self.vanished: set[str] = set()
         self._connection = connection
         self._reading = connection.channel()
         self._reading.auto_decode = False  # bodies must stay unchanged
@@ -72,17 +73,30 @@ class FailedTaskQueue:
         self._exchanges: dict[str, bool] = {"": True}
 
     def __iter__(self) -> Iterator[FailedTask]:
+        for queue in filter(self._has_queue, (QUEUE, OVERFLOW_QUEUE)):
+            yield from self._tasks_in(queue)
+
+    def _has_queue(self, queue: str) -> bool:
+        # A refusal closes its channel, which would requeue the messages that were read there.
         try:
-            self._reading.queue_declare(QUEUE, passive=True)
+            with self._connection.channel() as channel:
+                channel.queue_declare(queue, passive=True)
         except NotFound as exc:
             if is_absent(exc):
-                return  # no task has failed yet
-            raise  # the node that has them is down
+                return False
+            raise  # the node that has it is down
+        except AccessRefused:
+            if queue == OVERFLOW_QUEUE:
+                return False  # workers cannot use it either
+            raise
+        return True
+
+    def _tasks_in(self, queue: str) -> Iterator[FailedTask]:
         self._reading.basic_qos(0, WINDOW, False)
         # The queue's depth is no guide: messages of an earlier pass may still be returning.
         for _ in range(0, COUNT_MAX, WINDOW):
             came = 0
-            for message in self._window():
+            for message in self._window(queue):
                 came += 1
                 try:
                     sent, _, body = message.body.partition(b"\n")
@@ -96,10 +110,10 @@ class FailedTaskQueue:
             if came < WINDOW:
                 return
 
-    def _window(self) -> Iterator[Any]:
+    def _window(self, queue: str) -> Iterator[Any]:
         """Yield one window of messages, or fewer if the queue runs empty."""
         came: deque[Any] = deque()
-        tag = self._reading.basic_consume(QUEUE, exclusive=True, callback=came.append)
+        tag = self._reading.basic_consume(queue, exclusive=True, callback=came.append)
         taken = 0
         while taken < WINDOW:
             if came:
@@ -109,7 +123,7 @@ class FailedTaskQueue:
             try:
                 self._connection.drain_events(timeout=NEXT_MESSAGE_TIMEOUT_S)
             except TimeoutError:
-                if not self._reading.queue_declare(QUEUE, passive=True).message_count:
+                if not self._reading.queue_declare(queue, passive=True).message_count:
                     break
         self._reading.basic_cancel(tag)
         yield from came  # each acknowledgement let one more message arrive
@@ -117,6 +131,9 @@ class FailedTaskQueue:
     @property
     def unsure(self) -> frozenset[str]:
         return frozenset(task.id for task in self._unconfirmed.values())
+
+    def count_given_way(self, _task_ids: Collection[str], /) -> int:
+        return 0  # RabbitMQ does not report what a full queue drops
 
     def details(self, task: FailedTask) -> KeptDetails:
         _, sent, body = cast(_Kept, task.message)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Any, Final
 from urllib.parse import unquote
@@ -38,6 +38,7 @@ class FailedTaskFiles:
     def __init__(self, broker: Broker, relay: Relay) -> None:
         self.sent: set[str] = set()
         self.refused: set[str] = set()
+        self.vanished: set[str] = set()
         self.unsure: frozenset[str] = frozenset()
         self._broker, self._relay = broker, relay
         #: The files of each task with their branches, the latest last.
@@ -64,6 +65,9 @@ class FailedTaskFiles:
             self._files.setdefault(unquote(name.partition("-")[2]), []).append((name, branch))
         for uuid, files in sorted(self._files.items(), key=lambda each: each[1][-1]):
             yield FailedTask(uuid, int(files[-1][0].partition(".")[0]) / 1e9, None)
+
+    def count_given_way(self, _task_ids: Collection[str], /) -> int:
+        return 0  # workers do not note which files they drop
 
     def details(self, task: FailedTask) -> KeptDetails:
         about, body = self._kept(*self._files[task.id][-1])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 import gevent
@@ -11,27 +11,23 @@ from kombu import Connection
 from kombu.utils.json import dumps, loads
 
 from cyme.brokers.connection.redis_routes import lists_for
+from cyme.brokers.connection.storage import mend_index, storage_at
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
 from cyme.models.tasks import KeptDetails
 from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
 from cyme.worker_protocol.redis import evaluate
+from cyme.worker_protocol.storage import scripts
+from cyme.worker_protocol.storage.store import digest
 
 SCAN_SCRIPT = "return redis.call('ZSCAN', KEYS[1], ARGV[1], 'COUNT', 200)"
 READ_SCRIPT = "return redis.call('HGET', KEYS[1], ARGV[1])"
-#: Removes a task and pushes its message to the given queues, if any. Returns whether it existed.
-MOVE_SCRIPT = """
-if redis.call('ZREM', KEYS[2], ARGV[1]) == 0 then return 0 end
-local bytes = tonumber(redis.call('HGET', KEYS[1], '') or 0)
-redis.call('HSET', KEYS[1], '', bytes - redis.call('HSTRLEN', KEYS[1], ARGV[1]))
-redis.call('HDEL', KEYS[1], ARGV[1])
-for queue = 3, #KEYS do redis.call('LPUSH', KEYS[queue], ARGV[2]) end
-return 1
-"""
 
 #: Yield to other greenlets for this many seconds between two pages of the scan.
 YIELD_S = 0.001
+#: A pass mends the keys for at most this many seconds, and leaves the rest to the next sweep.
+MEND_S_MAX = 5.0
 
 
 class FailedTaskHash:
@@ -43,9 +39,11 @@ class FailedTaskHash:
     def __init__(self, connection: Connection) -> None:
         self.sent: set[str] = set()
         self.refused: set[str] = set()
+        self.vanished: set[str] = set()
         self._channel: Any = connection.default_channel
 
     def __iter__(self) -> Iterator[FailedTask]:
+        self._restore_moments()
         cursor = b"0"
         moments: dict[bytes, float] = {}
         while True:
@@ -56,6 +54,19 @@ class FailedTaskHash:
             gevent.sleep(YIELD_S)
         for task_id in sorted(moments, key=moments.__getitem__):
             yield FailedTask(task_id.decode(), moments[task_id], None)
+
+    def _restore_moments(self) -> None:
+        """Make a pass find exactly the copies that exist, also if Redis has evicted a key."""
+        storage = storage_at(self._channel)
+        copies = max(0, storage.client.hlen(storage.key(MESSAGES)) - 1)
+        if copies != storage.client.zcard(storage.key(MOMENTS)):
+            mend_index(storage, MEND_S_MAX)
+
+    def count_given_way(self, task_ids: Collection[str]) -> int:
+        storage = storage_at(self._channel)
+        noted = set(storage.client.lrange(storage.key(scripts.GAVE_WAY), 0, -1))
+        digests = (digest(each.encode())[: scripts.DIGEST_CHARS] for each in task_ids)
+        return sum(each.encode() in noted for each in digests) if noted else 0
 
     def details(self, task: FailedTask) -> KeptDetails:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)
@@ -71,7 +82,8 @@ class FailedTaskHash:
     def send(self, task: FailedTask) -> None:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)
         if kept is None:
-            return  # it was evicted for newer tasks
+            self.vanished.add(task.id)
+            return
         kept = loads(kept)
         message = kept["message"]
         message["headers"] = renewed(message.get("headers") or {}, time.time())
@@ -87,6 +99,8 @@ class FailedTaskHash:
             self.refused.add(task.id)
         elif self._move(task.id, keys, dumps(message)):
             self.sent.add(task.id)
+        else:
+            self.vanished.add(task.id)
 
     def drop(self, task: FailedTask) -> None:
         self._move(task.id)
@@ -101,5 +115,5 @@ class FailedTaskHash:
         """Do nothing: a message stays where it is until it is sent."""
 
     def _move(self, task_id: str, keys: Sequence[str] = (), message: str = "") -> bool:
-        arguments = ([MESSAGES, MOMENTS, *keys], task_id, message)
-        return bool(evaluate(self._channel, MOVE_SCRIPT, *arguments))
+        arguments = ([*scripts.KEYS, *keys], task_id, message)
+        return bool(evaluate(self._channel, scripts.MOVE, *arguments))

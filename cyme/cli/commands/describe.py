@@ -14,6 +14,7 @@ from cyme.cli import (
     kinds,
     performance,
     scaling,
+    storage,
     workflows,
 )
 from cyme.cli.cells import when
@@ -198,6 +199,7 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     elif kind in _WITH_INSTANCES:
         if kind is kinds.APPS:
             yield from application.lines_of(session, str(row["name"]))
+            yield from storage.lines_of(session, str(row["name"]))
             yield from scaling.lines_of(session, str(row["name"]))
         yield from _instances(session, kind, row)
     elif kind is kinds.TASKS:

@@ -27,6 +27,9 @@ _UNDER_WAY: Final = frozenset(state for state in TaskState if not state.is_final
 #: A retry names this many of the tasks that may have run again.
 NAMED_MAX: Final = 10
 
+_GAVE_WAY: Final = "gave way, to leave the broker's memory to the application"
+_SEE_BUDGET: Final = "'cyme describe app' shows Cyme's budget at the broker."
+
 
 class RetryState(StrEnum):
     """Whether a retry is still running, or how it ended."""
@@ -63,6 +66,7 @@ class TaskRetry:
     not_kept: int | None = None
     in_chord: int = 0  # kept tasks of a chord that has failed; its callback will not run
     cancelled: int = 0  # tasks that match and were cancelled; they are left out
+    gave_way: int = 0  # those of ``not_kept`` whose copies are known to have given way
 
 
 # --- a retry by id -------------------------------------------------------------------------------
@@ -96,6 +100,10 @@ def refusal(
     state = "" if seen is None else seen.state
     if state and state not in _FAILED:
         return Conflict(f"The task {uuid!r} has not failed: it is {state}.")
+    if any(each.gave_way for each in retries):
+        return Conflict(
+            f"The copy of the task {uuid!r} {_GAVE_WAY}. Send it as a new task. {_SEE_BUDGET}"
+        )
     failures = [each for each in retries if each.state is RetryState.FAILED]
     cause = f": {failures[0].reason}" if failures else ""
     return Conflict(
@@ -186,7 +194,10 @@ def ended(
     if state is not RetryState.DONE:
         return report  # it has not seen every message, so it cannot tell which are missing
     not_kept = retry.matched - retry.kept
-    if not_kept:
+    if retry.gave_way:
+        count = f"{'at least ' if retry.gave_way < not_kept else ''}{retry.gave_way}"
+        reason = f"{reason} Copies that {_GAVE_WAY}: {count}. {_SEE_BUDGET}".strip()
+    if not_kept > retry.gave_way:
         reason = f"{reason} {why_not_kept()}".strip()
     return replace(report, reason=reason, not_kept=not_kept)
 

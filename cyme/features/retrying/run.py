@@ -89,10 +89,12 @@ class RetryRun:
         self.unsure: set[str] = set()
         self.in_chord: set[str] = set()
         self.in_doubt: set[str] = set()
+        self._vanished: set[str] = set()
+        self.gave_way = 0
 
     @property
     def kept(self) -> int:
-        return len(self._seen)
+        return len(self._seen) - len(self._vanished)
 
     @property
     def sent(self) -> int:
@@ -119,7 +121,7 @@ class RetryRun:
                 if self.clock.monotonic() - self._moved_at > AWAY_S_MAX:
                     raise
                 # The next pass must meet the tasks that did not reach the broker as new ones.
-                dealt_with = self._sent | self.refused | self.unsure
+                dealt_with = self._sent | self.refused | self.unsure | self._vanished
                 self._seen = {each: at for each, at in self._seen.items() if each in dealt_with}
                 gevent.sleep(AWAY_RETRY_S)
 
@@ -145,6 +147,7 @@ class RetryRun:
             try:
                 self._is_over = self._deal_with_all(kept, ends_at)
                 kept.settle()
+                self._count_missing(kept)
             except gevent.GreenletExit:
                 kept.settle()  # so that the next retry does not send the same tasks again
                 raise
@@ -152,9 +155,15 @@ class RetryRun:
                 self._pass = None
                 self._sent |= kept.sent
                 self.refused |= kept.refused
-                for uuid in kept.refused:
+                for uuid in kept.refused | kept.vanished:
                     self.on_sent(uuid, False)
                 self.unsure |= kept.unsure
+
+    def _count_missing(self, kept: FailedTasks) -> None:
+        self._vanished |= kept.vanished
+        missing = (self.selected - self._seen.keys()) | self._vanished
+        if missing and self._is_over:
+            self.gave_way = kept.count_given_way(missing)
 
     def _deal_with_all(self, kept: FailedTasks, ends_at: float) -> bool:
         """Process kept tasks until ``ends_at``; return whether the pass is complete."""

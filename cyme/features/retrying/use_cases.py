@@ -370,6 +370,7 @@ class TaskRetries(UseCases):
             refused=len(run.refused),
             unsure=len(run.unsure),
             in_chord=len(run.in_chord),
+            gave_way=run.gave_way,
         )
 
     def _note_resent(self, uuid: str, is_sent: bool) -> None:

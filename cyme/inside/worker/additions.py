@@ -132,7 +132,7 @@ ALL = (
         failed_tasks.install,
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE),
-            {"kombu.transport.virtual.base": "_deliver"},
+            {"kombu.transport.virtual.base": "_deliver", "kombu.transport.redis": "_get_pool"},
         ),
     ),
     Addition(

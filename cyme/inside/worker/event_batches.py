@@ -25,6 +25,7 @@ from typing import Any
 from celery import bootsteps, signals
 
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.storage.unread_events import UnreadEvents
 
 #: A worker is busy if it had this many task events within this many seconds. A task has three.
 BUSY_EVENTS = 30
@@ -91,6 +92,7 @@ class Batcher:
         self._plain = dispatcher.buffer_group, dispatcher.buffer_limit, dispatcher.on_send_buffered
         self._moments = deque([-inf], maxlen=BUSY_EVENTS)
         self._is_timed = False
+        self._unread = UnreadEvents(dispatcher.connection)
 
     def start(self) -> None:
         # Celery must not send the buffer when it is full. Before version 5.7, it drops the events
@@ -111,6 +113,7 @@ class Batcher:
             for batch in batches_of(self._events[:]):
                 dispatcher._publish(batch, dispatcher.producer, "task.multi")  # noqa: SLF001 - as its flush does
                 del self._events[: len(batch)]
+                self._unread.on_sent(len(batch))
 
     def _set_rules(self, groups: Any, limit: int, on_event: Any) -> None:
         dispatcher = self._dispatcher

@@ -5,13 +5,12 @@ Laws:
 * an error here is logged once, and does not affect the task;
 * the body is kept byte for byte, and only the ids of its workflow are read from it;
 * a message is kept with its queue, because its exchange may also lead to queues where it succeeded;
-* the broker keeps the messages within ``COUNT_MAX``, ``BYTES_MAX`` and ``AGE_S_MAX``: the oldest
-  are dropped.
+* the worker waits for no answer of the broker, and does not touch a body that is too large.
 
-On AMQP they are in a queue, each as a line of JSON that describes how it was sent, and its body. On
-Redis the hash ``MESSAGES`` has them by the ids of their tasks, and the sorted set ``MOMENTS`` has
-when they failed. On a relayed broker they are files in the local channel, in the same form as
-on AMQP. Other transports keep nothing.
+On AMQP the copies are in queues, each as a line of JSON that describes how it was sent, and its
+body. On Redis each is one JSON object, within the budget of ``cyme.worker_protocol.storage``. On a
+relayed broker they are files in the local channel, in the same form as on AMQP. Other transports
+keep nothing.
 
 Celery's task that polls a chord succeeds when it finds the chord failed. Its message is kept then
 too, because only it lists the members, and Celery needs it to send the callback later.
@@ -28,19 +27,21 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
-from celery import bootsteps, current_task
+from celery import bootsteps, current_task, signals
 from celery.backends.base import Backend
 from celery.exceptions import Reject
-from kombu.utils.json import dumps, loads
+from kombu.utils.json import dumps
 
-from cyme.inside.worker.deliveries import note_queues, queue_of
+from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.spool import Spool
+from cyme.inside.worker.storage.amqp_copies import AmqpCopies
+from cyme.inside.worker.storage.redis_copies import RedisCopies
 from cyme.inside.worker.workflows import outline_of
 from cyme.worker_protocol import local_channel
-from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE, ROUTE_HEADER
+from cyme.worker_protocol.failed_tasks import BYTES_MAX, ROUTE_HEADER
 from cyme.worker_protocol.rabbitmq import body_sent
-from cyme.worker_protocol.redis import evaluate
+from cyme.worker_protocol.storage.store import Copy
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 logger = logging.getLogger(__name__)
@@ -52,9 +53,9 @@ SETTING = "cyme_keep_failed_tasks"
 #: The result of the task that polls a chord, by which the worker learns this from its pool.
 CHORD_FAILED = "the chord has failed"
 
-BYTES_MAX = 64 * 1024 * 1024
 MESSAGE_BYTES_MAX = 1024 * 1024
-AGE_S_MAX = 7 * 24 * 3600
+#: Kombu has decompressed a body. Compressing a larger one again would stall the worker.
+DECOMPRESSED_BYTES_MAX = 4 * MESSAGE_BYTES_MAX
 #: The bounds in the local channel, whose files must fit into calls between branches.
 FILES_MAX = 5_000
 SPOOLED_BYTES_MAX = 192 * 1024
@@ -63,39 +64,8 @@ SPOOLED_BYTES_MAX = 192 * 1024
 #: its broker each time.
 REST_S = 5.0
 
-#: Workers of several queues may store the same message at once. Each tries this often.
-STORE_TRIES = 10
-
-QUEUE_ARGUMENTS = {
-    "x-queue-type": "classic",
-    "x-max-length": COUNT_MAX,
-    "x-max-length-bytes": BYTES_MAX,
-    "x-message-ttl": AGE_S_MAX * 1000,
-}
-
-#: The hash's field with the empty name has the total size of the others; no task has an empty id.
-#: The script replaces only the entry in its last argument, and returns any other that it finds.
-KEEP_SCRIPT = """
-local earlier = redis.call('HGET', KEYS[1], ARGV[1])
-if earlier and earlier ~= ARGV[7] then return earlier end
-local bytes = tonumber(redis.call('HGET', KEYS[1], '') or 0)
-bytes = bytes + #ARGV[2] - redis.call('HSTRLEN', KEYS[1], ARGV[1])
-redis.call('HSET', KEYS[1], ARGV[1], ARGV[2])
-redis.call('ZADD', KEYS[2], ARGV[3], ARGV[1])
-local oldest = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')
-while oldest[1] and (
-    redis.call('ZCARD', KEYS[2]) > tonumber(ARGV[4]) or bytes > tonumber(ARGV[5])
-    or tonumber(oldest[2]) < tonumber(ARGV[3]) - tonumber(ARGV[6])
-) do
-    bytes = bytes - redis.call('HSTRLEN', KEYS[1], oldest[1])
-    redis.call('HDEL', KEYS[1], oldest[1])
-    redis.call('ZREM', KEYS[2], oldest[1])
-    oldest = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')
-end
-redis.call('HSET', KEYS[1], '', bytes)
-redis.call('EXPIRE', KEYS[1], ARGV[6])
-redis.call('EXPIRE', KEYS[2], ARGV[6])
-"""
+#: A worker that ends waits this many seconds for its last copies to be written.
+FLUSH_TIMEOUT_S = 3.0
 
 
 def install(hooks: Hooks) -> None:
@@ -124,6 +94,7 @@ def install(hooks: Hooks) -> None:
     hooks.wrap(type(hooks.app.tasks[UNLOCK_TASK]), "run", _unlock)
     hooks.on_event(["task-succeeded"], on_success)
     hooks.add_step("consumer", KeepFailedTasks, keeper=keeper)
+    hooks.connect(signals.worker_shutdown, lambda **_: keeper.flush())
     hooks.on_failure(on_failure)
     hooks.on_event(["task-failed"], on_final_failure)
 
@@ -156,15 +127,15 @@ class KeepFailedTasks(bootsteps.StartStopStep):  # type: ignore[misc]
 
 
 class FailedTaskKeeper:
-    """Publishes messages to where they are kept, over the connection of the worker's events."""
+    """Publishes messages to where they are kept, at the broker of the worker's events."""
 
     def __init__(self, app: Any) -> None:
         self._app = app
         self._has_warned = False
         self._eventer: Any = None
         self._queue_of: Callable[[Any], str] = lambda _: ""
-        self._channel: Any = None
-        self._is_blocked = False
+        self._amqp = AmqpCopies()
+        self._redis = RedisCopies(self._warn_once)
         self._rests_until = 0.0
         self._spool: Spool | None = None
         if local_channel.VARIABLE in os.environ:
@@ -172,21 +143,18 @@ class FailedTaskKeeper:
 
     def connect(self, eventer: Any, queue_of: Callable[[Any], str]) -> None:
         """Prepare a new connection; never raises."""
-        self._eventer, self._queue_of, self._channel = eventer, queue_of, None
+        self._eventer, self._queue_of = eventer, queue_of
         connection = getattr(eventer, "connection", None)
         if connection is None or connection.transport.driver_type != "amqp":
             return
         try:
-            # Use a separate channel, because the broker closes a channel when it refuses something.
-            channel = connection.channel()
-            channel.queue_declare(
-                QUEUE, durable=True, auto_delete=False, arguments=dict(QUEUE_ARGUMENTS)
-            )
-            self._watch_for_blocks(connection.connection)
+            self._amqp.connect(connection)
         except Exception:  # noqa: BLE001 - the worker starts all the same
             self._warn_once("Messages of failed tasks cannot be kept", exc_info=True)
-        else:
-            self._channel = channel
+
+    def flush(self, timeout_s: float = FLUSH_TIMEOUT_S) -> None:
+        """Wait until the copies that are still in the worker have been written."""
+        self._redis.flush(timeout_s)
 
     def keep(self, request: Any) -> None:
         """Keep the message of a request that has failed for good; never raises."""
@@ -210,10 +178,6 @@ class FailedTaskKeeper:
         exchange = message.delivery_info.get("exchange") or ""
         if self._exchange_type(exchange) == "fanout":
             return  # a retry would make all workers run it
-        body = body_sent(message)
-        if len(body) > (SPOOLED_BYTES_MAX if self._spool else MESSAGE_BYTES_MAX):
-            logger.info("The message of the failed task %s is too large to be kept", task_id)
-            return
         connection = getattr(self._eventer, "connection", None)
         if connection is None:
             self._warn_once("A worker that sends no events keeps no messages of failed tasks")
@@ -223,54 +187,27 @@ class FailedTaskKeeper:
             "id": task_id,
             "worker": getattr(self._eventer, "hostname", None),
             "queue": self._queue_of(message),
-            **_workflow_of(message),
         }
         if self._spool:
-            self._spool.add(_described(about, message, body), suffix=quote(task_id, safe=""))
-            self._spool.trim()
-            return
-        with self._eventer.mutex:
-            if kind == "amqp":
-                self._publish(_described(about, message, body))
-            elif kind == "redis":
-                self._store(about, message, exchange, connection.default_channel)
-            else:
-                self._warn_once(f"Messages of failed tasks are not kept on a {kind} broker")
+            if data := _described(about, message, SPOOLED_BYTES_MAX):
+                self._spool.add(data, suffix=quote(task_id, safe=""))
+                self._spool.trim()
+        elif kind == "amqp":
+            if data := _described(about, message, MESSAGE_BYTES_MAX):
+                with self._eventer.mutex:
+                    self._amqp.add(self._name_of(message), data)
+        elif kind == "redis":
+            if data := _entry(about, message, self._exchange_type(exchange)):
+                copy = Copy(task_id, self._name_of(message), time.time(), data)
+                self._redis.add(copy, connection)
+        else:
+            self._warn_once(f"Messages of failed tasks are not kept on a {kind} broker")
 
-    def _publish(self, data: bytes) -> None:
-        if self._channel is None or self._is_blocked:
-            return  # publishing to a blocked broker would block the worker
-        self._channel.basic_publish(
-            self._channel.prepare_message(
-                data,
-                content_type="application/octet-stream",
-                content_encoding="binary",
-                properties={"delivery_mode": 2},
-            ),
-            exchange="",
-            routing_key=QUEUE,
-        )
-
-    def _watch_for_blocks(self, connection: Any) -> None:
-        def on_blocked(_reason: str) -> None:
-            self._is_blocked = True
-
-        def on_unblocked() -> None:
-            self._is_blocked = False
-
-        self._is_blocked = False
-        connection.on_blocked, connection.on_unblocked = on_blocked, on_unblocked
-
-    def _store(self, about: dict[str, Any], message: Any, exchange: str, channel: Any) -> None:
-        raw = message._raw  # noqa: SLF001 - as kombu keeps what is not acknowledged
-        kept = {**about, "message": raw, "exchange_type": self._exchange_type(exchange)}
-        keys, limits, earlier = (MESSAGES, MOMENTS), (COUNT_MAX, BYTES_MAX, AGE_S_MAX), b""
-        for _ in range(STORE_TRIES):
-            entry = dumps({**kept, "other_queues": _queues_in(earlier, raw)})
-            arguments = (about["id"], entry, time.time(), *limits, earlier)
-            earlier = evaluate(channel, KEEP_SCRIPT, keys, *arguments)
-            if earlier is None:
-                return
+    def _name_of(self, message: Any) -> str:
+        """Return the name of a message's task. Unknown tasks share one, as their number is open."""
+        with suppress(Exception):  # a refused message may contain anything
+            return str(self._app.tasks[fields_of(message)["task"]].name)
+        return ""
 
     def _exchange_type(self, name: str) -> str:
         queues = self._app.amqp.queues.consume_from.values()
@@ -283,22 +220,33 @@ class FailedTaskKeeper:
             logger.warning("%s; this is logged only once", what, exc_info=exc_info)
 
 
-def _queues_in(entry: bytes, raw: dict[str, Any]) -> list[str]:
-    """Return the queues of an entry on Redis, if it is about a copy of the same message."""
-    kept = loads(entry) if entry else None
-    if (
-        not kept
-        or kept["message"]["properties"]["delivery_tag"] != raw["properties"]["delivery_tag"]
-    ):
-        return []
-    return sorted({kept.get("queue", ""), *kept.get("other_queues", ())} - {""})
+def _is_too_large(task_id: str, size: int, bytes_max: int) -> bool:
+    if size > bytes_max:
+        logger.info("The message of the failed task %s is too large to be kept", task_id)
+    return size > bytes_max
 
 
-def _described(about: dict[str, Any], message: Any, body: bytes) -> bytes:
-    """Return a line that describes how a message was sent, and its body."""
+def _entry(about: dict[str, Any], message: Any, exchange_type: str) -> bytes | None:
+    """Return a message as Redis keeps it; None if it is too large."""
+    raw = message._raw  # noqa: SLF001 - as kombu keeps what is not acknowledged
+    size = len(raw.get("body") or "") * 3 // 4  # it is in base64
+    if _is_too_large(about["id"], size, MESSAGE_BYTES_MAX):
+        return None
+    kept = {"message": raw, "exchange_type": exchange_type, "other_queues": []}
+    return bytes(dumps({**about, **_workflow_of(message), **kept}).encode())
+
+
+def _described(about: dict[str, Any], message: Any, bytes_max: int) -> bytes | None:
+    """Return a line that describes how a message was sent, and its body; None if too large."""
+    if _is_too_large(about["id"], len(message.body), DECOMPRESSED_BYTES_MAX):
+        return None
+    body = body_sent(message)
+    if _is_too_large(about["id"], len(body), bytes_max):
+        return None
     described = {"application_headers", "content_type", "content_encoding"}
     sent = {
         **about,
+        **_workflow_of(message),
         "at": time.time(),
         "exchange": message.delivery_info.get("exchange") or "",
         "routing_key": message.delivery_info.get("routing_key") or "",

@@ -1,6 +1,7 @@
 """What workers keep of failed tasks is sent again as it was, and the rest stays."""
 
 import time
+from contextlib import closing
 from threading import Lock
 from types import SimpleNamespace
 
@@ -9,13 +10,17 @@ import kombu
 import pytest
 from amqp.exceptions import NotFound
 
+from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.tasks import failed_tasks_amqp
 from cyme.brokers.tasks.failed_tasks import failed_tasks
 from cyme.errors import BrokerUnavailable, NotSupported
 from cyme.inside.worker.failed_tasks import FailedTaskKeeper
+from cyme.inside.worker.storage import amqp_copies
 from cyme.models.records import Broker
-from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS, QUEUE
+from cyme.worker_protocol.failed_tasks import OVERFLOW_QUEUE, QUEUE
+from cyme.worker_protocol.storage.scripts import KEYS
 from tests.brokers.tasks.ground import unique
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]
 
@@ -39,15 +44,16 @@ class Shop:
         self.worker.connect(eventer, lambda _: self.failed_in)
         self.taken = []
 
-    def fail(self, *args, is_expired=False, **options):
+    def fail(self, *args, name="shop.charge", is_expired=False, **options):
         """Send a task, take it from its queue and have it fail, maybe after it had expired."""
-        uuid = self.app.send_task("shop.charge", args, **options).id
+        uuid = self.app.send_task(name, args, **options).id
         message = self.take()
         assert message.headers["id"] == uuid
         if is_expired:
             message.headers["expires"] = "2001-01-01T00:00:00+00:00"
             message.properties["expiration"] = "1"
         self.worker.keep(SimpleNamespace(id=uuid, message=message))
+        self.worker.flush(30)
         return uuid
 
     def take(self):
@@ -77,9 +83,10 @@ def shop(request):
     with kombu.Connection(url) as connection:
         channel = connection.default_channel
         if request.param == "redis":
-            channel.client.delete(MESSAGES, MOMENTS)
+            channel.client.delete(*KEYS)
         else:
             channel.queue_delete(QUEUE)
+            channel.queue_delete(OVERFLOW_QUEUE)
     shop = Shop(url)
     yield shop
     shop.connection.release()
@@ -179,3 +186,34 @@ def test_brokers_that_are_away_or_keep_nothing_are_refused():
     with pytest.raises(BrokerUnavailable), failed_tasks(Broker("redis://127.0.0.1:1/0"), "x"):
         pass
     assert time.monotonic() - began < 15
+
+
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_a_storm_overflows_into_a_second_queue_and_is_sent_from_there(shop, monkeypatch):
+    monkeypatch.setattr(amqp_copies, "ALLOWANCE_BYTES", 1)
+    shop.app.tasks["shop.rare"] = SimpleNamespace(name="shop.rare")
+    first, *storm = (shop.fail() for _ in range(4))
+    rare = shop.fail(name="shop.rare")
+    eventually(lambda: shop.kept() == [first, rare, *storm])
+    with closing(KombuProbe(shop.broker, "test")) as probe:
+        eventually(lambda: probe.storage(timeout_s=10).failed_tasks == 5)
+    assert shop.send(storm[1], rare).sent == {storm[1], rare}
+    assert shop.kept() == [first, storm[0], storm[2]]
+
+
+def test_a_huge_message_is_not_compressed_again(shop, monkeypatch):
+    packed = []
+    monkeypatch.setattr("cyme.inside.worker.failed_tasks.body_sent", packed.append)
+    shop.fail("x" * 5_000_000)
+    assert (len(packed), shop.kept()) == (0, [])
+
+
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_a_message_that_fails_in_two_queues_returns_to_both(shop):
+    uuid = shop.fail()
+    shop.failed_in = unique("other")
+    shop.worker.keep_message(uuid, shop.taken[0])
+    shop.worker.flush(30)
+    shop.send(uuid)
+    client = shop.connection.default_channel.client
+    assert client.llen(shop.queue) == client.llen(shop.failed_in) == 1

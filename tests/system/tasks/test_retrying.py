@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import redis
 from celery import chord, group
 
 from tests.system.marks import BROKERS
@@ -57,3 +58,23 @@ def test_failures_run_again_by_cause_by_group_and_without_events(post):
     assert post.branch.get(f"/cluster/tasks/{unheard}/")["name"] == "post.weigh"
     post.send("stamp", "last")
     eventually(lambda: post.runs("stamp") == ["after", "last"], 30)
+
+
+@pytest.mark.redis
+def test_copies_give_way_to_the_application_and_a_retry_reports_that(open_post):
+    post = open_post("redis")
+    for number in range(3):
+        post.send("weigh", number)
+    eventually(lambda: len(post.tasks("state=FAILURE")) == 3, 30)
+    eventually(lambda: post.branch.member("/post/storage/", "failed_tasks") == 3, 30)
+    assert "copies of failed tasks  3" in post.cyme("describe app post")
+    with redis.Redis.from_url(post.app.conf.broker_url) as client:
+        client.setrange("ballast", 50_000_000, "x")
+        limit = client.config_get("maxmemory")["maxmemory"]
+        client.config_set("maxmemory", int(client.info("memory")["used_memory"] * 1.1))
+        try:
+            eventually(lambda: post.branch.member("/post/storage/", "gave_way") == 3, 60)
+            assert "Redis is nearly full" in post.cyme("describe app post")
+        finally:
+            client.config_set("maxmemory", limit)
+    assert "memory to the application: 3." in post.cyme("retry -a post --dry-run")

@@ -1,0 +1,1 @@
+"""Keeps what a worker leaves at its broker for Cyme within bounds."""

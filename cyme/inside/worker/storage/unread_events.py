@@ -1,0 +1,61 @@
+"""Keeps the events that a paused branch does not read from filling Redis.
+
+Redis buffers them up to ``client-output-buffer-limit``, which by default is more than a small
+server has. That branch cannot act, so the workers that send the events close its subscription.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import time
+from math import inf
+from typing import Any
+
+from cyme.worker_protocol.storage.store import Storage
+
+logger = logging.getLogger(__name__)
+
+#: A worker checks after this many events, and at most once in this many seconds.
+CHECK_EVENTS = 300
+CHECK_PERIOD_S = 1.0
+#: A subscription may always have this much, so a branch that reads also follows a full server.
+UNREAD_BYTES_MIN = 1024 * 1024
+
+_SUBSCRIPTION = re.compile(r"cyme-.+-events")
+
+
+class UnreadEvents:
+    """Checks the server of one connection of Kombu, if it is a Redis."""
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self._count = 0
+        self._due_at = 0.0
+
+    def on_sent(self, count: int) -> None:
+        """Count sent events; never raises. Nobody else may use the connection meanwhile."""
+        self._count += count
+        if self._count < CHECK_EVENTS or time.monotonic() < self._due_at:
+            return
+        self._count, self._due_at = 0, time.monotonic() + CHECK_PERIOD_S
+        try:
+            if self._connection.transport.driver_type == "redis":
+                self._check()
+        except Exception:  # the worker goes on all the same
+            logger.debug("The unread events could not be checked", exc_info=True)
+
+    def _check(self) -> None:
+        from redis import Redis, ResponseError  # noqa: PLC0415 - only a worker on Redis has it
+
+        client: Any = Redis(connection_pool=self._connection.default_channel.pool)
+        memory = Storage(client, self._connection.transport_options).memory()
+        bytes_max = max(UNREAD_BYTES_MIN, memory.budget_bytes(0))
+        if memory.client_bytes is not None and memory.client_bytes <= bytes_max:
+            return
+        try:
+            for each in client.client_list("pubsub"):
+                if _SUBSCRIPTION.fullmatch(each["name"]) and int(each["omem"]) > bytes_max:
+                    client.client_kill_filter(_id=each["id"])
+        except ResponseError:  # the host forbids CLIENT
+            self._due_at = inf
