@@ -23,6 +23,7 @@ from cyme.worker_protocol.storage.budget import memory_of
 from cyme.worker_protocol.storage.store import Copy, Storage
 from tests.own_servers import answers, free_port, redis_server
 from tests.proxy import FreezingProxy
+from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.redis
@@ -209,6 +210,20 @@ def test_results_of_queued_urls_share_the_budget(start):
     assert 0 < server.client.ttl(backend.get_key_for_task("0")) <= scripts.RESULT_GRACE_S
     report = server.report()
     assert (report.failed_tasks, 0 < report.results < 7) == (1, True)
+
+
+def test_scripts_declare_their_keys(start):
+    server = start()
+    storage = server.storage(cyme_maxmemory=1)
+    server.client.set("result", "x" * 2 * scripts.SMALL_RESULT_BYTES)
+    server.keep_without_index(copy("old", size=1))
+    with only_declared_keys(server.url):
+        server.storage().keep([copy("new", size=1)])
+        with server.reading() as tasks:
+            tasks.drop(list(tasks)[-1])
+        mend_index(storage)
+        storage.count_result(b"result", 1, 100)
+    assert server.client.keys() == [scripts.GAVE_WAY.encode()]
 
 
 def test_a_worker_does_not_wait_for_its_copies_and_bounds_them(start, monkeypatch):
