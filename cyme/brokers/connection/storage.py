@@ -40,6 +40,8 @@ SWEEP_PERIOD_S: Final = 120.0
 #: A sweep mends for this many seconds, because the polls of queues wait for the connection.
 MEND_SLICE_S: Final = 0.5
 SCANNED_AT_ONCE: Final = 5_000
+#: Mending scans all ids. It then rests, so that it reads only this many in a second on average.
+SCANNED_IN_A_SECOND: Final = 3_000
 #: A script reads each copy that it mends, and Redis serves nobody meanwhile.
 MENDED_AT_ONCE: Final = 50
 
@@ -59,12 +61,20 @@ class Sweeper:
     def __init__(self) -> None:
         #: The figures after the last sweep.
         self._memory, self._own_bytes, self._swept_at = Memory(None, None), 0, -inf
+        self._rests_until = -inf
 
     def check(self, storage: Storage) -> float:
         """Sweep if that is due, and return the seconds until the next check."""
+        if time.monotonic() < self._rests_until:
+            return ALERT_PERIOD_S
         try:
             if self._is_due(storage):
                 if not mend_index(storage):
+                    # A worker of an earlier release may go on, and turn a backlog into copies
+                    # while the used memory stands still.
+                    self._swept_at = -inf
+                    copies = storage.client.zcard(storage.key(MOMENTS))
+                    self._rests_until = time.monotonic() + copies // SCANNED_IN_A_SECOND
                     return ALERT_PERIOD_S
                 storage.trim()
                 self._memory, self._own_bytes = storage.measure()
@@ -75,7 +85,8 @@ class Sweeper:
         limit, used, _ = self._memory
         if limit is None or used is None or limit - used > AMPLE_FREE_BYTES:
             return CALM_PERIOD_S
-        return ALERT_PERIOD_S if self._own_bytes > limit * NOTABLE_PART else CALM_PERIOD_S
+        notable_bytes = min(limit * NOTABLE_PART, self._memory.budget_bytes(self._own_bytes) / 2)
+        return ALERT_PERIOD_S if self._own_bytes > notable_bytes else CALM_PERIOD_S
 
     def _is_due(self, storage: Storage) -> bool:
         if not self._own_bytes:
@@ -94,15 +105,15 @@ class Sweeper:
 
 
 def mend_index(storage: Storage, duration_s: float = MEND_SLICE_S) -> bool:
-    """Make all keys agree about the copies; return False if that needs more time."""
+    """Make the keys agree about the copies, for a limited time. Return whether they did before."""
     ids = list(_ids_in_doubt(storage))
     deadline = time.monotonic() + duration_s
     for start in range(0, len(ids), MENDED_AT_ONCE):
         batch = ids[start : start + MENDED_AT_ONCE]
         storage.mend(batch)
         if time.monotonic() > deadline:
-            return False
-    return True
+            break
+    return not ids
 
 
 #: Returns the number of fields of ``MESSAGES``, of moments and of listed copies, and whether the

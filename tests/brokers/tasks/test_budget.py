@@ -171,6 +171,14 @@ def test_the_copies_of_an_earlier_release_come_under_the_budget(start):
     assert server.report().used_bytes < 3 * MIB
 
 
+def test_sweeps_go_on_while_an_earlier_release_writes(start):
+    server, sweeper = start(), Sweeper()
+    for count in (1, 2, 3):
+        server.keep_without_index(copy(count, size=1))
+        sweeper.check(server.storage())
+        assert server.client.zcard(scripts.ORDER) == count
+
+
 def test_more_copies_expire_than_one_script_removes(start):
     server, count = start(), 2 * scripts.REMOVED_MAX + 1
     old = [copy(number, size=1, age_s=AGE_S_MAX + 1) for number in range(count)]

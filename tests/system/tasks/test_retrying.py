@@ -67,7 +67,7 @@ def test_copies_give_way_to_the_application_and_a_retry_reports_that(open_post):
         post.send("weigh", number)
     eventually(lambda: len(post.tasks("state=FAILURE")) == 3, 30)
     eventually(lambda: post.branch.member("/post/storage/", "failed_tasks") == 3, 30)
-    assert "copies of failed tasks  3" in post.cyme("describe app post")
+    assert "copies of failed tasks 3" in post.cyme("describe app post")
     with redis.Redis.from_url(post.app.conf.broker_url) as client:
         client.setrange("ballast", 50_000_000, "x")
         limit = client.config_get("maxmemory")["maxmemory"]
