@@ -258,16 +258,24 @@ def test_a_worker_does_not_wait_for_its_copies_and_bounds_them(start, monkeypatc
 def test_a_worker_closes_only_the_subscription_of_a_branch_that_does_not_read(start):
     server = start("--maxmemory", "60mb")
 
-    def unread():
-        return {each["name"]: int(each["omem"]) for each in server.client.client_list("pubsub")}
+    def names():
+        return {each["name"] for each in server.client.client_list("pubsub")}
 
     topics = {"cyme-b1-events": "events", "flower": "events", "cyme-b2-events": "quiet"}
     with ExitStack() as stack:
         for name, topic in topics.items():
             sock = stack.enter_context(socket.create_connection(("127.0.0.1", server.port)))
             sock.sendall(f"CLIENT SETNAME {name}\r\nSUBSCRIBE {topic}\r\n".encode())
-        eventually(lambda: unread().keys() == topics.keys())
-        while unread()["cyme-b1-events"] < 7 * MIB:
+        eventually(lambda: names() == topics.keys())
+        events = UnreadEvents(stack.enter_context(kombu.Connection(server.url)))
+        events.on_sent(CHECK_EVENTS)
+        for _ in range(180):
             server.client.publish("events", "x" * 100_000)
-        UnreadEvents(stack.enter_context(kombu.Connection(server.url))).on_sent(CHECK_EVENTS)
-        assert unread().keys() == {"flower", "cyme-b2-events"}
+        assert names() == topics.keys()
+
+        def is_closed():
+            events.on_sent(CHECK_EVENTS)
+            return "cyme-b1-events" not in names()
+
+        eventually(is_closed)
+        assert names() == {"flower", "cyme-b2-events"}

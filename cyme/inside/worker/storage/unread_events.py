@@ -2,6 +2,9 @@
 
 Redis buffers them up to ``client-output-buffer-limit``, which by default is more than a small
 server has. That branch cannot act, so the workers that send the events close its subscription.
+
+Valkey 9.1 leaves large messages out of a buffer's size. So the growth of the whole server counts
+too, for a subscription that has stopped reading.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ CHECK_EVENTS = 300
 CHECK_PERIOD_S = 1.0
 #: A subscription may always have this much, so a branch that reads also follows a full server.
 UNREAD_BYTES_MIN = 1024 * 1024
+#: A subscription has stopped reading if it has taken nothing of its buffer for this many seconds.
+STOPPED_READING_S = 2
 
 _SUBSCRIPTION = re.compile(r"cyme-.+-events")
 
@@ -32,6 +37,8 @@ class UnreadEvents:
         self._connection = connection
         self._count = 0
         self._due_at = 0.0
+        #: The least memory that the server has used since all subscriptions were up to date.
+        self._least_bytes = inf
 
     def on_sent(self, count: int) -> None:
         """Count sent events; never raises. Nobody else may use the connection meanwhile."""
@@ -51,11 +58,22 @@ class UnreadEvents:
         client: Any = Redis(connection_pool=self._connection.default_channel.pool)
         memory = Storage(client, self._connection.transport_options).memory()
         bytes_max = max(UNREAD_BYTES_MIN, memory.budget_bytes(0))
-        if memory.client_bytes is not None and memory.client_bytes <= bytes_max:
+        used_bytes = memory.used_bytes or 0
+        self._least_bytes = min(self._least_bytes, used_bytes)
+        has_grown = used_bytes - self._least_bytes > bytes_max
+        if not has_grown and memory.client_bytes is not None and memory.client_bytes <= bytes_max:
             return
         try:
-            for each in client.client_list("pubsub"):
-                if _SUBSCRIPTION.fullmatch(each["name"]) and int(each["omem"]) > bytes_max:
+            behind = list(filter(_is_branch_behind, client.client_list("pubsub")))
+            for each in behind:
+                has_stopped = int(each["idle"]) >= STOPPED_READING_S
+                if int(each["omem"]) > bytes_max or (has_grown and has_stopped):
                     client.client_kill_filter(_id=each["id"])
+            if not behind:
+                self._least_bytes = used_bytes
         except ResponseError:  # the host forbids CLIENT
             self._due_at = inf
+
+
+def _is_branch_behind(client: dict[str, str]) -> bool:
+    return bool(_SUBSCRIPTION.fullmatch(client["name"])) and int(client["omem"]) > 0
