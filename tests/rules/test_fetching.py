@@ -169,3 +169,13 @@ def test_a_worker_pops_for_a_while_beside_a_plain_one():
     assert planner.decide(IDLE, 0) == []
     planner.on_pop_ended()
     assert planner.decide(IDLE, rules.POPPING_S) == [Take(frozenset("a"), 1, 1, ends_turn=True)]
+
+
+def test_a_busy_worker_stays_in_line_only_while_all_lists_in_use_have_one():
+    planner, roomy = waiting_planner(), Capacity(room=40, free_slots=10, connections=1)
+    planner.on_wait_ended("a", 1, has_message=True)
+    assert planner.decide(BUSY, 1) == [Wait("a", 1, ends_turn=True)]
+    planner.on_changed("b")
+    planner.decide(roomy, 2)
+    planner.on_taken("b", "b", 2)
+    assert planner.decide(BUSY, 2) == [EndTurn(1), Unblock("a")]

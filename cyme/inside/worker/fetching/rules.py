@@ -42,6 +42,10 @@ BUSY_DELAY_S = 0.03
 #: Redis when many idle workers get the same notifications.
 LOST_RACE_DELAY_S = 0.01
 
+#: With more lists in use than waits, workers stand in different lines, and a busy one could be
+#: alone in one. So for this many seconds after such a message, a busy worker does not wait.
+CROWDED_S = 60.0
+
 #: After Redis has refused a wait, the worker relies on notifications for this many seconds.
 REFUSED_WAIT_PAUSE_S = 10.0
 
@@ -133,7 +137,7 @@ class Planner:
         self._must_take = self._must_probe = self._has_pop = False
         self._probed_at = deque([-inf] * PROBES_MAX, maxlen=PROBES_MAX)
         self._ready_since = self.due_at = inf
-        self._lost_at = self._refused_at = self._pops_until = -inf
+        self._lost_at = self._refused_at = self._crowded_at = self._pops_until = -inf
 
     @property
     def wanted_connections(self) -> int:
@@ -170,9 +174,12 @@ class Planner:
         is_waiting_in_vain = all(now - at > UNUSED_LIST_S for at in self._used_at.values())
         if is_waiting_in_vain and sources and sources[0] in self._keys:
             self._use(sources[0], now)
+        if self._notified.intersection(sources).difference(self._used_at):
+            self._crowded_at = now
         self._notified.difference_update(sources)
         for key in sorted(self._notified.intersection(empty)):  # another worker got its message
-            self._must_probe |= len({key, *self._used_at}) > WAITS_MAX
+            if len({key, *self._used_at}) > WAITS_MAX:
+                self._crowded_at, self._must_probe = now, True
             self._use(key, now)
             self._lost_at = now
         self._ready.difference_update(empty)
@@ -220,35 +227,45 @@ class Planner:
         self.due_at = inf
         if self._has_pop:
             return []
-        requests: list[Request] = []
-        if now < self._pops_until and capacity.connections:
-            if capacity.room and self._keys and not self._waits and self._take is None:
-                self._stop_waiting()
-                self._has_pop = True
-                return [Pop(self._keys)]
-            # Takes go on until the last wait has ended.
-            requests += self._leave_lines(capacity._replace(room=0))
-        if self._must_probe and now - self._probed_at[0] > PROBES_PERIOD_S:
-            self._probed_at.append(now)
-            requests.append(Probe())
-        self._must_probe = False
+        if capacity.room and self._pops(capacity, now) and not self._waits and self._take is None:
+            self._stop_waiting()
+            self._has_pop = True
+            return [Pop(self._keys)]
+        may_wait = self._may_wait(capacity, now)
+        requests: list[Request] = [*self._probe(now)] if self._must_probe else []
         if self._waits:
-            requests += self._leave_lines(capacity)
+            requests += self._leave_lines(may_wait=may_wait)
         if not capacity.room or self._turn <= self._ended_turn:
             self._stop_waiting()
             return requests
         if self._delays_take(capacity, now) and not capacity.free_slots:
             return requests  # a wait would let later messages overtake the delayed one
-        if not self._in_a_row and not self._must_take:
+        if may_wait and not self._in_a_row and not self._must_take:
             requests += self._start_waits(capacity, now)
         self._stop_waiting()
         if self._ready and self._take is None and not self._delays_take(capacity, now):
             requests.append(self._start_take(capacity))
         return requests
 
-    def _leave_lines(self, capacity: Capacity) -> Iterator[EndTurn | Unblock]:
+    def _pops(self, capacity: Capacity, now: float) -> bool:
+        return now < self._pops_until and capacity.connections > 0 and bool(self._keys)
+
+    def _may_wait(self, capacity: Capacity, now: float) -> bool:
+        if not capacity.room or now < self._pops_until:
+            return False
+        if now - self._refused_at < REFUSED_WAIT_PAUSE_S:
+            return False
+        return capacity.free_slots > 0 or now - self._crowded_at >= CROWDED_S
+
+    def _probe(self, now: float) -> Iterator[Probe]:
+        self._must_probe = False
+        if now - self._probed_at[0] > PROBES_PERIOD_S:
+            self._probed_at.append(now)
+            yield Probe()
+
+    def _leave_lines(self, *, may_wait: bool) -> Iterator[EndTurn | Unblock]:
         current = [each.key for each in self._waits.values() if each.turn == self._turn]
-        if current and not (capacity.room and self._keys.issuperset(current)):
+        if current and not (may_wait and self._keys.issuperset(current)):
             yield EndTurn(self._turn)
             self._turn += 1
         for key, wait in self._waits.items():
@@ -272,7 +289,8 @@ class Planner:
 
     def _start_waits(self, capacity: Capacity, now: float) -> Iterator[Wait]:
         taking = self._take.keys if self._take else ()
-        for key in self._lists_to_await(capacity, now):
+        self._forget_unused(now)
+        for key in list(reversed(self._used_at))[: capacity.connections]:
             is_empty = key not in self._ready and key not in taking
             if is_empty and key not in self._waits and len(self._waits) < capacity.connections:
                 self._between_waits.discard(key)
@@ -295,12 +313,6 @@ class Planner:
         """Return whether so many messages may fill the worker, with those of its open requests."""
         expected = len(self._waits) + (self._take.most if self._take else 0)
         return expected + count >= min(capacity.room, capacity.free_slots)
-
-    def _lists_to_await(self, capacity: Capacity, now: float) -> list[str]:
-        self._forget_unused(now)
-        if now - self._refused_at < REFUSED_WAIT_PAUSE_S or now < self._pops_until:
-            return []
-        return list(reversed(self._used_at))[: capacity.connections]
 
     def _use(self, key: str, now: float) -> None:
         self._used_at.pop(key, None)
