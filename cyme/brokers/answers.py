@@ -9,7 +9,7 @@ from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.worker_protocol.additions import DISABLED_KEY, KEEPS_KEY, MISSING_KEY
-from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
+from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
 
 #: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
@@ -44,7 +44,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         queues=queue_names(replies.get("active_queues")),
         tasks=(*active, *reserved, *scheduled)[:TASKS_MAX],
         reserved=len(reserved),
-        scheduled=len(scheduled),
+        scheduled=len(scheduled) + unlisted_tasks(replies.get("scheduled")),
         slots=_number(stats, "autoscaler", "max") or _number(stats, "pool", "max-concurrency"),
         prefetch=_number(stats, "prefetch_count") or None,
         registered=tuple(limits_by_task),
@@ -136,6 +136,11 @@ def held_tasks(reply: object, holding: Holding) -> list[HeldTask]:
         for each in _maps(reply)
         if isinstance(request := each.get("request"), Mapping)
     ]
+
+
+def unlisted_tasks(reply: object) -> int:
+    """Return how many tasks a brief answer to ``scheduled`` only counts."""
+    return sum(_number(each, UNLISTED_KEY) or 0 for each in _maps(reply))
 
 
 def active_tasks(

@@ -3,6 +3,13 @@
 #: Names the serializer of the reply in a message; workers without Cyme ignore it.
 ANSWER_IN = "answer_in"
 
+#: In a message: the reply may leave out what a branch does not read. Other workers ignore it.
+BRIEF = "brief"
+
+#: A brief reply to ``scheduled`` lists at most this many tasks. Its last item counts the others.
+SCHEDULED_LISTED_MAX = 200
+UNLISTED_KEY = "unlisted"
+
 #: The argument by which a ``revoke`` command shows that a branch sent it. Other workers ignore it.
 FROM_BRANCH = "from_cyme"
 

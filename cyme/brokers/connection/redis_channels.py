@@ -3,21 +3,29 @@
 Laws:
 
 * a channel has one socket, unless it sends a command while another one blocks;
+* many messages take no more round trips than one, whether they are sent or read;
 * a server that refuses ``CLIENT`` only leaves the connection without a name.
 """
 
 from __future__ import annotations
 
 import time
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from functools import cache, partial
+from math import inf
 from typing import Any
 
 import redis
 from kombu.utils.json import loads
 
+from cyme.brokers.connection.redis_lists import lists_of
+
 #: A blocking read ends after this many seconds. Whole seconds work with every version of Redis.
 BLOCKING_READ_TIMEOUT_S = 1
+
+#: One read takes at most this many further messages.
+BATCH_MAX = 200
 
 #: The pool of redis-py needs the name of a command before version 5.3, and warns of it since.
 _COMMAND = ("BRPOP",) if redis.VERSION < (5, 3) else ()
@@ -34,11 +42,28 @@ class _HostedChannel:
 
     async_pool: Any
     connection: Any
+    _pipeline: Any = None
 
     @property
     def pool(self) -> Any:
         """Kombu has a second pool for blocking reads, and opens a socket there for one ping."""
         return self.async_pool
+
+    @contextmanager
+    def pipelined(self) -> Iterator[None]:
+        """Send the messages that the block publishes together, at its end."""
+        with self.conn_or_acquire() as client, client.pipeline(transaction=False) as pipeline:
+            self._pipeline = pipeline
+            try:
+                yield
+            finally:
+                self._pipeline = None
+            pipeline.execute()
+
+    def conn_or_acquire(self, client: Any = None) -> Any:
+        if self._pipeline is not None:
+            return nullcontext(self._pipeline)
+        return super().conn_or_acquire(client)  # type: ignore[misc]
 
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         parameters: dict[str, Any] = super()._connparams(asynchronous)  # type: ignore[misc]
@@ -48,6 +73,9 @@ class _HostedChannel:
 
 
 def _log_in(name: str, connection: Any) -> None:
+    # redis-py would ping the new connection, and send its own name and version in two commands.
+    connection.next_health_check = inf  # until the first reply
+    connection.driver_info = connection.lib_name = connection.lib_version = None
     connection.on_connect()
     with suppress(redis.ResponseError):
         connection.send_command("CLIENT", "SETNAME", name, check_health=False)
@@ -55,31 +83,34 @@ def _log_in(name: str, connection: Any) -> None:
 
 
 class ListReader:
-    """Delivers the messages of one queue to its consumer, in place of ``drain_events``.
+    """Delivers the messages of one queue to a function, in place of ``drain_events``.
 
     Kombu keeps a socket for that alone. This reader returns its socket to the channel after each
     message, so that questions and their answers take turns on one.
     """
 
-    def __init__(self, channel: Any, queue: str) -> None:
-        self._channel, self._queue = channel, queue
-        self._keys = [
-            f"{channel.global_keyprefix}{channel._q_for_pri(queue, step)}"  # noqa: SLF001 - as kombu
-            for step in channel.priority_steps
-        ]
+    def __init__(self, channel: Any, queue: str, on_message: Callable[[Any], None]) -> None:
+        self._channel, self._on_message = channel, on_message
+        self._keys = lists_of(channel, queue)
         self._pool = channel.pool
         self._blocked: Any = None  # the connection that waits for a message
         self._blocked_at = 0.0
+        self._reads_batch = False  # whether the present wait does
+        self._allows_batches = True
 
-    def read(self, timeout: float) -> None:
-        """Deliver at most one message.
+    def read(self, timeout: float, *, expects_many: bool = False) -> None:
+        """Wait for a message and deliver it; with ``expects_many``, also those behind it.
 
         Raises:
             TimeoutError: The server is still waiting for one. The next call continues that wait.
         """
         if self._blocked is None:
             self._blocked, self._blocked_at = self._pool.get_connection(*_COMMAND), time.monotonic()
-            self._blocked.send_command("BRPOP", *self._keys, BLOCKING_READ_TIMEOUT_S)
+            commands = [("BRPOP", *self._keys, BLOCKING_READ_TIMEOUT_S)]
+            self._reads_batch = expects_many and self._allows_batches
+            if self._reads_batch:
+                commands.append(("RPOP", self._keys[0], BATCH_MAX))
+            self._blocked.send_packed_command(self._blocked.pack_commands(commands))
         if not self._blocked.can_read(timeout):
             raise TimeoutError
         self._finish()
@@ -106,7 +137,13 @@ class ListReader:
 
     def _finish(self) -> None:
         popped = self._blocked.read_response()
+        messages = [popped[1]] if popped else []
+        if self._reads_batch:
+            try:
+                messages += self._blocked.read_response() or ()
+            except redis.ResponseError:  # RPOP takes no count before Redis 6.2
+                self._allows_batches = False
         blocked, self._blocked = self._blocked, None
         self._pool.release(blocked)
-        if popped:
-            self._channel.connection._deliver(loads(popped[1]), self._queue)  # noqa: SLF001 - as kombu
+        for message in messages:
+            self._on_message(self._channel.Message(loads(message), channel=self._channel))

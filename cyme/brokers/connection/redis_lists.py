@@ -1,12 +1,16 @@
-"""Reads messages that wait in the lists of Redis, and leaves large ones on the server."""
+"""Reads the lists of Redis with few commands, and leaves large messages on the server."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import compress
 from typing import Any, Final
 
 #: Larger messages are not parsed, so their headers and the time of sending stay unknown.
 MESSAGE_BYTES_MAX = 256 * 1024
+
+#: ``EXISTS`` rules out empty lists in groups of these sizes, one size after the other.
+_GROUP_SIZES: Final = (1000, 20)
 
 #: The last elements of a list; those that are too large are left empty.
 READ_SCRIPT: Final = """
@@ -22,6 +26,32 @@ OLDEST_SCRIPT: Final = f"""
 local bytes = redis.pcall('MEMORY', 'USAGE', KEYS[1])
 if type(bytes) == 'number' and bytes > ARGV[2] * redis.call('LLEN', KEYS[1]) then return {{''}} end
 {READ_SCRIPT}"""
+
+
+def lists_of(channel: Any, queue: str) -> list[str]:
+    """Return the keys of a queue's lists, one for each step of priority."""
+    return [
+        f"{channel.global_keyprefix}{channel._q_for_pri(queue, step)}"  # noqa: SLF001 - as kombu
+        for step in channel.priority_steps
+    ]
+
+
+def filled_lists(client: Any, keys: Sequence[str]) -> dict[str, Any]:
+    """Return the length of each list that is not empty, or the error of reading it."""
+    with client.pipeline(transaction=False) as asking:
+        for size in _GROUP_SIZES:
+            groups = [keys[at : at + size] for at in range(0, len(keys), size)]
+            for group in groups:
+                asking.exists(*group)
+            # A refusal rules nothing out.
+            replies = asking.execute(raise_on_error=False)
+            keys = [key for group in compress(groups, replies) for key in group]
+            if len(keys) <= _GROUP_SIZES[-1]:
+                break
+        for key in keys:
+            asking.llen(key)
+        lengths = asking.execute(raise_on_error=False)
+    return {key: length for key, length in zip(keys, lengths, strict=True) if length}
 
 
 def oldest_messages(client: Any, keys: Sequence[str]) -> dict[str, bytes]:

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from uuid import uuid4
 
-from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots
+from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots, unlisted_tasks
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import DROP_S, connect, connection_to, leave
 from cyme.brokers.connection.declarations import (
@@ -99,7 +99,7 @@ class CeleryControl:
         self, nodes: Sequence[str], *, with_limits: bool, timeout_s: float
     ) -> Mapping[str, Report]:
         asked = frozenset(nodes)
-        queues = PendingCommand("active_queues", {}, asked)
+        queues = PendingCommand("active_queues", {}, asked, is_brief=True)
         stats = PendingCommand("stats", {}, asked)
         self._ask([queues, stats] if with_limits else [queues], timeout_s)
         reports: dict[str, Report] = {}
@@ -143,7 +143,8 @@ class CeleryControl:
             raise DeadlineExceeded(
                 f"The worker {node} did not report its tasks within {timeout_s:g} s."
             )
-        return sum(len(held_tasks(replies[each], each)) for each in Holding)
+        listed = sum(len(held_tasks(replies[each], each)) for each in Holding)
+        return listed + unlisted_tasks(replies[Holding.SCHEDULED])
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
         reply, now = self._command(node, "active", QUESTIONS["active"], timeout_s), time.time()

@@ -7,13 +7,11 @@ is silent, and a diagnosis must not wait for them.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
-from itertools import count
 from math import inf
 from typing import Any, TypeVar
-from uuid import uuid4
 
 import gevent
 import redis
@@ -33,6 +31,7 @@ from cyme.brokers.connection.serializers import (
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
+    ReplyNames,
     complete_replies,
     questions,
 )
@@ -79,9 +78,8 @@ class CeleryInspections:
     ) -> None:
         self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}-why"
-        self._id = uuid4().hex
-        self._slots: set[int] = set()
-        self._quiet = Event()  # set while no slot is in use
+        self._reply_names = ReplyNames()
+        self._quiet = Event()  # set while no inspection runs
         self._quiet.set()
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
@@ -134,27 +132,29 @@ class CeleryInspections:
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
             connection.transport_options["on_blocked"] = _refuse
-        # On Redis a late answer stays in its list until the name of that list is used again.
-        slot = next(each for each in count() if each not in self._slots)
-        mailbox = Mailbox(connection, broker.options, f"{self._id}.{slot}", serialize, decode)
-        self._slots.add(slot)
-        self._quiet.clear()
         deadline = time.monotonic() + timeout_s
-        try:
-            with answering(broker, timeout_s + HANG_S):
-                mailbox.open()
-                left_s = max(0.0, deadline - time.monotonic())
-                mailbox.ask(commands, left_s, left_s)
-            # A silent worker uses up that time, which is not the broker's fault.
-            with answering(broker, timeout_s):
-                return then(connection)
-        finally:
+        with self._reply_name() as name:
+            mailbox = Mailbox(connection, broker.options, name, serialize, decode)
             try:
-                mailbox.close(CLOSE_TIMEOUT_S)
+                with answering(broker, timeout_s + HANG_S):
+                    mailbox.open()
+                    left_s = max(0.0, deadline - time.monotonic())
+                    mailbox.ask(commands, left_s, left_s)
+                # A silent worker uses up that time, which is not the broker's fault.
+                with answering(broker, timeout_s):
+                    return then(connection)
             finally:
-                self._slots.remove(slot)
-                if not self._slots:
-                    self._quiet.set()
+                mailbox.close(CLOSE_TIMEOUT_S)
+
+    @contextmanager
+    def _reply_name(self) -> Iterator[str]:
+        self._quiet.clear()
+        try:
+            with self._reply_names.lend() as name:
+                yield name
+        finally:
+            if not self._reply_names.are_in_use:
+                self._quiet.set()
 
     def strays(
         self, broker: Broker, search: StraySearch, *, timeout_s: float

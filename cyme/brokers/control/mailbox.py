@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from typing import Any
 from uuid import uuid4
 
@@ -23,11 +25,11 @@ from kombu.message import Message
 
 from cyme.brokers.answers import QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
-from cyme.brokers.connection.connections import leave, open_channel
+from cyme.brokers.connection.connections import connect, leave
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
 from cyme.models.records import BrokerOptions
-from cyme.worker_protocol.commands import ANSWER_IN
+from cyme.worker_protocol.commands import ANSWER_IN, BRIEF
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +56,7 @@ class PendingCommand:
 
     Attributes:
         collects_all: Whether all workers are to answer, however many there are.
+        is_brief: Whether Cyme's workers shorten their answers (``cyme.inside.worker.control``).
         answers: What came back, by node name.
         repeated: The node names that have answered more than once.
         asked_at: When it was asked (monotonic seconds).
@@ -64,6 +67,7 @@ class PendingCommand:
     nodes: frozenset[str]
     is_for_all: bool = False
     collects_all: bool = False
+    is_brief: bool = False
     is_unsent: bool = False  # because the application that serializes it is still loading
     answers: dict[str, object] = field(default_factory=dict)
     repeated: set[str] = field(default_factory=set)
@@ -74,15 +78,43 @@ class PendingCommand:
         return not self.collects_all and self.answers.keys() >= self.nodes
 
 
-def questions(names: Iterable[str], nodes: Sequence[str]) -> list[PendingCommand]:
+def questions(
+    names: Iterable[str], nodes: Sequence[str], *, is_brief: bool = True
+) -> list[PendingCommand]:
     """Return Celery's commands of these names for some workers."""
-    return [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in names]
+    return [
+        PendingCommand(each, QUESTIONS[each], frozenset(nodes), is_brief=is_brief) for each in names
+    ]
 
 
 def complete_replies(asked: Sequence[PendingCommand]) -> dict[str, dict[str, object]]:
     """Return the replies by node and command, if a worker sent all; a part would mislead."""
     nodes = set.intersection(*(set(each.answers) for each in asked))
     return {node: {each.command: each.answers[node] for each in asked} for node in nodes}
+
+
+class ReplyNames:
+    """Lends names to short-lived mailboxes.
+
+    On Redis a late answer stays in its list until that name is used again, so names are reused.
+    """
+
+    def __init__(self) -> None:
+        self._id = uuid4().hex
+        self._lent: set[int] = set()
+
+    @property
+    def are_in_use(self) -> bool:
+        return bool(self._lent)
+
+    @contextmanager
+    def lend(self) -> Iterator[str]:
+        number = next(each for each in count() if each not in self._lent)
+        self._lent.add(number)
+        try:
+            yield f"{self._id}.{number}"
+        finally:
+            self._lent.remove(number)
 
 
 class Mailbox:
@@ -130,11 +162,16 @@ class Mailbox:
         self._is_blocked = False  # whether RabbitMQ has reported an alarm since the last echo
 
     def open(self) -> None:
-        channel = open_channel(self.connection)
+        connect(self.connection)
+        channel = self.connection.default_channel
         self._producer = Producer(channel, auto_declare=False)
         self._replies = self._replies(channel)
-        self._replies.queue_declare()
         self._workers(channel).declare()
+        if self.connection.transport.driver_type == "redis":
+            # A list needs no declaration, which would cost a command for each step of priority.
+            self._list = ListReader(channel, self._replies.name, self._take)
+            return
+        self._replies.queue_declare()
         self._consumer = Consumer(
             channel,
             [self._replies],
@@ -143,8 +180,6 @@ class Mailbox:
             on_message=self._take,
         )
         self._consumer.consume()
-        if self.connection.transport.driver_type == "redis":
-            self._list = ListReader(channel, self._replies.name)
 
     @property
     def channel(self) -> Any:
@@ -172,22 +207,17 @@ class Mailbox:
         Raises:
             TimeoutError: The broker did not return the echo.
         """
-        receive = self.connection.drain_events if self._list is None else self._list.read
         self.catch_up()
         echo = PendingCommand("echo", {}, frozenset({"echo"}))
         asked = {uuid4().hex: pending for pending in (*commands, echo)}
         self._asked = dict([*self._asked.items(), *asked.items()][-ASKED_MAX:])
-        for ticket, pending in asked.items():
-            if pending is echo:
-                self._publish(written({"echo": True}, ("json",)), "", self._replies.name, ticket)
-            elif pending.nodes or pending.is_for_all:
-                self._broadcast(ticket, pending)
+        self._send(asked, echo)
         waited_s = 0.0
         while not all(pending.is_answered for pending in asked.values()):
             left_s = (timeout_s if echo.is_answered else wait_s) - waited_s
             began = time.monotonic()
             try:
-                receive(timeout=max(min(left_s, WAIT_STEP_S), LAST_POLL_S))
+                self._receive(commands, max(min(left_s, WAIT_STEP_S), LAST_POLL_S))
             except TimeoutError:
                 # The wait may have ended late, with the reply already there.
                 if left_s <= 0:
@@ -201,6 +231,23 @@ class Mailbox:
             silence = "it accepts messages and delivers none"
             raise TimeoutError(BLOCKED if self._is_blocked else silence)
         self._is_blocked = False
+
+    def _send(self, asked: Mapping[str, PendingCommand], echo: PendingCommand) -> None:
+        with nullcontext() if self._list is None else self.channel.pipelined():
+            for ticket, pending in asked.items():
+                if pending is echo:
+                    message = written({"echo": True}, ("json",))
+                    self._publish(message, "", self._replies.name, ticket)
+                elif pending.nodes or pending.is_for_all:
+                    self._broadcast(ticket, pending)
+
+    def _receive(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+        if self._list is None:
+            self.connection.drain_events(timeout=timeout_s)
+            return
+        missing = sum(len(each.nodes) - len(each.answers) for each in commands)
+        expects_many = missing > 1 or any(each.collects_all for each in commands)
+        self._list.read(timeout_s, expects_many=expects_many)
 
     def _on_blocked(self, _reason: str) -> None:
         self._is_blocked = True
@@ -218,6 +265,7 @@ class Mailbox:
             if pending.is_for_all and not pending.collects_all
             else {"exchange": "", "routing_key": self._replies.name},
             ANSWER_IN: "json",
+            BRIEF: pending.is_brief,
         }
         self._publish(self._serialize(body), self._workers.name, "", ticket)
 

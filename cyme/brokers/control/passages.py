@@ -15,6 +15,7 @@ from kombu import Connection
 
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave
+from cyme.brokers.connection.redis_lists import lists_of
 from cyme.models.records import Broker
 
 #: Redis has this long to answer, in seconds.
@@ -65,9 +66,7 @@ class Passages:
 
     def _follow(self, queues: Set[str]) -> None:
         channel = self._opened()[0].default_channel
-        prefix, key_of = channel.global_keyprefix, channel._q_for_pri  # noqa: SLF001
-        keys = {it: [prefix + key_of(it, step) for step in channel.priority_steps] for it in queues}
-        if empty := self._empty(keys):
+        if empty := self._empty({queue: lists_of(channel, queue) for queue in queues}):
             self._run("WATCH", *(key for each in empty.values() for key in each))
         self._followed = empty
 
@@ -77,6 +76,8 @@ class Passages:
         return self._run("EXEC") is None
 
     def _empty(self, keys: dict[str, list[str]]) -> dict[str, list[str]]:
+        if not self._run("EXISTS", *(key for own in keys.values() for key in own)):
+            return keys
         return {queue: own for queue, own in keys.items() if not self._run("EXISTS", *own)}
 
     def _run(self, *words: str) -> object:

@@ -22,7 +22,7 @@ from cyme.brokers.connection.connections import (
     connect,
     temporary_connection,
 )
-from cyme.brokers.connection.redis_lists import oldest_messages
+from cyme.brokers.connection.redis_lists import filled_lists, oldest_messages
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
@@ -150,6 +150,7 @@ def _in_databases(
         numbers = [int(name.removeprefix("db")) for name in client.info("keyspace")]
     except redis.ResponseError:  # this user may not ask
         numbers = list(_USUAL_DATABASES)
+    queue_of = {f"{channel.global_keyprefix or ''}{queue}": queue for queue in queues}
     for number in numbers[:_DATABASES_MAX]:
         if number == int(options.get("db", 0)):
             continue
@@ -158,12 +159,11 @@ def _in_databases(
         )
         other: Any = redis.Redis(connection_pool=pool)
         try:
-            for queue in queues:
-                key = f"{channel.global_keyprefix or ''}{queue}"
-                if other.type(key) == b"list":
+            for key, length in filled_lists(other, list(queue_of)).items():
+                if isinstance(length, int):
                     has_workers = bool(other.exists(binding)) and _is_listened(client, number)
                     location = f"database {number} of the same server"
-                    yield _read(other, key, queue, location, has_workers)
+                    yield _read(other, key, queue_of[key], location, has_workers)
         finally:
             pool.disconnect()
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import fields
 from typing import Any, TypeGuard
-from uuid import uuid4
 
 from cyme.brokers.answers import (
     held_tasks,
@@ -33,6 +32,7 @@ from cyme.brokers.control.listening import listening
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
+    ReplyNames,
     complete_replies,
     questions,
 )
@@ -68,6 +68,7 @@ class CelerySurveys:
     ) -> None:
         self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}-survey"
+        self._reply_names = ReplyNames()
         self._passages: Passages | None = None  # a branch watches one broker
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -148,7 +149,7 @@ class CelerySurveys:
         }
         # The others lack the command, and are asked with those of Celery.
         if others := sorted((held.answers.keys() - holdings_by_node.keys()) | (plain & set(nodes))):
-            asked = questions(("active", "reserved", "scheduled", "stats"), others)
+            asked = questions(("active", "reserved", "scheduled", "stats"), others, is_brief=False)
             self._ask(broker, asked, timeout_s)
             for node, replies in complete_replies(asked).items():
                 holdings_by_node[node] = _celery_holdings(replies)
@@ -176,13 +177,14 @@ class CelerySurveys:
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
         serialize, decode = serializer_for(broker, self._serialize), self._decoder_of(broker)
         connection = connection_to(broker, self._name)
-        mailbox = Mailbox(connection, broker.options, str(uuid4()), serialize, decode)
-        try:
-            with answering(broker, timeout_s + BROKER_TIMEOUT_S + HANG_S):
-                mailbox.open()
-                mailbox.ask(commands, timeout_s, max(timeout_s, BROKER_TIMEOUT_S))
-        finally:
-            mailbox.close(CLOSE_TIMEOUT_S)
+        with self._reply_names.lend() as name:
+            mailbox = Mailbox(connection, broker.options, name, serialize, decode)
+            try:
+                with answering(broker, timeout_s + BROKER_TIMEOUT_S + HANG_S):
+                    mailbox.open()
+                    mailbox.ask(commands, timeout_s, max(timeout_s, BROKER_TIMEOUT_S))
+            finally:
+                mailbox.close(CLOSE_TIMEOUT_S)
 
 
 def _profile(queues: object, registered: object, stats: object, active: object) -> WorkerProfile:

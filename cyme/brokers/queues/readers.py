@@ -11,14 +11,19 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
 from typing import Any
 
 import redis
 from amqp.exceptions import ChannelError, NotFound
 
 from cyme.brokers.connection.calls import kind_of
-from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX, READ_SCRIPT, oldest_messages
+from cyme.brokers.connection.redis_lists import (
+    MESSAGE_BYTES_MAX,
+    READ_SCRIPT,
+    filled_lists,
+    lists_of,
+    oldest_messages,
+)
 from cyme.brokers.interfaces import MISSING, QueueStatus
 from cyme.brokers.moments import moment_of
 from cyme.errors import FailureKind
@@ -100,29 +105,18 @@ def _lists(
     client: Any, channel: Any, queues: Sequence[str], large: dict[str, float]
 ) -> Iterator[tuple[str, QueueStatus]]:
     """Read the lists of queues. Each priority has a list, whose last message is the oldest."""
-    keys = [
-        f"{channel.global_keyprefix}{channel._q_for_pri(queue, step)}"  # noqa: SLF001 - as kombu's own _size
-        for queue in queues
-        for step in channel.priority_steps
-    ]
-    with client.pipeline(transaction=False) as asking:
-        for key in keys:
-            asking.llen(key)
-        replies = asking.execute(raise_on_error=False)
-    filled = [key for key, length in zip(keys, replies, strict=True) if length and key not in large]
-    messages = oldest_messages(client, filled)
+    keys = {queue: lists_of(channel, queue) for queue in queues}
+    filled = filled_lists(client, [key for own in keys.values() for key in own])
+    messages = oldest_messages(client, [key for key in filled if key not in large])
     large |= {key: time.monotonic() for key, message in messages.items() if not message}
-    lists = zip(replies, map(messages.get, keys), strict=True)
     for queue in queues:
-        own_lists = list(islice(lists, len(channel.priority_steps)))
+        own_lists = [(filled[key], messages.get(key)) for key in keys[queue] if key in filled]
         lengths = [length for length, _ in own_lists]
         wrong = next((each for each in lengths if not isinstance(each, int)), None)
         if wrong is not None:
             yield queue, QueueStatus(error=f"it cannot be read: {wrong}", error_kind=kind_of(wrong))
             continue
-        moments = [
-            sent_at(headers_and_properties(oldest)[0]) for length, oldest in own_lists if length
-        ]
+        moments = [sent_at(headers_and_properties(oldest)[0]) for _, oldest in own_lists]
         # If the time is unknown for one list, it is unknown for the queue.
         known_moments = [moment for moment in moments if moment is not None]
         oldest_at = (

@@ -9,21 +9,27 @@ event receiver of Celery accepts.
 events, go to the broker from which the worker consumes.
 
 Celery lists waiting tasks with their arguments, which may have megabytes. With ``safe``, which only
-its command ``active`` knows, the worker leaves them out.
+its command ``active`` knows, the worker leaves them out. A *brief* reply also leaves out the
+declarations of queues, and only counts the tasks that are due last.
 """
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
+from celery.worker.request import Request
 from kombu import Producer
 
 from cyme.inside.worker.command_queue import SpareQueue
 from cyme.inside.worker.hooks import Hooks
-from cyme.worker_protocol.commands import ANSWER_IN
+from cyme.worker_protocol.commands import ANSWER_IN, BRIEF, SCHEDULED_LISTED_MAX, UNLISTED_KEY
 
 #: Serializers of events that a branch reads.
 EVENT_SERIALIZERS = frozenset({"json", "msgpack"})
+
+#: The fields of a queue in a brief reply.
+QUEUE_FIELDS = ("name", "alias", "auto_delete", "exclusive")
 
 
 def install(hooks: Hooks) -> None:
@@ -32,7 +38,8 @@ def install(hooks: Hooks) -> None:
     if _has_two_urls(hooks.app):
         hooks.extend_consumer(_EventsAtReadUrl)
     hooks.wrap_command("reserved", _waiting_tasks)
-    hooks.wrap_command("scheduled", _waiting_tasks)
+    hooks.wrap_command("scheduled", _scheduled_tasks)
+    hooks.wrap_command("active_queues", _active_queues)
     if hooks.app.conf.event_serializer not in EVENT_SERIALIZERS:
         hooks.after(lambda: hooks.app.conf.update(event_serializer="json"))
 
@@ -55,6 +62,25 @@ def _waiting_tasks(command: Any, state: Any, safe: bool = False, **arguments: An
     return tasks
 
 
+def _scheduled_tasks(command: Any, state: Any, brief: bool = False, **arguments: Any) -> Any:
+    timers = state.consumer.timer.schedule.queue if brief else ()
+    waiting = [it for it in timers if it.entry.args and isinstance(it.entry.args[0], Request)]
+    unlisted = len(waiting) - SCHEDULED_LISTED_MAX
+    if unlisted <= 0:
+        return _waiting_tasks(command, state, **arguments)
+    # Celery's command would describe every task, so it sees a timer with only the first.
+    timer = SimpleNamespace(schedule=SimpleNamespace(queue=waiting[:SCHEDULED_LISTED_MAX]))
+    shortened = SimpleNamespace(consumer=SimpleNamespace(timer=timer))
+    return [*_waiting_tasks(command, shortened, **arguments), {UNLISTED_KEY: unlisted}]
+
+
+def _active_queues(command: Any, state: Any, brief: bool = False) -> Any:
+    queues = command(state)
+    if not brief:
+        return queues
+    return [{name: each[name] for name in QUEUE_FIELDS if each.get(name)} for each in queues]
+
+
 class Answering:
     """A mixin for ``kombu.pidbox.Node``, which handles one message at a time."""
 
@@ -69,6 +95,8 @@ class Answering:
         self._answer_in = message.pop(ANSWER_IN, None)
         if method == "hello" and arguments:  # a worker can send nothing beside the arguments
             self._answer_in = arguments.pop(ANSWER_IN, None)
+        if message.pop(BRIEF, False) and method in {"active_queues", "scheduled"}:
+            arguments = {**(arguments or {}), "brief": True}
         if self._answer_in and method == "add_consumer" and arguments:
             self._declare_as_usual(arguments)
         return super().dispatch(method, arguments, **message)  # type: ignore[misc]
