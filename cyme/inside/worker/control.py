@@ -15,7 +15,6 @@ declarations of queues, and only counts the tasks that are due last.
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 from celery.worker.request import Request
@@ -63,15 +62,24 @@ def _waiting_tasks(command: Any, state: Any, safe: bool = False, **arguments: An
 
 
 def _scheduled_tasks(command: Any, state: Any, brief: bool = False, **arguments: Any) -> Any:
-    timers = state.consumer.timer.schedule.queue if brief else ()
-    waiting = [it for it in timers if it.entry.args and isinstance(it.entry.args[0], Request)]
-    unlisted = len(waiting) - SCHEDULED_LISTED_MAX
-    if unlisted <= 0:
+    if not brief:
         return _waiting_tasks(command, state, **arguments)
-    # Celery's command would describe every task, so it sees a timer with only the first.
-    timer = SimpleNamespace(schedule=SimpleNamespace(queue=waiting[:SCHEDULED_LISTED_MAX]))
-    shortened = SimpleNamespace(consumer=SimpleNamespace(timer=timer))
-    return [*_waiting_tasks(command, shortened, **arguments), {UNLISTED_KEY: unlisted}]
+    timers = (each.entry for each in state.consumer.timer.schedule.queue)
+    waiting = [each.args[0] for each in timers if each.args and isinstance(each.args[0], Request)]
+    listed = [
+        {"eta": each.eta and each.eta.isoformat(), "request": _brief_request(each)}
+        for each in waiting[:SCHEDULED_LISTED_MAX]
+    ]
+    return [*listed, {UNLISTED_KEY: len(waiting) - len(listed)}]
+
+
+def _brief_request(request: Any) -> dict[str, object]:
+    return {
+        "id": request.id,
+        "name": request.name,
+        "acknowledged": request.acknowledged,
+        "delivery_info": {"routing_key": request.delivery_info.get("routing_key")},
+    }
 
 
 def _active_queues(command: Any, state: Any, brief: bool = False) -> Any:
