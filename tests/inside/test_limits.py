@@ -4,6 +4,7 @@ import os
 import signal
 
 import pytest
+import redis
 from celery import chain
 
 from cyme.inside.worker.limits.permits import NEW_SESSION_DELAY_S
@@ -156,4 +157,24 @@ def test_workers_that_share_no_queue_take_turns(url, tmp_path, pool):
             shop.send(f"apart{number}", options={"queue": f"{shop.name}-2"})
             shop.until(lambda number=number: f"apart{number}" in shop.names("end"))
             assert len(shop.names("end")) - before < 150  # each takes 0.03 s or more
+        assert shop.most_at_once() == 1
+
+
+@pytest.mark.rare
+def test_waiting_tasks_run_after_redis_has_evicted_the_other_keys(redis_url, tmp_path):
+    prefixed = {"broker_transport_options": {"global_keyprefix": "[shop]:"}}
+    with (
+        opened(redis_url, tmp_path, **prefixed) as shop,
+        redis.Redis.from_url(redis_url) as client,
+    ):
+        shop.set_limit(at_once=1, per="tenant")
+        shop.start("prefork")
+        names = [f"t{number}" for number in range(5)]
+        for name in names:
+            shop.send(name, "a", held=True)
+        shop.until(lambda: shop.usage() == (1, 4))
+        keys = client.keys("*cyme.limit.*")
+        client.delete(*(key for key in keys if b".waiting." not in key and b".running" not in key))
+        shop.open("a")
+        shop.until(lambda: shop.names("end") == names and shop.usage() == (0, 0))
         assert shop.most_at_once() == 1

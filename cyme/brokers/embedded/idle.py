@@ -50,11 +50,15 @@ PREDECESSOR_S = 5.0
 #: Returns whether a message waits in a queue or is unacknowledged. It ignores leftover remote
 #: control messages, which no client waits for.
 HAS_MESSAGES = """\
-for _, key in ipairs(redis.call('KEYS', '*')) do
-    local kind, ending = redis.call('TYPE', key).ok, key:sub(-7)
-    if kind == 'list' and ending ~= '.pidbox' or kind == 'hash' and ending == 'unacked' then
-        return 1
-    end
+for kind, pattern in pairs({list = '*', hash = '*unacked'}) do
+    local cursor = '0'
+    repeat
+        local page = redis.call('SCAN', cursor, 'MATCH', pattern, 'COUNT', 1000, 'TYPE', kind)
+        for _, key in ipairs(page[2]) do
+            if key:sub(-7) ~= '.pidbox' then return 1 end
+        end
+        cursor = page[1]
+    until cursor == '0'
 end
 return 0
 """

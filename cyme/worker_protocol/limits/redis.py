@@ -3,7 +3,8 @@
 Each step is one script, and so atomic. A session subscribes to a channel of its name, so a script
 can see whether its connection is open. ``cyme.limit.sessions`` has the moment at which each session
 ends, by the clock of Redis. A counter is a set of permits, the log of starts a sorted set, and a
-line a list like Kombu's queues.
+line a list like Kombu's queues. A script gets every key that it touches in ``KEYS``, also if an
+argument names it too.
 
 A running worker of Cyme 0.2 may import this module after an upgrade, beside its own versions of the
 others. So this module uses only names that those have. ``redis_lines`` has the rest of a session.
@@ -13,7 +14,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Container, Mapping
+from collections.abc import Container, Mapping, Sequence
 from itertools import count
 from typing import Any, NamedTuple
 from uuid import uuid4
@@ -31,6 +32,8 @@ RECONNECT_MS = 750
 CLEAR_MS = 200
 #: The subscription sends a ping this often, or a proxy would close it as idle. In seconds.
 PING_PERIOD_S = 2.0
+#: A session that has no permit and takes no step is renewed only this often, in seconds.
+IDLE_RENEWAL_PERIOD_S = 15.0
 
 SESSIONS = "cyme.limit.sessions"
 
@@ -42,11 +45,8 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
 local function is_connected(name) return redis.call('PUBSUB', 'NUMSUB', name)[2] > 0 end
 
-local function release(name, permit)
-    local counters = redis.call('HGET', name .. '.permits', permit)
-    for _, counter in ipairs(cjson.decode(counters or '[]')) do
-        redis.call('SREM', counter, permit)
-    end
+local function release(name, permit, counters)
+    for _, counter in ipairs(cjson.decode(counters)) do redis.call('SREM', counter, permit) end
     redis.call('HDEL', name .. '.permits', permit)
 end
 
@@ -80,21 +80,29 @@ end
 
 _BEGIN = f"redis.call('ZADD', sessions, now + {SESSION_TIMEOUT_S * 1000}, session)"
 
+#: Returns the sessions that have ended.
 _KEEP_ALIVE = f"""{_CHECK}{_BEGIN}
-if not redis.call('SET', sessions .. '.cleared', '', 'NX', 'PX', {CLEAR_MS}) then return end
-local all = redis.call('ZRANGE', sessions, 0, -1, 'WITHSCORES')
+if not redis.call('SET', KEYS[3], '', 'NX', 'PX', {CLEAR_MS}) then return {{}} end
+local all, ended = redis.call('ZRANGE', sessions, 0, -1, 'WITHSCORES'), {{}}
 for at = 1, #all, 2 do
     local name, ends = all[at], tonumber(all[at + 1])
     if ends < now then
-        for _, permit in ipairs(redis.call('HKEYS', name .. '.permits')) do
-            release(name, permit)
-        end
-        for _, tag in ipairs(redis.call('HKEYS', name .. '.taken')) do put_back(name, tag) end
-        redis.call('ZREM', sessions, name)
-    elseif ends > now + {RECONNECT_MS} and not is_connected(name) then
+        table.insert(ended, name)
+    elseif name ~= session and ends > now + {RECONNECT_MS} and not is_connected(name) then
         redis.call('ZADD', sessions, now + {RECONNECT_MS}, name)
     end
 end
+return ended
+"""
+
+#: ``ARGV``: a session, and its permits and tags as the caller has read them. The session may have
+#: gone on since then. It stays listed until nothing is left of it.
+_CLEAR = """
+local name = ARGV[1]
+if tonumber(redis.call('ZSCORE', sessions, name) or 0) >= now then return end
+for permit, counters in pairs(cjson.decode(ARGV[2])) do release(name, permit, counters) end
+for _, tag in ipairs(cjson.decode(ARGV[3])) do put_back(name, tag) end
+if redis.call('EXISTS', KEYS[3], KEYS[4]) == 0 then redis.call('ZREM', sessions, name) end
 """
 
 _FREE = "return free(tonumber(ARGV[1]), unpack(cjson.decode(ARGV[2])))"
@@ -102,7 +110,7 @@ _FREE = "return free(tonumber(ARGV[1]), unpack(cjson.decode(ARGV[2])))"
 _ACQUIRE = f"""{_CHECK}
 local permit, must_ask = ARGV[1], ARGV[3] == 'ask'
 local counters, maxima, window, starts, period = unpack(cjson.decode(ARGV[2]))
-if ARGV[4] then release(session, ARGV[4]) end
+if ARGV[4] then release(session, ARGV[4], ARGV[5]) end
 if must_ask and free(1, counters, maxima, window, starts, period) == 0 then return 0 end
 redis.call('HSET', session .. '.permits', permit, cjson.encode(counters))
 for _, counter in ipairs(counters) do redis.call('SADD', counter, permit) end
@@ -114,7 +122,7 @@ end
 return 1
 """
 
-_RELEASE = "release(session, ARGV[1])"
+_RELEASE = "release(session, ARGV[1], ARGV[2])"
 
 #: Kombu's record of the unacknowledged message goes in the same step, so no kill doubles the task.
 #: A channel that closes puts its messages back, and removes their records. On an open channel, a
@@ -151,6 +159,7 @@ else redis.call('HDEL', session .. '.taken', ARGV[1]) end
 class _Permit(NamedTuple):
     id: str
     key: str
+    counters: tuple[str, ...]
 
 
 class RedisSession:
@@ -168,26 +177,28 @@ class RedisSession:
         self._subscription = self._client.pubsub()
         self._subscription.subscribe(self._prefix + self._name)
         self._subscription.parse_response()
-        self._pinged_at = time.monotonic()
+        self._pinged_at = self._renewed_at = time.monotonic()
+        self._is_used = True  # since the last renewal
+        self._permits: set[_Permit] = set()
+        self._taken: dict[str, tuple[str, ...]] = {}  # the keys for each tag
         self._run(_BEGIN)
 
     def acquire(self, limit: Limit, key: str, spare: _Permit | None = None) -> _Permit | None:
         if spare and limit.starts is None and limit.counters(spare.key) == limit.counters(key):
             return spare
-        permit, released = _Permit(self._new_id(), key), [spare.id] if spare else []
-        is_granted = self._run(_ACQUIRE, (), permit.id, self._terms(limit, key), "ask", *released)
-        return permit if is_granted else None
+        permit = self._new_permit(limit, key)
+        return permit if self._add(permit, limit, "ask", spare) else None
 
     def register(self, limit: Limit, key: str) -> _Permit:
-        permit = _Permit(self._new_id(), key)
-        self._run(_ACQUIRE, (), permit.id, self._terms(limit, key), "")
+        permit = self._new_permit(limit, key)
+        self._add(permit, limit, "")
         return permit
 
     def release(self, permit: _Permit) -> None:
-        self._run(_RELEASE, (), permit.id)
+        self._run(_RELEASE, (f"{self._name}.permits", *permit.counters), *self._give_up(permit))
 
     def free(self, limit: Limit, key: str, wanted: int) -> int:
-        return int(self._run(_FREE, (), wanted, self._terms(limit, key)))
+        return int(self._run(_FREE, keys_of_terms(limit, key), wanted, self._terms(limit, key)))
 
     def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int]:
         entries = self._client.smembers(self._prefix + list_of(limit.name))
@@ -205,9 +216,15 @@ class RedisSession:
         return int(self._client.scard(self._prefix + limit.in_use))
 
     def keep_alive(self) -> None:
-        self._run(_KEEP_ALIVE)
-        if time.monotonic() - self._pinged_at > PING_PERIOD_S:
-            self._pinged_at = time.monotonic()
+        now = time.monotonic()
+        # This needs no command, and raises if the broker has closed the connection.
+        self._subscription.connection.can_read(0)
+        if self._permits or self._is_used or now - self._renewed_at > IDLE_RENEWAL_PERIOD_S:
+            for name in self._run(_KEEP_ALIVE, (f"{SESSIONS}.cleared",)):
+                self._clear(self._unprefixed(name.decode()))
+            self._renewed_at, self._is_used = now, False
+        if now - self._pinged_at > PING_PERIOD_S:
+            self._pinged_at = now
             self._subscription.ping()
             self._subscription.parse_response()
 
@@ -219,16 +236,53 @@ class RedisSession:
         self._run(_PARK, (line.name, list_of(line.limit), *records), line.entry, raw, *delivery)
 
     def take(self, line: Line, channel: Any) -> Any:
-        tag = self._new_id()
-        raw = self._run(_TAKE, (line.name, list_of(line.limit)), line.entry, tag)
+        tag, keys = self._new_id(), (line.name, list_of(line.limit), f"{self._name}.taken")
+        raw = self._run(_TAKE, keys, line.entry, tag)
         if raw is None:
             return None
+        self._taken[tag] = keys
         message = channel.Message(loads(raw), channel=channel)
         message.delivery_tag = tag
         return message
 
     def settle(self, tag: str, *, requeue: bool) -> None:
-        self._run(_SETTLE, (), tag, "requeue" if requeue else "")
+        if tag in self._taken:
+            self._run(_SETTLE, self._taken.pop(tag), tag, "requeue" if requeue else "")
+
+    def _new_permit(self, limit: Limit, key: str) -> _Permit:
+        return _Permit(self._new_id(), key, tuple(each.name for each in limit.counters(key)))
+
+    def _add(self, permit: _Permit, limit: Limit, mode: str, spare: _Permit | None = None) -> bool:
+        keys = [f"{self._name}.permits", *keys_of_terms(limit, permit.key)]
+        arguments = [permit.id, self._terms(limit, permit.key), mode]
+        if spare:
+            keys += spare.counters
+            arguments += self._give_up(spare)
+        is_granted = bool(self._run(_ACQUIRE, keys, *arguments))
+        if is_granted:
+            self._permits.add(permit)
+        return is_granted
+
+    def _give_up(self, permit: _Permit) -> tuple[str, str]:
+        """Forget a permit, and return the arguments of the scripts' function ``release``."""
+        self._permits.discard(permit)
+        return permit.id, json.dumps([self._prefix + each for each in permit.counters])
+
+    def _clear(self, session: str) -> None:
+        """Release the permits of a session that has ended, and put back the tasks that it took."""
+        keys = [f"{session}.permits", f"{session}.taken"]
+        permits, taken = map(self._read_hash, keys)
+        named = {key for each in permits.values() for key in json.loads(each)}
+        named.update(key for each in taken.values() for key in json.loads(each)[:2])
+        keys += map(self._unprefixed, named)
+        self._run(_CLEAR, keys, self._prefix + session, json.dumps(permits), json.dumps([*taken]))
+
+    def _read_hash(self, key: str) -> dict[str, str]:
+        fields = self._client.hgetall(self._prefix + key)
+        return {field.decode(): value.decode() for field, value in fields.items()}
+
+    def _unprefixed(self, key: str) -> str:
+        return key[len(self._prefix) :]
 
     def _new_id(self) -> str:
         return f"{self._id}.{next(self._numbers)}"
@@ -246,11 +300,17 @@ class RedisSession:
             ]
         )
 
-    def _run(self, script: str, keys: tuple[str, ...] = (), *arguments: object) -> Any:
+    def _run(self, script: str, keys: Sequence[str] = (), *arguments: object) -> Any:
+        self._is_used = True
         if script not in self._scripts:
             self._scripts[script] = self._client.register_script(_PRELUDE + script)
         prefixed = [self._prefix + key for key in (SESSIONS, self._name, *keys)]
         return self._scripts[script](prefixed, arguments)
+
+
+def keys_of_terms(limit: Limit, key: str) -> list[str]:
+    """Return the keys that the scripts' function ``free`` reads."""
+    return [*(each.name for each in limit.counters(key)), limit.window(key)]
 
 
 def record_of(message: Any) -> tuple[tuple[str, str], tuple[str, ...]]:

@@ -12,18 +12,20 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Sequence
 from typing import Any
-from uuid import uuid4
 
 from kombu.utils.json import dumps
 
 from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest
-from cyme.worker_protocol.limits.redis import RedisSession, list_of, record_of
+from cyme.worker_protocol.limits.redis import keys_of_terms, list_of, record_of
+from cyme.worker_protocol.limits.redis_repair import RepairingSession, new_tag
 from cyme.worker_protocol.limits.session import UNDER_WAY_S_MAX, Call, Outcome, Waiter
 
 #: One script checks at most this many lines, and one survey reads about as many of the list.
 LINES_MAX = 100
 #: A line whose value has too many running tasks is checked this often, in milliseconds.
 CHECK_MS = 250
+#: Each further script of a call gets the keys of so many more lines than it may call tasks.
+SPARE_LINES = (5, LINES_MAX)
 
 _CALLED = "cyme-call"
 
@@ -43,10 +45,14 @@ end
 """
 
 #: The turns are in microseconds. The names in ``each`` lack the key at their end.
+#: The script stops at a line whose keys it lacks. If it has called no task by then, it also returns
+#: the first ``ARGV[2]`` turns that are due.
 _CALL = f"""
 local list, calls, numbers = KEYS[3], KEYS[4], KEYS[5]
 local task = cjson.decode(ARGV[1])
 local moment, called, checked = time[1] * 1000000 + time[2], 0, 0
+local is_declared, lacks_keys, next_turns = {{}}, false, {{}}
+for _, key in ipairs(KEYS) do is_declared[key] = true end
 
 local function under_way(name) return redis.call('ZCOUNT', name, now, '+inf') end
 
@@ -80,11 +86,13 @@ end
 
 local function serve(turns, queue, most)
     local messages = {{}}
-    while called < most and checked < {LINES_MAX} do
+    while called < most and checked < {LINES_MAX} and not lacks_keys do
         local turn = redis.call('ZRANGEBYSCORE', turns, '-inf', moment + called, 'LIMIT', 0, 1)[1]
         if not turn then break end
         local label, name = string.match(turn, '(%S+) (.*)')
         local key, line = string.match(label, '[^~]+'), task.prefix .. name
+        lacks_keys = not is_declared[line]
+        if lacks_keys then break end
         local due = blocked_until(key)
         local message = not due and redis.call('LINDEX', line, -1)
         if message then
@@ -102,6 +110,11 @@ local function serve(turns, queue, most)
         end
     end
     for at = #messages, 1, -1 do redis.call('RPUSH', queue, messages[at]) end
+    if lacks_keys and called == 0 then
+        local count = ARGV[2] - #next_turns
+        local due = redis.call('ZRANGEBYSCORE', turns, '-inf', moment, 'LIMIT', 0, count)
+        for _, turn in ipairs(due) do table.insert(next_turns, turn) end
+    end
 end
 
 -- Under other numbers, any line may have room.
@@ -125,6 +138,7 @@ for _, rank in ipairs(task.ranks) do
         has_lines = has_lines or redis.call('EXISTS', turns) == 1
     end
 end
+if lacks_keys then return {{called, 'MORE', next_turns}} end
 if not has_lines and pending + called == 0 then return {{0, 'EMPTY'}} end
 if called >= room then return {{called, 'FULL'}} end
 if not has_lines then return {{called, 'EMPTY'}} end
@@ -137,7 +151,7 @@ _END_CALL = "for at = 3, #KEYS do redis.call('ZREM', KEYS[at], ARGV[1]) end"
 _TRY = "redis.call('SADD', KEYS[3], '') redis.call('DEL', KEYS[3])"
 
 
-class RedisLines(RedisSession):
+class RedisLines(RepairingSession):
     """The ``Session`` port."""
 
     def __init__(self, connection: Any) -> None:
@@ -150,13 +164,14 @@ class RedisLines(RedisSession):
             line, (delivery, records) = self._line_of(waiter), record_of(waiter.message)
             raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
             # With the same tag, this worker's acknowledgement could remove the next one's record.
-            copy = {**raw, "properties": {**raw["properties"], "delivery_tag": str(uuid4())}}
+            copy = {**raw, "properties": {**raw["properties"], "delivery_tag": new_tag(line)}}
             keys = (line.name, list_of(line.limit), self._turns_of(line), *records)
             position = "first" if waiter.is_first else ""
             self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), *delivery, position)
         return [True] * len(waiters)
 
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
+        self.repair(limit, queues)
         if not self._client.exists(self._prefix + list_of(limit.name)):
             return []
         others = {line.queue for line in self._adopt(limit)}.difference(queues)
@@ -175,6 +190,21 @@ class RedisLines(RedisSession):
     def call(
         self, limit: Limit, queue: str, most: int, ended: Collection[str]
     ) -> tuple[int, Outcome]:
+        task, ranks = self._task(limit, queue, most, ended), self._ranks(limit, queue, SHARED)
+        keys = [list_of(limit.name), limit.calls(), f"{limit.name}.numbers.{digest(queue)}"]
+        keys += keys_of_terms(limit.over_all, SHARED)
+        keys += (key for line in ranks for key in (self._turns_of(line), self._queue_of(line)))
+        lines = [] if limit.per else ranks
+        for spare in (*SPARE_LINES, 0):
+            of_lines = [key for line in lines for key in _keys_of(limit, line)]
+            called, outcome, *due = self._run(_CALL, [*keys, *of_lines], task, most + spare)
+            if called or not due:
+                break
+            lines = [Line(limit.name, queue, turn.decode().partition(" ")[0]) for turn in due[0]]
+        return called, Outcome[outcome.decode()]
+
+    def _task(self, limit: Limit, queue: str, most: int, ended: Collection[str]) -> str:
+        """Return the first argument of the script that calls."""
         prefix, each = self._prefix, limit.for_each
         task: dict[str, object] = {
             "id": self._new_id(),
@@ -186,7 +216,7 @@ class RedisLines(RedisSession):
             "ranks": [
                 [
                     prefix + self._turns_of(line),
-                    prefix + self._channel._q_for_pri(queue, line.rank),  # noqa: SLF001 - its list
+                    prefix + self._queue_of(line),
                     [_turn_of(Line.ranked(limit, queue, key, line.rank)) for key in ended if each],
                 ]
                 for line in self._ranks(limit, queue, SHARED)
@@ -196,9 +226,7 @@ class RedisLines(RedisSession):
             at_once, starts = each.at_once or -1, each.starts or -1
             counter, window = f"{prefix}{each.in_use}.", prefix + each.window("")
             task["each"] = [counter, at_once, window, starts, round(each.period_s * 1000)]
-        keys = (list_of(limit.name), limit.calls(), f"{limit.name}.numbers.{digest(queue)}")
-        called, outcome = self._run(_CALL, keys, json.dumps(task))
-        return called, Outcome[outcome.decode()]
+        return json.dumps(task)
 
     @staticmethod
     def lacks_deliveries(_message: Any) -> bool:
@@ -235,8 +263,19 @@ class RedisLines(RedisSession):
     def _ranks(self, limit: Limit, queue: str, key: str) -> list[Line]:
         return [Line.ranked(limit, queue, key, step) for step in self._channel.priority_steps]
 
+    def _queue_of(self, line: Line) -> str:
+        return str(self._channel._q_for_pri(line.queue, line.rank))  # noqa: SLF001 - its list
+
     def _turns_of(self, line: Line) -> str:
         return f"{line.limit}.turns.{digest(line.queue)}.{self._channel.priority(line.rank)}"
+
+
+def _keys_of(limit: Limit, line: Line) -> list[str]:
+    """Return the keys that a script needs to serve a line."""
+    each = limit.for_each
+    if each is None:
+        return [line.name]
+    return [line.name, limit.calls(line.key), f"{each.in_use}.{line.key}", each.window(line.key)]
 
 
 def _turn_of(line: Line) -> str:

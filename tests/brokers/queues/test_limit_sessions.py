@@ -1,6 +1,6 @@
 """Sessions park and call tasks on real brokers. The tests play the part of the worker."""
 
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 
 import pytest
 from kombu import Connection, Queue
@@ -9,6 +9,7 @@ from cyme.worker_protocol.limits import amqp, amqp_lines
 from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import Outcome, Waiter, session_on
 from tests.brokers.tasks.ground import unique
+from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
@@ -66,7 +67,9 @@ def stack():
 
 @pytest.fixture(params=["rabbitmq_url", "redis_url"])
 def url(request):
-    return request.getfixturevalue(request.param)
+    url = request.getfixturevalue(request.param)
+    with only_declared_keys(url) if request.param == "redis_url" else nullcontext():
+        yield url
 
 
 def test_only_the_tasks_that_can_start_are_called_and_a_refused_one_keeps_its_position(url, stack):

@@ -18,6 +18,7 @@ from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import SCHEDULE_HEADER, PreparedTask
 from cyme.models.records import PLAIN, Broker, BrokerOptions
 from tests.own_servers import answers, free_port, redis_server
+from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
 
 #: A holder that is silent for so long loses the lease, in seconds.
@@ -317,3 +318,17 @@ def test_the_broker_drops_a_run_that_has_expired(lease_of, inbox):
     lease.take(ASK)
     assert not lease.send([due("expired", 61.0), due("fresh", 1.0)], at(1.0))
     assert inbox() == ["fresh"]
+
+
+@pytest.mark.parametrize("url", ["redis"], indirect=True)
+def test_scripts_declare_their_keys_and_a_lease_outlasts_the_loss_of_each(url, lease_of, inbox):
+    one, other = lease_of("one"), lease_of("other")
+    with only_declared_keys(url), Redis.from_url(url) as client:
+        for turn, key in enumerate(one._keys, 1):
+            eventually(lambda turn=turn: one.take(ASK) is not None and one.send((), at(turn)) == {})
+            other.take(ASK)
+            client.delete(key)
+            assert eventually(partial(one.take, ASK)).until == turn
+        assert one.send([run("last")], at(9)) == {}
+        one.release()
+    assert inbox() == ["last"]

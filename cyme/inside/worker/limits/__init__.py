@@ -46,6 +46,7 @@ Why no task is lost:
 1. A message leaves a queue or a line only after the broker has stored it in the other one. A
    message that cannot be parked stays in the worker, unacknowledged.
 2. The broker lists every line that has messages, and all workers of its queue read that list.
+   They restore it if Redis evicts it (``worker_protocol.limits.redis_repair``).
 3. A removed limit stays in the file without numbers, so the workers empty its lines.
 
 Workers of Cyme 0.2 use the same counters, lines and lists. They run a task directly from its line.
