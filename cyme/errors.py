@@ -242,6 +242,8 @@ class FailureKind(StrEnum):
 
     UNKNOWN = "unknown"
     NO_CONNECTION = "no-connection"
+    NO_ANSWER = "no-answer"  # a broker has missed a deadline, and nothing shows whether it runs
+    SLOW = "slow"  # a broker has missed a deadline while its events arrive
     WRONG_LOGIN = "wrong-login"
     NO_PASSWORD = "no-password"  # noqa: S105 - the server asks for one, and the URL has none
     WRONG_CREDENTIALS = "wrong-credentials"  # those of a cloud, or their permissions
@@ -252,6 +254,11 @@ class FailureKind(StrEnum):
     REPLICA = "replica"
     NODE_DOWN = "node-down"
     KEY_TAKEN = "key-taken"  # another program keeps something else under a queue's name
+
+    @property
+    def is_unreached(self) -> bool:
+        """Whether nothing has come from the server."""
+        return self in {FailureKind.NO_CONNECTION, FailureKind.NO_ANSWER}
 
 
 class BrokerUnavailable(Unavailable):

@@ -21,6 +21,7 @@ class FreezingProxy:
         self._sockets = []
         self._forgotten = set()
         self._last_word = None
+        self.delay_s = 0.0  # for each part that it passes on
         self.has_polled = False  # whether a worker on Redis has asked for a task
         login, at, _ = parts.netloc.rpartition("@")
         port = self._listener.getsockname()[1]
@@ -75,6 +76,8 @@ class FreezingProxy:
         try:
             while data := source.recv(65536):
                 self._flows.wait()
+                if self.delay_s:
+                    gevent.sleep(self.delay_s)
                 if source in self._forgotten:
                     continue
                 if self._last_word and self._last_word in data:

@@ -51,6 +51,9 @@ class AnyInspections:
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         return self.access_to(broker).inspections.inspect(broker, nodes, timeout_s=timeout_s)
 
+    def allowance_s(self, broker: Broker) -> float:
+        return self.access_to(broker).inspections.allowance_s(broker)
+
     def stack(
         self, broker: Broker, node: str, uuid: str, *, timeout_s: float
     ) -> Sequence[StackFrame]:

@@ -70,11 +70,12 @@ class BrokerView:
     """The observed state of a broker.
 
     Attributes:
-        up: Whether it answers; None before the first attempt.
+        up: Whether it answers; None before the first attempt, and while it is only slow.
         since: Since when (monotonic seconds).
         reason: Why it is down, in words; empty when it is not.
         fault: A short form of ``reason``; empty if there is none.
         revived: Whether it was down before; its workers may still be reconnecting.
+        is_full: Whether it has lately refused connections, which may be those of silent workers.
     """
 
     up: bool | None
@@ -82,6 +83,8 @@ class BrokerView:
     reason: str = ""
     revived: bool = False
     fault: str = ""
+    is_full: bool = False
+    round_trip_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +171,9 @@ class Control(Protocol):
     def server(self, *, timeout_s: float) -> str:
         """Return a name of the server that the open connection leads to; empty if unknown."""
 
+    def refuses_connections(self, *, timeout_s: float) -> bool:
+        """Return whether the broker turns new clients away, or has since a recent call."""
+
     def return_tasks(self, own: OwnWorkers, *, timeout_s: float) -> Sequence[ReturnedTasks]:
         """Return the tasks of dead workers to their queues, on a broker that has sessions."""
 
@@ -180,6 +186,9 @@ class Inspections(Protocol):
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         """Ask workers what they are doing, and return the answers that arrive in time."""
+
+    def allowance_s(self, broker: Broker) -> float:
+        """Return by how much the distance of a broker may lengthen the timeout of a call."""
 
     def stack(
         self, broker: Broker, node: str, uuid: str, *, timeout_s: float

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, replace
 from functools import partial
 from typing import Any, cast
 
@@ -20,10 +20,11 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from gevent.pool import Group
 
+from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.interfaces import BrokerView, Control, OwnWorkers, ReturnedTasks
 from cyme.brokers.keys import broker_key
 from cyme.brokers.measures import BrokerMeasures
-from cyme.errors import AWAIT_LOAD, BrokerUnavailable, DeadlineExceeded, Overloaded
+from cyme.errors import AWAIT_LOAD, BrokerUnavailable, DeadlineExceeded, FailureKind, Overloaded
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
@@ -43,6 +44,9 @@ LIMITS_EVERY_POLLS = 6
 ATTEMPTS = 3
 #: The longest retry delay for a broker that is down, in seconds. The delay starts at one second.
 RETRY_S_MAX = timer_s(10.0)
+
+#: A broker counts as full for this many seconds after a refusal. Celery retries at least every 32.
+FULL_FOR_S = 40.0
 
 #: A call may wait this many seconds for its turn, in addition to its own timeout.
 TURN_TIMEOUT_S = 2.0
@@ -102,6 +106,9 @@ class BrokerMonitor:
         #: When the next poll is due: of all nodes, of doubted nodes, and of urgent nodes.
         self._next_full = self._next_check = self._next_urgent = 0.0
         self._full_polls = self._polls = self._failures = self._failed_in_row = 0
+        self._is_lost = False  # by the journal
+        self._silent: set[str] = set()  # the nodes that missed their last poll
+        self._next_refusal_check = self._full_until = 0.0
         self.used_at = self.clock.monotonic()
         self._polling = PeriodicTask(
             self._poll_if_due,
@@ -205,6 +212,7 @@ class BrokerMonitor:
         self._polls += 1
         try:
             with self._in_turn():
+                self._check_refusals()
                 asked_at = self.clock.monotonic()
                 reports = self.control.poll(
                     nodes, with_limits=with_limits and bool(nodes), timeout_s=timeout_s
@@ -218,12 +226,21 @@ class BrokerMonitor:
             if self.view.up and self._failed_in_row < ATTEMPTS:
                 self._next_full = 0.0
                 return
-            self._is_down(exc)
+            if exc.kind is FailureKind.SLOW:
+                self._is_slow(exc)
+            else:
+                self._is_down(exc)
             retry_s = min(RETRY_S_MAX, max(1.0, self._failed_in_row - ATTEMPTS))
             self._next_full = self._next_check = self.clock.monotonic() + retry_s
         else:
             self._is_up()
             self._failed_in_row = 0
+            self._silent = self._silent.union(nodes).difference(reports)
+            self.view = replace(
+                self.view,
+                is_full=asked_at < self._full_until,
+                round_trip_s=latency_of(self.broker).round_trip_s,
+            )
             # A worker that has moved to another broker meanwhile has not missed this poll.
             for node in set(nodes).intersection(self._polled.nodes):
                 report = reports.get(node)
@@ -232,12 +249,27 @@ class BrokerMonitor:
         self._next_urgent = self.clock.monotonic() + URGENT_PERIOD_S
         self.on_status_update()
 
+    def _check_refusals(self) -> None:
+        """While workers stay silent, ask now and then whether the broker keeps them out."""
+        now = self.clock.monotonic()
+        self._silent.intersection_update(self._polled.nodes)
+        if not self._silent:
+            self._next_refusal_check = now + self.interval_s / 2
+        elif now >= self._next_refusal_check:
+            self._next_refusal_check = now + self.interval_s / 2
+            if self.control.refuses_connections(timeout_s=POLL_TIMEOUT_S):
+                self._full_until = now + FULL_FOR_S
+
+    def _is_slow(self, exc: BrokerUnavailable) -> None:
+        self.view = BrokerView(None, self.clock.monotonic(), exc.detail, fault=exc.reason)
+
     def _is_up(self) -> None:
         if self.view.up:
             return
-        revived = self.view.up is False
+        revived = bool(self.view.reason)  # it was down or slow
         self.view = BrokerView(True, self.clock.monotonic(), revived=revived)
-        if revived:
+        if self._is_lost:
+            self._is_lost = False
             self.journal.record("broker.revived", f"broker {self.broker.masked_url} answers again")
         self.on_status_update()
 
@@ -245,7 +277,9 @@ class BrokerMonitor:
         if self.view.up is False:
             return
         self.view = BrokerView(False, self.clock.monotonic(), exc.detail, fault=exc.reason)
-        self.journal.record("broker.lost", exc.detail)
+        if not self._is_lost:
+            self._is_lost = True
+            self.journal.record("broker.lost", exc.detail)
         self.on_status_update()
 
 

@@ -275,6 +275,8 @@ class ManagedInstance:
             process_status=status,
             broker_up=view.up,
             broker_fault=view.fault,
+            broker_is_full=view.is_full,
+            round_trip_s=view.round_trip_s,
             broker_since=view.since,
             asked_at=answer.asked_at if answer is not None else None,
             report=answer.report if answer is not None else None,

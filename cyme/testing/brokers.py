@@ -23,6 +23,7 @@ class FakeControls:
     Attributes:
         down: URLs of brokers that are down.
         server: The server that the open connections lead to.
+        is_full: Whether the brokers refuse new connections.
         changed_at: When the brokers last went down or came back.
         revived_s: For how long they have been back, if they were down.
         refused: Names of queues whose declaration brokers and workers refuse, and why.
@@ -36,6 +37,7 @@ class FakeControls:
         self.workers = (workers, *others)
         self.down: set[str] = set()
         self.server = ""
+        self.is_full = False
         self.changed_at = 0.0
         self.revived_s: float | None = None
         self.refused: dict[str, str] = {}
@@ -152,6 +154,9 @@ class FakeControl:
 
     def server(self, *, timeout_s: float) -> str:
         return self._controls.server
+
+    def refuses_connections(self, *, timeout_s: float) -> bool:
+        return self._controls.is_full
 
     def return_tasks(self, own: OwnWorkers, *, timeout_s: float) -> Sequence[ReturnedTasks]:
         return ()  # fake workers have no sessions

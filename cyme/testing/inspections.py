@@ -47,6 +47,9 @@ class FakeInspections:
             server=self.server,
         )
 
+    def allowance_s(self, broker: Broker) -> float:
+        return 0.0
+
     def stack(
         self, broker: Broker, node: str, uuid: str, *, timeout_s: float
     ) -> Sequence[StackFrame]:

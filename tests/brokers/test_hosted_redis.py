@@ -19,6 +19,7 @@ from cyme.errors import BrokerUnavailable
 from cyme.models.inspection import StraySearch
 from cyme.models.records import Broker
 from tests.own_servers import answers, free_port, redis_server
+from tests.redis_scripts import recorded_commands, undeclared_keys
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.redis
@@ -108,3 +109,31 @@ def test_a_refused_login_is_noted_and_an_outage_is_not(start):
         with pytest.raises(BrokerUnavailable):
             KombuProbe(Broker(each), "b1").poll(["orders"], timeout_s=T)
     assert (take_refused_logins(), take_refused_logins()) == ([url], [])
+
+
+@pytest.mark.parametrize("blocked", [(), ("INFO",)])
+def test_an_open_connection_learns_that_others_are_refused(start, blocked):
+    broker, client = start(*blocked)
+    with closing(CeleryControl(broker, "b1")) as control:
+        control.poll([], with_limits=False, timeout_s=T)
+        assert not control.refuses_connections(timeout_s=T)
+        client.config_set("maxclients", 2)
+        assert not answers(redis.Redis.from_url(broker.url, retry=None))
+        assert control.refuses_connections(timeout_s=T)
+        client.config_set("maxclients", 20)
+        assert not control.refuses_connections(timeout_s=T)
+
+
+def test_empty_queues_cost_next_to_nothing(start):
+    broker, client = start()
+    queues = [f"q{number}" for number in range(100)]
+    with closing(KombuProbe(broker, "b1")) as probe:
+        probe.poll(queues, timeout_s=T)
+        client.lpush("q77\x06\x163", message())
+        with recorded_commands(broker.url) as commands:
+            statuses = probe.poll(queues, timeout_s=T)
+    assert {name: each.depth for name, each in statuses.items()} == dict.fromkeys(queues, 0) | {
+        "q77": 1
+    }
+    assert len(commands) < 50
+    assert not undeclared_keys(broker.url, commands)

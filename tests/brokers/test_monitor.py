@@ -11,7 +11,7 @@ from cyme.brokers import monitor as module
 from cyme.brokers.connection.serializers import by_stock_serializer
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.monitor import BROKERS_MAX, IDLE_CLOSE_S, RETRY_S_MAX, Brokers
-from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded
+from cyme.errors import BrokerUnavailable, DeadlineExceeded, FailureKind, Overloaded
 from cyme.events.log import Journal
 from cyme.models.records import Broker
 from cyme.testing import FakeClock, FakeControls, FakeWorkers
@@ -251,3 +251,33 @@ def test_a_call_whose_turn_does_not_come_is_not_made(monkeypatch):
     finally:
         asking.kill()
         brokers.stop(5)
+
+
+def after_polls(monitor, clock, condition):
+    def poll():
+        clock.advance(INTERVAL_S)
+        monitor.wake()
+        return condition(monitor.view)
+
+    eventually(poll)
+
+
+def test_a_slow_broker_is_not_down_and_its_workers_get_time_to_return(brokers, controls, clock):
+    def time_out(_call):
+        raise BrokerUnavailable("It is slow.", reason="no answer", kind=FailureKind.SLOW)
+
+    monitor = brokers.monitor_of(BROKER)
+    eventually(lambda: monitor.view.up)
+    controls.on_call = time_out
+    after_polls(monitor, clock, lambda view: view.reason)
+    assert monitor.view.up is None
+    controls.on_call = None
+    after_polls(monitor, clock, lambda view: view.up and view.revived)
+
+
+def test_a_broker_counts_as_full_while_it_refuses_connections(brokers, controls, clock):
+    monitor, controls.is_full = brokers.monitor_of(BROKER), True
+    monitor.set_polled(module.PolledNodes(nodes=("silent@b",)))
+    after_polls(monitor, clock, lambda view: view.is_full)
+    controls.is_full = False
+    after_polls(monitor, clock, lambda view: not view.is_full)

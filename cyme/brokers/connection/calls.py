@@ -4,6 +4,7 @@ Laws:
 
 * any exception of a transport, and any timeout, means that the broker is unavailable; a call
   reports other failures itself, with an error of ``cyme.errors``;
+* a timeout grows with the broker's round trip, and a broker whose events arrive is at worst slow;
 * no error message contains a broker's password.
 """
 
@@ -18,8 +19,10 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 import gevent
+import redis
 from gevent.lock import BoundedSemaphore
 
+from cyme.brokers.connection.latency import latency_of
 from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded, FailureKind
 from cyme.models.records import Broker
 from cyme.text.urls import MASK, secrets_in
@@ -174,22 +177,35 @@ def answering(
     Any other exception, and the timeout, become ``BrokerUnavailable``.
 
     Args:
-        timeout_s: The time limit in seconds. See ``RunningTimeout`` for a stalled process.
+        timeout_s: The time limit for a broker nearby, in seconds. See ``RunningTimeout`` for a
+            stalled process.
         let_go: Drops the connection on any failure, and when the caller is killed.
     """
-    limit = RunningTimeout(max(0.0, timeout_s))
+    timeout_s = max(0.0, timeout_s) + latency_of(broker).allowance_s
+    limit = RunningTimeout(timeout_s)
     try:
         with limit:
             yield
     except BaseException as exc:
         let_go()
         if exc is limit:
-            raise unavailable(broker.url, f"it does not answer within {timeout_s:.1f} s") from None
+            raise _timed_out(broker, f"it does not answer within {timeout_s:.1f} s") from None
         if isinstance(exc, CymeError) or not isinstance(exc, Exception):
             raise
         # The exceptions of transports have no common base class, so convert them all here.
         logger.debug("broker %s failed", broker.masked_url, exc_info=True)
+        is_timeout = isinstance(_root_of(exc), TimeoutError | redis.TimeoutError)
+        if is_timeout and kind_of(exc).is_unreached:
+            raise _timed_out(broker, reason_of(exc, broker.url).rstrip(".")) from exc
         raise unavailable(broker.url, exc) from exc
+
+
+def _timed_out(broker: Broker, reason: str) -> BrokerUnavailable:
+    if latency_of(broker).delivers_events:
+        detail = f"The broker {broker.masked_url} runs, but is slow: {reason}. Try again."
+        return BrokerUnavailable(detail, reason=reason, kind=FailureKind.SLOW)
+    detail = unavailable(broker.url, reason).detail
+    return BrokerUnavailable(detail, reason=reason, kind=FailureKind.NO_ANSWER)
 
 
 def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUnavailable:
@@ -222,7 +238,7 @@ def reason_of(failure: object, url: str) -> str:
         failure: A sentence, or an exception.
     """
     text = _PIPELINE.sub("", str(failure)) or type(failure).__name__
-    if _errno_of(failure) in _ENDED:
+    if isinstance(root := _root_of(failure), OSError) and root.errno in _ENDED:
         text = "it closed the connection"
     elif missing := missing_permission(failure):
         text = missing
@@ -258,8 +274,8 @@ def missing_permission(failure: object) -> str:
     return ""
 
 
-def _errno_of(failure: object) -> int | None:
-    """Return the errno of a failure's root cause. Libraries wrap an ``OSError`` in their own."""
+def _root_of(failure: object) -> object:
+    """Return a failure's root cause. Libraries wrap an ``OSError`` in their own."""
     while isinstance(failure, BaseException) and failure.__cause__ is not None:
         failure = failure.__cause__
-    return failure.errno if isinstance(failure, OSError) else None
+    return failure

@@ -23,6 +23,7 @@ from kombu import Connection
 from kombu.transport import virtual
 
 from cyme.brokers.connection.calls import is_login_refused, unavailable
+from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import for_hosted_servers
 from cyme.brokers.urls import settled, with_absolute_paths
 from cyme.latest import Latest
@@ -95,12 +96,13 @@ def connection_to(
     given_url, broker = broker.url, settled(with_absolute_paths(broker))
     hosts = broker.url.count(";") + 1
     options = dict(literal_eval(broker.options.transport) or {})
+    allowance_s = latency_of(broker).allowance_s
     if broker.kind is RABBITMQ:
         properties = {**options.get("client_properties", {}), "connection_name": name}
         options |= {"client_properties": properties, "confirm_publish": confirms}
     elif broker.kind is REDIS:
         options |= {
-            "socket_timeout": REDIS_TIMEOUT_S,
+            "socket_timeout": REDIS_TIMEOUT_S + allowance_s,
             "socket_connect_timeout": REDIS_TIMEOUT_S / hosts,
             "client_name": name,
             **({} if acknowledges else {"ack_emulation": False}),
@@ -108,7 +110,7 @@ def connection_to(
     try:
         connection = _Connection(
             broker.url,
-            connect_timeout=CONNECT_TIMEOUT_S / hosts,
+            connect_timeout=(CONNECT_TIMEOUT_S + allowance_s) / hosts,
             heartbeat=heartbeat_s,
             ssl=literal_eval(broker.options.ssl),
             login_method=broker.options.login_method,

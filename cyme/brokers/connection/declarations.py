@@ -76,16 +76,17 @@ def compare(queue: Declaration, connection: Connection) -> None:
     """
     if connection.transport.driver_type != "amqp":
         return  # other brokers do not compare declarations
+    channel = connection.default_channel  # it reopens itself after a refusal
     for entity, way in ((queue, "queue_declare"), (queue.exchange, "declare")):
         try:
-            getattr(entity(connection.channel()), way)(passive=True)
+            getattr(entity(channel), way)(passive=True)
         except NotFound as exc:
             if is_absent(exc):
                 continue
             raise _unreachable(queue.name, exc) from exc
         with _refusals(queue.name):
             try:
-                getattr(entity(connection.channel()), way)()
+                getattr(entity(channel), way)()
             except PreconditionFailed:
                 is_open = entity is queue and not queue.queue_arguments
                 if not (is_open and is_quorum(connection, queue.name)):

@@ -19,13 +19,9 @@ from uuid import uuid4
 
 from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots, unlisted_tasks
 from cyme.brokers.connection.calls import BrokerCalls
-from cyme.brokers.connection.connections import DROP_S, connect, connection_to, leave
+from cyme.brokers.connection.connections import DROP_S, connection_to
 from cyme.brokers.connection.declarations import (
-    compare,
-    declaration_of,
-    declare,
     declared,
-    is_broadcast,
 )
 from cyme.brokers.connection.serializers import (
     Decode,
@@ -42,7 +38,9 @@ from cyme.brokers.control.mailbox import (
     complete_replies,
     questions,
 )
+from cyme.brokers.control.queue_checks import QueueChecks
 from cyme.brokers.control.readiness import is_ready
+from cyme.brokers.control.refusals import Refusals
 from cyme.brokers.control.servers import server_of
 from cyme.brokers.control.sessions import Sessions
 from cyme.brokers.interfaces import OwnWorkers, ReturnedTasks
@@ -92,6 +90,8 @@ class CeleryControl:
         self._calls = BrokerCalls(broker, lambda: self._drop(DROP_S), wait_s)
         self._address = str(uuid4())
         self._line: Mailbox | None = None
+        self._queue_checks = QueueChecks(broker, self._name)
+        self._refusals = Refusals(broker, self._name)
         self._polls: deque[PendingCommand] = deque(maxlen=POLLS_MAX)
         self._sessions = Sessions()
 
@@ -171,20 +171,16 @@ class CeleryControl:
         self._ask([PendingCommand(command, arguments, frozenset(), is_for_all=True)], timeout_s)
 
     def check_queue(self, queue: Queue, *, timeout_s: float) -> None:
-        def check(_: float) -> None:
-            # Use a separate connection, because brokers close it on some declarations.
-            connection = connection_to(self._broker, self._name)
-            declaration = declaration_of(queue)
-            try:
-                connect(connection)
-                compare(declaration, connection)
-                # A queue that is known by its name alone is created by its worker.
-                if not (queue.is_plain or is_broadcast(declaration)):
-                    declare(declaration, connection.channel())
-            finally:
-                leave(connection, DROP_S)
+        self._calls.make(lambda _: self._queue_checks.check(queue), timeout_s)
 
-        self._calls.make(check, timeout_s)
+    def refuses_connections(self, *, timeout_s: float) -> bool:
+        def ask(_deadline: float) -> bool:
+            if self._line is None:  # the next poll connects
+                return False
+            self._line.catch_up()
+            return self._refusals.are_recent(self._line.channel, timeout_s / 2)
+
+        return self._calls.make(ask, timeout_s)
 
     def server(self, *, timeout_s: float) -> str:
         def ask(_deadline: float) -> str:
@@ -210,6 +206,7 @@ class CeleryControl:
         line, self._line = self._line, None
         if line is not None:
             line.close(timeout_s)
+        self._queue_checks.close()
 
     # --- one call -------------------------------------------------------------------------------
 
@@ -242,11 +239,10 @@ class CeleryControl:
             return self._serialize(body, self._broker)
 
         def connect() -> None:
+            self._queue_checks.close_if_idle()
             if self._line is None:
                 connection = connection_to(self._broker, self._name)
-                self._line = Mailbox(
-                    connection, self._broker.options, self._address, serialize, decode
-                )
+                self._line = Mailbox(connection, self._broker, self._address, serialize, decode)
                 self._line.open()
 
         def ask(deadline: float) -> None:

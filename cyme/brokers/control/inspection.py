@@ -21,6 +21,7 @@ from kombu import Connection
 from cyme.brokers.answers import QUESTIONS, answer_of
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, temporary_connection
+from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.serializers import (
     DecoderOf,
     Serialize,
@@ -91,6 +92,9 @@ class CeleryInspections:
         workers, is_loading = _answers(asked), asked[0].is_unsent
         return replace(inspection or Inspection(), workers=workers, is_loading=is_loading)
 
+    def allowance_s(self, broker: Broker) -> float:
+        return latency_of(broker).allowance_s
+
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
     ) -> Mapping[str, WorkerAnswer]:
@@ -134,11 +138,14 @@ class CeleryInspections:
             connection.transport_options["on_blocked"] = _refuse
         deadline = time.monotonic() + timeout_s
         with self._reply_name() as name:
-            mailbox = Mailbox(connection, broker.options, name, serialize, decode)
+            mailbox = Mailbox(connection, broker, name, serialize, decode)
             try:
                 with answering(broker, timeout_s + HANG_S):
                     mailbox.open()
-                    left_s = max(0.0, deadline - time.monotonic())
+                # What the distance has cost so far is not taken from the workers' time.
+                left_s = deadline + self.allowance_s(broker) - time.monotonic()
+                left_s = min(max(0.0, left_s), timeout_s)
+                with answering(broker, left_s + HANG_S):
                     mailbox.ask(commands, left_s, left_s)
                 # A silent worker uses up that time, which is not the broker's fault.
                 with answering(broker, timeout_s):

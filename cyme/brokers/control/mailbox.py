@@ -13,7 +13,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
@@ -26,9 +26,10 @@ from kombu.message import Message
 from cyme.brokers.answers import QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import connect, leave
+from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
-from cyme.models.records import BrokerOptions
+from cyme.models.records import Broker
 from cyme.worker_protocol.commands import ANSWER_IN, BRIEF
 
 logger = logging.getLogger(__name__)
@@ -45,6 +46,11 @@ WAIT_STEP_S = 0.2
 
 #: A longer wait means that this process was suspended, so the excess does not count.
 STEP_S_MAX = 1.0
+
+#: Connecting takes at least this many round trips.
+CONNECT_ROUND_TRIPS = 2
+#: The answers may take this many round trips, and one for each command: workers reply one by one.
+ANSWER_ROUND_TRIPS = 4
 
 #: This many commands are remembered, because their replies may arrive late.
 ASKED_MAX = 32
@@ -130,12 +136,13 @@ class Mailbox:
     def __init__(
         self,
         connection: Connection,
-        options: BrokerOptions,
+        broker: Broker,
         name: str,
         serialize: Callable[[object], Serialized] | None = None,
         decode: Decode | None = None,
     ) -> None:
-        self.connection = connection
+        self.connection, options = connection, broker.options
+        self._latency = latency_of(broker)
         self._decode = decode or read
         self._serialize = serialize or partial(written, accepts=options.accepts)
         self._workers = Exchange(
@@ -162,7 +169,8 @@ class Mailbox:
         self._is_blocked = False  # whether RabbitMQ has reported an alarm since the last echo
 
     def open(self) -> None:
-        connect(self.connection)
+        with self._latency.measuring(CONNECT_ROUND_TRIPS):
+            connect(self.connection)
         channel = self.connection.default_channel
         self._producer = Producer(channel, auto_declare=False)
         self._replies = self._replies(channel)
@@ -179,7 +187,8 @@ class Mailbox:
             auto_declare=False,
             on_message=self._take,
         )
-        self._consumer.consume()
+        with self._latency.measuring():
+            self._consumer.consume()
 
     @property
     def channel(self) -> Any:
@@ -211,8 +220,13 @@ class Mailbox:
         echo = PendingCommand("echo", {}, frozenset({"echo"}))
         asked = {uuid4().hex: pending for pending in (*commands, echo)}
         self._asked = dict([*self._asked.items(), *asked.items()][-ASKED_MAX:])
-        self._send(asked, echo)
-        waited_s = 0.0
+        if self._list is None:
+            self._send(asked, echo)
+        else:
+            with self._latency.measuring(), self.channel.pipelined():
+                self._send(asked, echo)
+        # The time on the wire does not count.
+        waited_s = -(ANSWER_ROUND_TRIPS + len(commands)) * self._latency.round_trip_s
         while not all(pending.is_answered for pending in asked.values()):
             left_s = (timeout_s if echo.is_answered else wait_s) - waited_s
             began = time.monotonic()
@@ -233,13 +247,11 @@ class Mailbox:
         self._is_blocked = False
 
     def _send(self, asked: Mapping[str, PendingCommand], echo: PendingCommand) -> None:
-        with nullcontext() if self._list is None else self.channel.pipelined():
-            for ticket, pending in asked.items():
-                if pending is echo:
-                    message = written({"echo": True}, ("json",))
-                    self._publish(message, "", self._replies.name, ticket)
-                elif pending.nodes or pending.is_for_all:
-                    self._broadcast(ticket, pending)
+        for ticket, pending in asked.items():
+            if pending is echo:
+                self._publish(written({"echo": True}, ("json",)), "", self._replies.name, ticket)
+            elif pending.nodes or pending.is_for_all:
+                self._broadcast(ticket, pending)
 
     def _receive(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
         if self._list is None:

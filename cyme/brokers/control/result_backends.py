@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import time
 from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import parse_qs, urlsplit
@@ -25,6 +26,9 @@ _PORTS: Final = {
     "elasticsearch": 9200,
 }
 
+#: The check of a Redis takes about this many round trips.
+_ROUND_TRIPS: Final = 7
+
 
 def backend_fault(url: str, timeout_s: float) -> Failure | None:
     """Return why a backend cannot be used; None if it can, or if it is not a single server."""
@@ -37,16 +41,20 @@ def backend_fault(url: str, timeout_s: float) -> Failure | None:
     is_one_server = not (parts.scheme.endswith(("+socket", "+srv")) or {",", ";"} & set(url))
     if scheme not in _PORTS or not host or port is None or not is_one_server:
         return None
-    timeout = RunningTimeout(timeout_s)
+    timeout, began = RunningTimeout(timeout_s), time.monotonic()
+    round_trip_s = 0.0
     try:
         with timeout:
             socket.create_connection((host, port)).close()
+            round_trip_s = time.monotonic() - began
             return _fault_of_redis(url) if scheme == "redis" else None
     except OSError as exc:
         return Failure(exc.strerror or type(exc).__name__, FailureKind.NO_CONNECTION)
     except RunningTimeout as exc:
         if exc is not timeout:
             raise
+        if timeout_s < _ROUND_TRIPS * round_trip_s:
+            return None  # it is too far away to answer in this time
         return Failure(f"it does not answer within {timeout_s:.1f} s", FailureKind.NO_CONNECTION)
 
 

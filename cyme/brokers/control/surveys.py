@@ -178,7 +178,7 @@ class CelerySurveys:
         serialize, decode = serializer_for(broker, self._serialize), self._decoder_of(broker)
         connection = connection_to(broker, self._name)
         with self._reply_names.lend() as name:
-            mailbox = Mailbox(connection, broker.options, name, serialize, decode)
+            mailbox = Mailbox(connection, broker, name, serialize, decode)
             try:
                 with answering(broker, timeout_s + BROKER_TIMEOUT_S + HANG_S):
                     mailbox.open()

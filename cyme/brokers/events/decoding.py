@@ -318,8 +318,8 @@ def _positive(number: float | None) -> float | None:
 class Intake:
     """Converts messages into events for a sink."""
 
-    def __init__(self, sink: EventSink) -> None:
-        self.sink = sink
+    def __init__(self, sink: EventSink, on_events: Callable[[], None] = lambda: None) -> None:
+        self.sink, self._on_events = sink, on_events
         self._events_per_message = 1.0
 
     def message(self, body: object, content_type: str | None) -> None:
@@ -344,4 +344,5 @@ class Intake:
             return
         self._events_per_message += (len(events) - self._events_per_message) * _LATEST
         if events:
+            self._on_events()
             self.sink.take(events)

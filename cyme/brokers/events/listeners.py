@@ -9,6 +9,7 @@ from typing import Final
 import gevent
 
 from cyme.brokers.connection.calls import reason_of
+from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.events.amqp import EventQueue
 from cyme.brokers.events.decoding import Intake
 from cyme.brokers.events.files import EventFiles
@@ -70,7 +71,8 @@ class CeleryEventListener(PeriodicTask):
         super().__init__(
             self._listen, period_s=self._next_retry_s, what="listening to events", is_due=True
         )
-        self._source = source_of(broker, f"cyme-{branch_id}-events", Intake(sink), slices)
+        intake = Intake(sink, latency_of(broker).note_event)
+        self._source = source_of(broker, f"cyme-{branch_id}-events", intake, slices)
         self._broker = broker
         self._sink = sink
         self._gather_s = gather_s

@@ -18,6 +18,7 @@ from kombu import Connection
 
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave, open_channel
+from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.storage import Sweeper, amqp_storage, redis_storage, storage_at
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues.readers import statuses, waiting_tasks
@@ -43,6 +44,8 @@ class KombuProbe:
         def poll(deadline: float) -> Mapping[str, QueueStatus]:
             return statuses(self._open(), self._broker.kind, queues, deadline, self._large)
 
+        if self._broker.kind is RABBITMQ:  # it is asked for one queue after the other
+            timeout_s += len(queues) * latency_of(self._broker).round_trip_s
         return self._calls.make(poll, timeout_s)
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:

@@ -43,7 +43,7 @@ from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.reports.vitals import Vitals
 from cyme.text.words import duration
 
-#: Timeout for a whole diagnosis, in seconds.
+#: Timeout for a whole diagnosis of brokers nearby, in seconds.
 DIAGNOSIS_TIMEOUT_S: Final = 3.0
 
 
@@ -89,12 +89,13 @@ class Diagnoses(UseCases):
         if not self._limits.limited_apps():
             return self._of_subject(subject, app)
         is_id = bool(_TASK_ID.fullmatch(subject))
+        allowance_s = self._broker_facts.allowance_s(self._subjects.questions(None))
         gathering = gevent.spawn(
             self._limit_facts.gather,
             subject,
             None if app is None else [app],
             is_id=is_id,
-            timeout_s=DIAGNOSIS_TIMEOUT_S,
+            timeout_s=DIAGNOSIS_TIMEOUT_S + allowance_s,
         )
         try:
             diagnosis = self._of_subject(subject, app)
@@ -283,9 +284,8 @@ class Diagnoses(UseCases):
         ]
         for place in self._open.keys() - {each.place for each in led}:
             del self._open[place]
-        self._diagnose(
-            [replace(each, is_thorough=is_thorough) for each in led], "", DIAGNOSIS_TIMEOUT_S
-        )
+        timeout_s = DIAGNOSIS_TIMEOUT_S + self._broker_facts.allowance_s(led)
+        self._diagnose([replace(each, is_thorough=is_thorough) for each in led], "", timeout_s)
 
     def open_findings(self) -> list[Finding]:
         """Return the open findings of those brokers, without a new diagnosis."""
@@ -354,6 +354,7 @@ class Diagnoses(UseCases):
         by_key: dict[str, list[Asked]] = {}
         for each in asked:
             by_key.setdefault(each.scope, []).append(each)
+        timeout_s += self._broker_facts.allowance_s(each[0] for each in by_key.values())
 
         def ask(key: str) -> Diagnosis:
             alike = by_key[key]

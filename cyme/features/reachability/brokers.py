@@ -9,7 +9,7 @@ from cyme.brokers.interfaces import Inspections
 from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
-from cyme.errors import FailureKind, NotSupported
+from cyme.errors import NotSupported
 from cyme.features.reachability.rules import Contact, is_shared
 from cyme.greenlets.gather import for_all
 from cyme.models.alerts import AlertKey, AlertKind, Condition
@@ -66,7 +66,7 @@ class BrokerContacts(UseCases):
     def _fault(self, broker: Broker, timeout_s: float) -> str:
         """Return why this branch cannot connect. A broker that refuses something was reached."""
         failure = self._inspections.inspect(broker, (), timeout_s=timeout_s).failure
-        return failure.reason if failure and failure.kind is FailureKind.NO_CONNECTION else ""
+        return failure.reason if failure and failure.kind.is_unreached else ""
 
     def check(self) -> None:
         """Check the brokers that are lost, and report the cuts to the other branches."""

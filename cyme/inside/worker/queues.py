@@ -142,8 +142,7 @@ def _take_as_it_is(queue: Queue, connection: Any) -> None:
     queue.no_declare = vars(queue).setdefault("was_no_declare", queue.no_declare)
     arguments = queue.queue_arguments or {}
     try:
-        with connection.channel() as channel:
-            queue(channel).declare()
+        queue(connection.default_channel).declare()  # a new channel would cost two round trips
     except PreconditionFailed as exc:
         logger.warning(
             "the queue %s is used as the broker has it, not as declared: %s", queue.name, exc

@@ -49,6 +49,9 @@ START_FACTOR = 2.0
 #: The extended limit is at most this many times ``start_timeout_s``, because a start may hang.
 START_FACTOR_MAX = 10.0
 
+#: A starting worker needs up to about this many round trips to its broker for each queue.
+ROUND_TRIPS_PER_QUEUE = 15
+
 #: This many failures in a row raise an alert; a single one may be chance.
 TROUBLE_FAILURES_MIN = 2
 
@@ -58,6 +61,9 @@ WORKS = "its worker is running a task and answers when that ends"
 
 #: The reason shown while a worker has time to reconnect after a broker outage.
 COMES_BACK = "its broker is back, and the worker has not reconnected yet"
+
+#: The reason shown for a silent worker that may be unable to connect.
+KEPT_OUT = "its process is alive, but its broker refuses new connections"
 
 #: The reason shown when one greenlet has blocked the others for long.
 HELD_UP = "one of its tasks blocks all the others"
@@ -95,11 +101,23 @@ def _supervised(case: Situation, memory: Memory) -> Decision:
         answering = answered(case, memory, case.observed.report)
         mended = _mend(case, answering.memory)
         return replace(mended, events=(*answering.events, *mended.events))
+    may_be_kept_out = case.observed.broker_is_full and not case.observed.is_paused
     if memory.state is InstanceState.STARTING:
-        return _not_answered_yet(case, memory)
+        since = case.now if may_be_kept_out else memory.since
+        return _not_answered_yet(case, replace(memory, since=since))
     if case.observed.asked_at is not None:
+        if may_be_kept_out:
+            return Decision(_kept_out(case, memory))
         return _silent(case, memory, case.observed.asked_at)
     return _mend(case, memory)
+
+
+def _kept_out(case: Situation, memory: Memory) -> Memory:
+    """Forget the missed polls of a worker, whose successor could not connect either."""
+    since = memory.since if memory.state is InstanceState.UNKNOWN else case.now
+    return memory.in_state(
+        InstanceState.UNKNOWN, since, KEPT_OUT, silent_since=None, missed=0, queues=None
+    )
 
 
 def without_broker(case: Situation, memory: Memory) -> Memory:
@@ -171,7 +189,9 @@ def start_limit_s(case: Situation, memory: Memory) -> float:
     policy, others = case.policy, case.observed.starts_under_way
     took_s = max(memory.start_took_s, memory.load_took_s)
     as_before_s = min(START_FACTOR * took_s, START_FACTOR_MAX * policy.start_timeout_s)
-    return max(policy.start_timeout_s, as_before_s) + policy.start_timeout_s_each * others
+    distance_s = ROUND_TRIPS_PER_QUEUE * len(case.desired.queues) * case.observed.round_trip_s
+    more_s = policy.start_timeout_s_each * others + distance_s
+    return max(policy.start_timeout_s, as_before_s) + more_s
 
 
 def _abandon(case: Situation, memory: Memory, why: str, *, passes: bool = False) -> Decision:

@@ -100,7 +100,9 @@ class ObservedState:
     is_ready: bool = False  # whether a starting worker has logged that it is ready
     broker_up: bool | None = True  # None while that is not known
     broker_fault: str = ""  # why the broker does not answer, in a few words
+    broker_is_full: bool = False  # whether it has lately refused connections
     broker_since: float = 0.0  # since when it does, or does not
+    round_trip_s: float = 0.0  # to the broker
     asked_at: float | None = None  # when the latest poll asked it, if one did
     report: Report | None = None  # its answer to that poll
     may_start: bool = True  # whether one more worker may be starting

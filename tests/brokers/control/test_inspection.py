@@ -240,3 +240,11 @@ def test_a_lasting_connection_and_a_new_one_name_the_same_server(url):
 )
 def test_an_answer_names_the_additions_that_are_disabled(stats):
     assert answer_of({"stats": stats}).disabled_additions == ("limits",)
+
+
+def test_a_distant_broker_gets_more_time(proxy, node):
+    proxy.delay_s = 0.1
+    broker, inspections = Broker(proxy.url), CeleryInspections("test")
+    assert not inspections.inspect(broker, [], timeout_s=30.0).failure
+    inspection = inspections.inspect(broker, [node], timeout_s=0.5)
+    assert (inspection.failure, list(inspection.workers)) == (None, [node])

@@ -569,3 +569,11 @@ def test_a_broker_that_refuses_the_user_of_an_application_need_not_be_started():
         failure_kind=FailureKind.WRONG_CREDENTIALS,
     )
     assert diagnose(known).findings[0].advice.startswith("Correct the credentials")
+
+
+def test_a_missed_deadline_is_no_reason_to_start_a_broker():
+    silent = diagnose(facts(failure="it does not answer", failure_kind=FailureKind.NO_ANSWER))
+    assert silent.findings[0].advice.startswith("It may be paused")
+    slow = diagnose(facts(failure="it does not answer", failure_kind=FailureKind.SLOW))
+    assert (slow.findings, slow.is_whole) == ((), False)
+    assert "it runs, but is slow" in slow.unknown[0]

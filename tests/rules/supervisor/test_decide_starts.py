@@ -309,3 +309,11 @@ def test_a_worker_that_lacks_a_queue_reports_it_while_it_answers():
     assert (walk.reason, trouble(walk)) == (ANSWERS, "")
     walk.desired = UNWANTED
     assert trouble(walk) == ""
+
+
+@pytest.mark.parametrize("broker", [{"broker_is_full": True}, {"round_trip_s": 0.4}])
+def test_a_start_gets_more_time_with_a_full_or_distant_broker(broker):
+    walk = Walk()
+    walk.start()
+    assert walk.see(sees(**broker), at=35) == ()
+    assert walk.see(sees(), at=65) == (Signal("TERM"),)

@@ -20,7 +20,7 @@ from cyme.brokers.urls import tool_options
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
-from cyme.errors import BrokerUnavailable, FailureKind
+from cyme.errors import BrokerUnavailable
 from cyme.features.diagnosis.facts.backends import BackendFactFinder
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
 from cyme.features.diagnosis.facts.histories import HistoryFactFinder
@@ -67,6 +67,9 @@ WORKERS_MAX: Final = 100
 #: The fraction of the timeout that may be spent on gathering facts.
 GATHER_PART: Final = 0.75
 
+#: The facts need about this many calls of the broker, one after the other.
+CALLS_IN_SERIES: Final = 2
+
 #: The timeout for workers to answer, in seconds.
 INSPECT_S: Final = 1.2
 
@@ -99,6 +102,11 @@ class BrokerFactFinder(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._drops: Latest[str, Drops] = Latest(LISTENERS_MAX)
+
+    def allowance_s(self, questions: Iterable[Asked]) -> float:
+        """Return how much longer some questions may take because their brokers are distant."""
+        each_call_s = (self._inspections.allowance_s(each.broker) for each in questions)
+        return CALLS_IN_SERIES * max(each_call_s, default=0.0)
 
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
         """Return the facts for a question about a broker. Facts that come late are left out."""
@@ -271,7 +279,7 @@ class BrokerFactFinder(UseCases):
     def _without_broker(self, broker: Broker, failure: Failure) -> Facts:
         url, now = broker.masked_url, self._clock.wall()
         since = next((each.since for each in self._alerts() if each.subject == url), now)
-        is_unreached = failure.kind is FailureKind.NO_CONNECTION
+        is_unreached = failure.kind.is_unreached
         return Facts(
             now=now,
             broker=url,

@@ -107,11 +107,13 @@ class QueueFactFinder(UseCases):
         if not filled:
             return queues
         gevent.sleep(max(0.0, began + BETWEEN_READINGS_S - time.monotonic()))
+        deadline = time.monotonic() + QUEUE_TIMEOUT_S
         later = {
             each.name: replace(
                 self._facts(asked, self._look(asked, each.name)), depth_before=each.depth
             )
             for each in filled[:QUEUES_MAX]
+            if time.monotonic() < deadline  # a distant broker has time only for the deepest
         }
         return [later.get(each.name, each) for each in queues]
 

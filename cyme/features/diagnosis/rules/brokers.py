@@ -43,6 +43,7 @@ _SHORT_OF: Final = {
 }
 
 _MENDS: Final = {
+    FailureKind.NO_ANSWER: "It may be paused, overloaded or cut off: check it, and its URL",
     FailureKind.WRONG_LOGIN: "Correct the password in its URL",
     FailureKind.WRONG_CREDENTIALS: "Correct the credentials or their permissions",
 }

@@ -79,7 +79,7 @@ class _Meaning:
 _MEANINGS: Final = {
     AlertKind.BROKER_LOST: _Meaning(
         Cause.BROKER_AWAY, "The broker {} cannot be used: {}.", None,
-        "Start it, or correct its URL or password. Workers reconnect by themselves.",
+        "Check that it runs, and its URL and password. Workers reconnect by themselves.",
     ),
     AlertKind.DATABASE_LOST: _Meaning(
         Cause.DATABASE_LOST, "The database of the branch {} cannot be written: {}.",

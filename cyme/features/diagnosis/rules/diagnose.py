@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from cyme.errors import FailureKind
 from cyme.features.diagnosis.rules import brokers, consuming, holding, losses, redelivery, slots
 from cyme.features.diagnosis.rules.additions import additions_disabled, additions_missing
 from cyme.features.diagnosis.rules.case import Case, Rule
@@ -93,6 +94,9 @@ _OVER: Final = {
 
 
 def diagnose(facts: Facts) -> Diagnosis:
+    if facts.failure_kind is FailureKind.SLOW:
+        gap = f"the queues and workers on {facts.broker} (it runs, but is slow: {facts.failure})"
+        return Diagnosis(unknown=(*facts.gaps, gap), is_whole=False)
     trouble = brokers.broker_trouble(facts)
     if trouble is not None:
         gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
