@@ -268,9 +268,9 @@ def test_a_paused_worker_gets_no_time_to_reconnect():
 
 def test_a_worker_that_a_full_broker_may_keep_out_is_restarted_only_if_it_is_paused():
     walk = running()
-    for now in range(10, 600, 10):
+    for now in range(200, 600, 10):
         assert walk.see(sees(asked_at=now, broker_is_full=True), at=now) == ()
-    assert (walk.state, walk.memory.since) == (InstanceState.UNKNOWN, 10)
+    assert (walk.state, walk.memory.since) == (InstanceState.UNKNOWN, 200)
     assert walk.reason.endswith("refuses new connections")
     for now in (600, 630, 660):
         actions = walk.see(sees(PAUSED, asked_at=now, broker_is_full=True), at=now)

@@ -76,7 +76,9 @@ class QueueFactFinder(UseCases):
         for name in sorted(to_read):
             # Stop at the deadline, so that there is time left to report a broker that hangs.
             if time.monotonic() < deadline:
-                rows[name] = self._look(asked, name)
+                row = self._look(asked, name)
+                if _was_read(row) or name not in rows:
+                    rows[name] = row
         queues = [self._facts(asked, rows[name]) for name in sorted(rows)]
         queues += [QueueFacts(name=name, error=_LATE) for name in sorted(to_read - rows.keys())]
         for each in queues:
@@ -108,13 +110,10 @@ class QueueFactFinder(UseCases):
             return queues
         gevent.sleep(max(0.0, began + BETWEEN_READINGS_S - time.monotonic()))
         deadline = time.monotonic() + QUEUE_TIMEOUT_S
-        later = {
-            each.name: replace(
-                self._facts(asked, self._look(asked, each.name)), depth_before=each.depth
-            )
-            for each in filled[:QUEUES_MAX]
-            if time.monotonic() < deadline  # a distant broker has time only for the deepest
-        }
+        later = {}
+        for each in filled[:QUEUES_MAX]:  # a distant broker has time only for the deepest
+            if time.monotonic() < deadline and _was_read(row := self._look(asked, each.name)):
+                later[each.name] = replace(self._facts(asked, row), depth_before=each.depth)
         return [later.get(each.name, each) for each in queues]
 
     def strays(self, asked: Asked, ledger: TaskLedger) -> Sequence[StrayQueue]:
@@ -260,6 +259,11 @@ class QueueFactFinder(UseCases):
 def _may_guess(asked: Asked) -> bool:
     """Return whether the broker may be asked for queues that probably do not exist."""
     return asked.is_thorough or not asked.broker.kind.logs_missing_queues
+
+
+def _was_read(row: QueueVitals) -> bool:
+    """Return whether a look has reached the broker. If not, earlier figures are still the best."""
+    return row.age_s is not None
 
 
 def _is_doubtful(row: QueueVitals) -> bool:
