@@ -179,3 +179,12 @@ def test_a_busy_worker_stays_in_line_only_while_all_lists_in_use_have_one():
     planner.decide(roomy, 2)
     planner.on_taken("b", "b", 2)
     assert planner.decide(BUSY, 2) == [EndTurn(1), Unblock("a")]
+
+
+def test_a_worker_probes_only_now_and_then():
+    planner, keys = Planner(batch=1, can_block=False), [f"x{n}" for n in range(100)]
+    planner.on_consuming(["a", *keys])
+    planner.decide(IDLE, 0)
+    planner.on_taken([], ["a", *keys], 0)
+    races = [lose_race(planner, key, number / 10) for number, key in enumerate(keys)]
+    assert sum(Probe() in each for each in races) == rules.PROBES_MAX

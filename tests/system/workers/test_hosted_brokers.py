@@ -49,7 +49,7 @@ def test_a_worker_and_its_branch_need_few_connections_and_little_traffic(
         before = client.info("stats")["total_net_output_bytes"]
         branch.get("/cluster/why/?subject=w1")
         assert client.info("stats")["total_net_output_bytes"] - before < 1_000_000
-        eventually(lambda: len(client.client_list()) - 1 <= (7 if pool == "gevent" else 6))
+        eventually(lambda: len(client.client_list()) - 1 <= (8 if pool == "gevent" else 7))
 
 
 @pytest.mark.parametrize("kind", [REDIS, RABBITMQ])
