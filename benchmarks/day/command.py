@@ -81,7 +81,13 @@ _DIRECTORY = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 @click.option("--length", "length_s", default=SHORT_DAY_S, help="Seconds of traffic.")
 @click.option("--set", "overrides", type=override, multiple=True, help="Such as broker=valkey-9.")
 @click.option("--without-faults", is_flag=True, help="Play only the traffic.")
-@click.option("--idle", "idle_s", type=click.FloatRange(0), default=10, help="Seconds at rest.")
+@click.option(
+    "--idle",
+    "idle_s",
+    type=click.FloatRange(0),
+    default=10,
+    help="Seconds at rest. The idle bars are exact from 60 on.",
+)
 @click.option("--rounds", type=numbers, default="1-3", help="The least, and the most after a miss.")
 @click.option("--at-once", type=click.IntRange(1), default=4, help="Days that play together.")
 @click.option("--checkout", type=_DIRECTORY, default=ROOT, help="Another Cyme, with its .venv.")

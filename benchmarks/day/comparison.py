@@ -102,6 +102,9 @@ def missed_bars(setup: Setup, rounds: Sequence[Round]) -> Iterator[str]:
         limit = max(factor * plain + margin, plain + noise)
         if name in {WAITING, DONE}:
             limit += median(each.extra_work_s for each in rounds)
+        elif name in {IDLE_COMMANDS, IDLE_WRITES}:
+            # A shorter time may contain all chores of its minute, so it gets the whole allowance.
+            limit *= max(1.0, 60 / rounds[0].cyme["idle, s"])
         if cyme > limit:
             yield f"{name}: {number(cyme)} against {number(plain)} (limit {number(limit)})"
 

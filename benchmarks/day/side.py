@@ -86,6 +86,7 @@ class Side:
         if idle_s:
             time.sleep(idle_s)
             idle = self._broker.sample() - after
+            usage["idle, s"] = idle_s
             usage["idle commands a minute"] = idle["commands"] * 60 / idle_s
             usage["idle MB written a minute"] = idle["written"] / 1e6 * 60 / idle_s
         self._read_ledger()

@@ -92,3 +92,13 @@ def test_a_task_of_a_killed_worker_may_wait():
 def test_a_time_must_exceed_its_bar_and_the_noise(cyme_at, plain_ats, missed):
     rounds = [compare(SETUP, side(run(2, cyme_at)), side(run(2, at))) for at in plain_ats]
     assert [each.partition(":")[0] for each in missed_bars(SETUP, rounds)] == missed
+
+
+@pytest.mark.parametrize(
+    ("idle_s", "commands", "is_missed"),
+    [(60, 300, False), (60, 301, True), (120, 301, True), (10, 1800, False), (10, 1801, True)],
+)
+def test_a_short_idle_time_has_the_allowance_of_a_minute(idle_s, commands, is_missed):
+    usages = ({"idle, s": idle_s, "idle commands a minute": each} for each in (commands, 100))
+    sides = (replace(side(run(2, 3)), usage=usage) for usage in usages)
+    assert any(missed_bars(SETUP, [compare(SETUP, *sides)])) == is_missed
