@@ -8,6 +8,7 @@ import click
 import docutils.core
 import pytest
 
+from benchmarks.day.command import day
 from cyme.branch.setup.commands import init
 from cyme.branch.setup.leaving import leave
 from cyme.cli.root import root
@@ -122,7 +123,7 @@ def test_a_page_renders_where_only_docutils_is(name):
 
 def test_nothing_names_a_flag_that_there_is_not():
     known = {row.flag for row in TABLE} | {alias for row in TABLE for alias in row.aliases}
-    for command in (root, init, leave):
+    for command in (root, init, leave, day):
         known |= set(_options_of(command))
     unknown = {
         flag: path.name
