@@ -188,3 +188,9 @@ def test_a_worker_probes_only_now_and_then():
     planner.on_taken([], ["a", *keys], 0)
     races = [lose_race(planner, key, number / 10) for number, key in enumerate(keys)]
     assert sum(Probe() in each for each in races) == rules.PROBES_MAX
+
+
+def test_a_busy_worker_takes_at_once_what_the_line_has_left():
+    planner = waiting_planner()
+    planner.on_wait_ended("a", 1, has_message=True, has_more=True)
+    assert planner.decide(BUSY, 1) == [Take(frozenset("a"), 1, 1, ends_turn=True)]

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from itertools import compress
 from typing import Any, Final
 
+from cyme.worker_protocol.sessions.store import list_key
+
 #: Larger messages are not parsed, so their headers and the time of sending stay unknown.
 MESSAGE_BYTES_MAX = 256 * 1024
 
@@ -30,10 +32,7 @@ if type(bytes) == 'number' and bytes > ARGV[2] * redis.call('LLEN', KEYS[1]) the
 
 def lists_of(channel: Any, queue: str) -> list[str]:
     """Return the keys of a queue's lists, one for each step of priority."""
-    return [
-        f"{channel.global_keyprefix}{channel._q_for_pri(queue, step)}"  # noqa: SLF001 - as kombu
-        for step in channel.priority_steps
-    ]
+    return [list_key(channel, queue, step) for step in channel.priority_steps]
 
 
 def filled_lists(client: Any, keys: Sequence[str]) -> dict[str, Any]:

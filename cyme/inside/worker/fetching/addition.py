@@ -12,6 +12,7 @@ import sys
 import threading
 from contextlib import suppress
 from itertools import count
+from math import inf
 from operator import attrgetter
 from typing import Any
 from weakref import WeakSet
@@ -138,6 +139,7 @@ class Fetching:
         self._arriving = ""  # the tag of the message that is being delivered
         self._numbers = count()
         self._refusal = ""
+        self._pops_until = -inf
 
     @property
     def has_session(self) -> bool:
@@ -163,7 +165,12 @@ class Fetching:
             logger.warning("%s, because the application orders the queues itself.", _MAY_LOSE)
             return
         fetcher = Fetcher(
-            consumer, self._messages, self._events, self._deliver, can_block=self._can_block
+            consumer,
+            self._messages,
+            self._events,
+            self._deliver,
+            can_block=self._can_block,
+            pops_until=self._pops_until,
         )
         try:
             fetcher.start()
@@ -183,6 +190,7 @@ class Fetching:
                 fetcher.finish()
                 self._messages.finish()
         fetcher.stop()
+        self._pops_until = fetcher.pops_until
 
     def _goes_on(self, request: Any) -> bool:
         if request.acknowledged:  # the event loop is about to settle it

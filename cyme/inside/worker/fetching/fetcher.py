@@ -18,7 +18,7 @@ from typing import Any
 from celery.worker import state
 
 from cyme.inside.worker.fetching.events import Events
-from cyme.inside.worker.fetching.link import Link, private_pool
+from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.lists import Lists, Source
 from cyme.inside.worker.fetching.loop import Loop
 from cyme.inside.worker.fetching.messages import Messages
@@ -35,6 +35,7 @@ from cyme.inside.worker.fetching.rules import (
     Wait,
 )
 from cyme.inside.worker.fetching.waiting import WaitingLinks
+from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.store import session_of
 
@@ -77,6 +78,7 @@ class Fetcher:
         deliver: Callable[[str, str, str], None],
         *,
         can_block: bool,
+        pops_until: float,
     ) -> None:
         self._consumer, self._channel = consumer, consumer.task_consumer.channel
         self._messages, self._deliver, self._can_block = messages, deliver, can_block
@@ -85,7 +87,9 @@ class Fetcher:
         self._is_solo = can_block and not consumer.pool.is_green
         self._lists = Lists(self._channel, consumer.app.conf)
         is_single = can_block or consumer.app.conf.get("worker_disable_prefetch")
-        self._planner = Planner(batch=1 if is_single else TAKE_MAX, can_block=can_block)
+        self._planner = Planner(
+            batch=1 if is_single else TAKE_MAX, can_block=can_block, pops_until=pops_until
+        )
         self._pool = private_pool(self._channel)
         self.loop = Loop(consumer, self._channel.connection.cycle)
         self._waiting = WaitingLinks(self._pool, self.loop)
@@ -94,6 +98,10 @@ class Fetcher:
         self._number = 0  # of the next tag
         self._is_taking = False
         self._look_at = self._wake_at = -inf
+
+    @property
+    def pops_until(self) -> float:
+        return self._planner.pops_until
 
     def start(self) -> None:
         """Connect. Raises ``Refused`` if this Redis sends no notifications."""

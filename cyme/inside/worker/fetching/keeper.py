@@ -12,9 +12,9 @@ import _thread
 import time
 from typing import Any
 
-from cyme.inside.worker.fetching.link import private_pool
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.native_threads import native
+from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions.returns import SILENT
 from cyme.worker_protocol.sessions.store import Observer, SessionStore
 
@@ -33,10 +33,7 @@ class Keeper:
 
     def follow(self, channel: Any) -> None:
         """Use the server of the consumer's new channel. The first call starts the thread."""
-        pool = private_pool(channel)
-        for name in ("socket_timeout", "socket_connect_timeout"):
-            if name in pool.connection_kwargs:
-                pool.connection_kwargs[name] = KEEPER_REDIS_TIMEOUT_S
+        pool = private_pool(channel, KEEPER_REDIS_TIMEOUT_S)
         is_running, self._target = self._target is not None, (SessionStore(channel, pool), pool)
         if not is_running:
             native(_thread, "start_new_thread")(self._run, ())

@@ -163,12 +163,3 @@ class Link:
             return ("EVALSHA", digest, *words[2:])
         self._digests[words[1]] = sha1(str(words[1]).encode()).hexdigest()  # noqa: S324 - Redis's choice
         return words
-
-
-def private_pool(channel: Any) -> Any:
-    """Return a new pool with the application's options."""
-    pool = channel._get_pool()  # noqa: SLF001 - it creates one
-    options = pool.connection_kwargs
-    if "health_check_interval" in options:  # a new connection would begin with a ping
-        options["health_check_interval"] = 0
-    return pool

@@ -120,13 +120,15 @@ class Planner:
 
     Attributes:
         due_at: The time of a delayed take, at which the caller must call ``decide`` again.
+        pops_until: The end of the time in which the worker pops. It outlasts a reconnect.
     """
 
-    def __init__(self, *, batch: int, can_block: bool) -> None:
+    def __init__(self, *, batch: int, can_block: bool, pops_until: float = -inf) -> None:
         self._batch, self._can_block = batch, can_block
         self._keys: frozenset[str] = frozenset()
         self._ready: set[str] = set()
         self._notified: set[str] = set()  # they are ready because a message has arrived
+        self._left_by_line: set[str] = set()  # they are ready although their line was served
         self._between_waits: set[str] = set()
         self._used_at: dict[str, float] = {}  # the lists to wait on, the latest one last
         self._take: Take | None = None
@@ -137,7 +139,8 @@ class Planner:
         self._must_take = self._must_probe = self._has_pop = False
         self._probed_at = deque([-inf] * PROBES_MAX, maxlen=PROBES_MAX)
         self._ready_since = self.due_at = inf
-        self._lost_at = self._refused_at = self._crowded_at = self._pops_until = -inf
+        self._lost_at = self._refused_at = self._crowded_at = -inf
+        self.pops_until = pops_until
 
     @property
     def wanted_connections(self) -> int:
@@ -184,6 +187,7 @@ class Planner:
             self._lost_at = now
         self._ready.difference_update(empty)
         self._notified.difference_update(empty)
+        self._left_by_line.difference_update(empty)
         self._in_a_row = self._in_a_row + len(sources) if sources and self._ready else 0
         if sources and take.ends_turn:
             self._turn = max(self._turn, take.turn + 1)
@@ -205,7 +209,11 @@ class Planner:
             return
         if has_message:
             self._use(key, now)
-        (self._ready if has_more else self._between_waits).add(key)
+        if has_more:
+            self._ready.add(key)
+            self._left_by_line.add(key)
+        else:
+            self._between_waits.add(key)
         # Several lists may fill while a task blocks the worker. Only a take follows their order.
         self._must_take |= self._can_block and wait.turn < self._turn
 
@@ -214,7 +222,7 @@ class Planner:
         self.on_wait_ended(key, now)
 
     def on_plain_worker(self, now: float) -> None:
-        self._pops_until = now + POPPING_S
+        self.pops_until = now + POPPING_S
         self._used_at = dict(list(self._used_at.items())[-1:])  # one connection is enough
 
     def on_pop_ended(self) -> None:
@@ -248,10 +256,10 @@ class Planner:
         return requests
 
     def _pops(self, capacity: Capacity, now: float) -> bool:
-        return now < self._pops_until and capacity.connections > 0 and bool(self._keys)
+        return now < self.pops_until and capacity.connections > 0 and bool(self._keys)
 
     def _may_wait(self, capacity: Capacity, now: float) -> bool:
-        if not capacity.room or now < self._pops_until:
+        if not capacity.room or now < self.pops_until:
             return False
         if now - self._refused_at < REFUSED_WAIT_PAUSE_S:
             return False
@@ -282,6 +290,8 @@ class Planner:
         self._ready_since = min(self._ready_since, now)
         if capacity.free_slots:
             take_at = self._lost_at + LOST_RACE_DELAY_S
+        elif self._ready <= self._left_by_line and self._may_wait(capacity, now):
+            take_at = now  # a delay would leave the rest to busy plain workers
         else:
             take_at = self._ready_since + BUSY_DELAY_S
         self.due_at = take_at if now < take_at else inf

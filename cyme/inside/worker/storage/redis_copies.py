@@ -13,6 +13,7 @@ from typing import Any
 
 from kombu.utils.json import dumps, loads
 
+from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.storage.store import Copy, Storage, digest
 
 #: The bound of the copies that wait in the worker.
@@ -133,10 +134,7 @@ class RedisCopies:
         from redis import Redis  # noqa: PLC0415 - only a worker on Redis has it
 
         # In a shared pool, this thread could take the socket that the worker needs next.
-        pool = self._channel._get_pool()  # noqa: SLF001 - it makes a new one, also for Sentinel
-        pool.connection_kwargs.update(socket_timeout=REDIS_TIMEOUT_S)
-        if "path" not in pool.connection_kwargs:
-            pool.connection_kwargs.update(socket_connect_timeout=REDIS_TIMEOUT_S)
+        pool = private_pool(self._channel, REDIS_TIMEOUT_S)
         return Storage(Redis(connection_pool=pool), self._connection.transport_options)
 
     def _disconnect(self) -> None:
