@@ -154,11 +154,12 @@ class Worker:
         self.answer("main", lambda: self.planner.on_taken(sources, empty, model.now), len(sources))
 
     def claim(self, wait):
-        model, is_late = self.model, wait.turn <= self.ended_turn
-        if is_late:
+        model = self.model
+        if wait.turn <= self.ended_turn:
             model.change(wait.key, +1)
-        elif wait.ends_turn:
+            self.answer(wait.key, lambda: self.planner.on_wait_late(wait.key, model.now))
+            return
+        if wait.ends_turn:
             self.ended_turn = wait.turn
-        found = {} if is_late else {"has_message": True, "has_more": model.lists[wait.key] > 0}
-        ended = partial(self.planner.on_wait_ended, wait.key, **found)
-        self.answer(wait.key, lambda: ended(model.now), not is_late)
+        found = {"has_message": True, "has_more": model.lists[wait.key] > 0}
+        self.answer(wait.key, lambda: self.planner.on_wait_ended(wait.key, model.now, **found), 1)

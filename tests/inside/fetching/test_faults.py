@@ -22,6 +22,12 @@ fetcher.LOOK_PERIOD_S = keeper.KEEPER_ROUND_PERIOD_S = store._EXTENSION_PERIOD_M
 fetcher.WAIT_TIMEOUT_S, fetcher.SILENT_LINK_S = 1, 3
 """
 
+#: As up to Celery 5.5.
+FORGETFUL_POOL = """
+from celery.concurrency.asynpool import AsynPool
+AsynPool.flush = lambda pool: (pool._cache.clear(), pool._busy_workers.clear())
+"""
+
 
 def fill(shop, pool="prefork"):
     """Start a worker with one running task and two reserved ones."""
@@ -139,3 +145,28 @@ def test_an_event_that_a_lost_connection_has_not_confirmed_is_sent_again(url, cl
         shop.open()
         shop.until(is_reported)
         assert "broker lost" in shop.output()
+
+
+@pytest.mark.rare
+def test_a_running_task_outlasts_a_pool_that_forgets_its_jobs(url, client, tmp_path):
+    with opened(url, tmp_path, FORGETFUL_POOL, task_acks_late=True) as shop:
+        fill(shop)
+        shop.proxy.cut()
+        shop.until(lambda: shop.output().count("] received") >= 5)
+        shop.open()
+        shop.until(lambda: len(shop.names("end")) >= 3 and is_settled(client))
+        assert shop.names("start") == ["low", "reserved", "running"]
+
+
+@pytest.mark.rare
+def test_a_solo_worker_goes_on_after_redis_has_closed_its_idle_connections(url, client, tmp_path):
+    with opened(url, tmp_path, task_acks_late=True) as shop:
+        shop.start("solo", options=["-E"])
+        shop.send("long", held=True)
+        shop.until(lambda: shop.names("start") and not client.info()["blocked_clients"])
+        client.client_kill_filter(_type="normal", skipme=True)
+        shop.send("next")
+        shop.open()
+        shop.until(lambda: len(shop.names("end")) == 2 and is_settled(client))
+        assert shop.names("start") == ["long", "next"]
+        assert "broker lost" not in shop.output()

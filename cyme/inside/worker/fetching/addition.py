@@ -56,7 +56,7 @@ def install(hooks: Hooks) -> None:
     hooks.extend_consumer(_Waking, fetching=fetching)
     if prefork := sys.modules.get("celery.concurrency.asynpool"):
         hooks.wrap(prefork.AsynPool, "flush", flush_unsent_jobs)
-    hooks.before_start(Starts(messages, lambda: fetching.fetcher, errors, is_solo=hooks.is_solo))
+    hooks.before_start(Starts(messages, fetching, errors, is_solo=hooks.is_solo))
     hooks.on_message(_report_return)
     hooks.wrap(kombu.Channel, "_put_fanout", fetching.put_fanout)
     hooks.wrap(kombu.QoS, "append", fetching.append)

@@ -97,7 +97,7 @@ class Fetcher:
         self._noticed_at: dict[str, float] = {}
         self._number = 0  # of the next tag
         self._is_taking = False
-        self._look_at = self._wake_at = -inf
+        self._look_at = -inf
 
     @property
     def pops_until(self) -> float:
@@ -159,10 +159,7 @@ class Fetcher:
         if now >= self._look_at:
             self._look(now)
         self._link.flush()
-        due_at = self._planner.due_at
-        if due_at < inf and not now < self._wake_at <= due_at:
-            self._wake_at = due_at
-            self.loop.wake_after(due_at - now)
+        self.loop.wake_at(self._planner.due_at)
 
     def leave_lines(self) -> None:
         """Leave new messages to other workers, because a task is about to block this one."""
@@ -244,8 +241,10 @@ class Fetcher:
         now = time.monotonic()
         if isinstance(moved, Refused):  # a full Redis refuses it, and still allows takes
             self._planner.on_wait_refused(key, now)
-        elif moved is None or self._checked(claim) == scripts.PASSED_ON:
+        elif moved is None:
             self._planner.on_wait_ended(key, now)
+        elif self._checked(claim) == scripts.PASSED_ON:
+            self._planner.on_wait_late(key, now)
         else:
             # Without an answer, Redis has lost the inbox, or the session's end has emptied it.
             if claim is None and not self._store.record_again(tag, key, queue, moved):

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import socket
+import time
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 from typing import Any
 
 from kombu.utils.eventio import READ
@@ -25,6 +27,7 @@ class Loop:
 
     def __init__(self, consumer: Any, poller: Any) -> None:
         self._hub, self._timer, self._poller = consumer.hub, consumer.timer, poller
+        self._timer_at = inf
         self.readers: dict[int, Callable[[], object]] = {}
 
     def start(self, before_poll: Callable[[], None]) -> None:
@@ -65,10 +68,17 @@ class Loop:
         with suppress(OSError):  # it has stopped, or many calls have woken it already
             self._waker.send(b".")
 
-    def wake_after(self, seconds: float) -> None:
-        self._timer.call_after(seconds, self.wake)
-        if self._hub:  # it has computed the timeout of its next poll already
-            self.wake()
+    def wake_at(self, at: float) -> None:
+        """Make a pass by a monotonic time. It may come early, so the caller asks again then."""
+        if at < self._timer_at:
+            self._timer_at = at
+            self._timer.call_after(max(0.0, at - time.monotonic()), self._on_timer)
+            if self._hub:  # it has computed the timeout of its next poll already
+                self.wake()
+
+    def _on_timer(self) -> None:
+        self._timer_at = inf
+        self.wake()
 
     def _on_woken(self) -> None:
         with suppress(BlockingIOError):

@@ -196,7 +196,12 @@ class Planner:
         """Note that a wait ended the turn before the take arrived. Its answer is under way."""
         take, self._take = self._take, None
         assert take is not None
-        self._ended_turn = take.turn
+        self._ended_turn = max(self._ended_turn, take.turn)
+
+    def on_wait_late(self, key: str, now: float) -> None:
+        """Note that a wait has passed its message on. Another one of that turn would do so too."""
+        self._ended_turn = max(self._ended_turn, self._waits[key].turn)
+        self.on_wait_ended(key, now)
 
     def on_wait_ended(
         self, key: str, now: float, *, has_message: bool = False, has_more: bool = False

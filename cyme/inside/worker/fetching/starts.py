@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
 from celery.worker import state
 
@@ -16,11 +16,16 @@ from cyme.worker_protocol.sessions.returns import RETURNED
 logger = logging.getLogger(__name__)
 
 
+class _Fetching(Protocol):
+    fetcher: Fetcher | None
+
+    def wake(self) -> None: ...
+
+
 class Starts(Gate):
     """Notes at Redis that a task starts, if its message can return after that.
 
     Args:
-        fetcher: Returns the current fetcher, if there is one.
         errors: The errors of a call of Redis.
         is_solo: Celery sends even an early acknowledgement only after the task then.
     """
@@ -28,12 +33,12 @@ class Starts(Gate):
     def __init__(
         self,
         messages: Messages,
-        fetcher: Callable[[], Fetcher | None],
+        fetching: _Fetching,
         errors: tuple[type[Exception], ...],
         *,
         is_solo: bool,
     ) -> None:
-        self._messages, self._fetcher = messages, fetcher
+        self._messages, self._fetching = messages, fetching
         self._errors, self._is_solo = errors, is_solo
 
     def needs_free_process(self, request: Any) -> bool:
@@ -41,7 +46,7 @@ class Starts(Gate):
         return RETURNED in request.message.properties
 
     def admit(self, request: Any) -> bool:
-        tag, fetcher = request.message.delivery_tag, self._fetcher()
+        tag, fetcher = request.message.delivery_tag, self._fetching.fetcher
         if self._is_solo and fetcher is not None:
             fetcher.leave_lines()
         if request.acknowledged or not self._messages.owns(tag):
@@ -53,6 +58,9 @@ class Starts(Gate):
         if state.requests.get(request.id) is request:  # and not a new delivery of the task
             del state.requests[request.id]
         return False
+
+    def on_slot_free(self) -> None:
+        self._fetching.wake()
 
     def _note_start(self, request: Any, fetcher: Fetcher | None) -> bool:
         """Return False if the session turns out to be closed."""
