@@ -93,6 +93,10 @@ class _Connecting:
 
     sharing: _Sharing
 
+    def on_connection_error_after_connected(self, exc: BaseException) -> None:
+        self.sharing.disconnect()  # the consumer's last commands would hang on a dead one
+        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
+
     def connect(self) -> Any:
         self.sharing.disconnect()  # it may be dead without having been closed
         connection = super().connect()  # type: ignore[misc]

@@ -2,6 +2,13 @@
 
 from cyme.worker_protocol.sessions.store import SessionStore
 
+#: Kombu's own timers wait for Redis in the consumer's loop, as they do in a plain worker.
+WITHOUT_KOMBU_TIMERS = """
+from kombu.transport.redis import QoS
+QoS.restore_visible = lambda *_, **__: None
+app.conf.worker_enable_remote_control = False
+"""
+
 BLOCKING = """
 @app.task(name="block")
 def block():

@@ -8,7 +8,7 @@ from base64 import b64decode
 import pytest
 
 from cyme.worker_protocol.sessions.returns import ENDED
-from tests.inside.fetching.ground import is_settled, sessions_of, store_of
+from tests.inside.fetching.ground import WITHOUT_KOMBU_TIMERS, is_settled, sessions_of, store_of
 from tests.inside.limited_shop import opened
 from tests.redis_scripts import only_declared_keys
 from tests.system.marks import rare
@@ -107,7 +107,7 @@ def test_a_message_that_a_frozen_worker_has_awaited_returns(url, client, tmp_pat
 
 @pytest.mark.rare
 def test_a_worker_waits_for_a_redis_that_stands_still_but_not_on_a_dead_connection(url, tmp_path):
-    with opened(url, tmp_path, QUICK_TIMERS) as shop:
+    with opened(url, tmp_path, QUICK_TIMERS + WITHOUT_KOMBU_TIMERS) as shop:
         shop.start("prefork")
         shop.proxy.freeze()
         shop.stays(lambda: "broker lost" not in shop.output(), 8)

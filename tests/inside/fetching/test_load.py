@@ -6,7 +6,7 @@ import pytest
 
 from cyme.brokers.control.sessions import fetch_refusal
 from cyme.inside.worker.fetching import keeper
-from tests.inside.fetching.ground import BLOCKING, is_settled
+from tests.inside.fetching.ground import BLOCKING, WITHOUT_KOMBU_TIMERS, is_settled
 from tests.inside.limited_shop import opened
 from tests.redis_scripts import recorded_commands
 from tests.system.marks import rare
@@ -134,10 +134,7 @@ def test_a_full_redis_refuses_the_wait_and_still_gives_out_its_tasks(url, client
 @pytest.mark.rare
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_reserved_tasks_do_not_wait_for_an_answer_of_redis(url, client, tmp_path, pool):
-    # Kombu's own timers would wait for Redis.
-    more = "from kombu.transport.redis import QoS; QoS.restore_visible = lambda *_, **__: None"
-    settings = {"task_acks_late": True, "worker_enable_remote_control": False}
-    with opened(url, tmp_path, more, **settings) as shop:
+    with opened(url, tmp_path, WITHOUT_KOMBU_TIMERS, task_acks_late=True) as shop:
         shop.start(pool, options=["-E"])
         for name in "abcde":
             shop.send(name, options={"countdown": 4})

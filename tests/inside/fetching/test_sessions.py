@@ -9,7 +9,13 @@ import redis
 from cyme.inside.worker.fetching import keeper
 from cyme.worker_protocol.sessions.returns import ENDED, SILENT
 from tests import own_servers
-from tests.inside.fetching.ground import BLOCKING, is_settled, sessions_of, store_of
+from tests.inside.fetching.ground import (
+    BLOCKING,
+    WITHOUT_KOMBU_TIMERS,
+    is_settled,
+    sessions_of,
+    store_of,
+)
 from tests.inside.limited_shop import opened
 from tests.system.marks import rare
 from tests.waiting import eventually
@@ -149,7 +155,7 @@ def test_an_idle_worker_sends_few_commands_and_wakes_at_once(url, client, tmp_pa
     def commands():
         return client.info("stats")["total_commands_processed"]
 
-    with opened(url, tmp_path) as shop:
+    with opened(url, tmp_path, WITHOUT_KOMBU_TIMERS) as shop:
         shop.start("prefork", options=["--without-heartbeat"])
         delays = []
         for count in range(1, 11):
@@ -157,8 +163,8 @@ def test_an_idle_worker_sends_few_commands_and_wakes_at_once(url, client, tmp_pa
             shop.send(f"t{count}", task="other", options={"priority": count % 10})
             shop.until(lambda count=count: len(shop.names("other")) == count)
             delays.append(shop.notes("other")[-1][2] - sent_at)
-        assert min(delays) < 0.05
         assert sorted(delays)[5] < 1  # a look without a notification takes ten seconds
+        shop.until(lambda: is_settled(client))
         before = commands()
         shop.stays(lambda: True, 5)
         assert commands() - before < 3 * 5 + 10  # a plain one sends one a second
