@@ -52,6 +52,9 @@ def work(task):
 for each in {names!r}:
     app.task(name=each, bind=True)(work)
 
+# A main process inherits the peak of its branch, which would hide that of a task.
+BULK = b"x" * 100_000_000 if "solo" in sys.argv else b""
+
 @app.task(name="fails")
 def fails(ballast):
     compute(0.1)

@@ -55,7 +55,8 @@ class UnreadEvents:
     def _check(self) -> None:
         from redis import Redis, ResponseError  # noqa: PLC0415 - only a worker on Redis has it
 
-        client: Any = Redis(connection_pool=self._connection.default_channel.pool)
+        with self._connection.default_channel.conn_or_acquire() as shared:
+            client: Any = Redis(connection_pool=shared.connection_pool)
         memory = Storage(client, self._connection.transport_options).memory()
         bytes_max = max(UNREAD_BYTES_MIN, memory.budget_bytes(0))
         used_bytes = memory.used_bytes or 0
