@@ -18,9 +18,11 @@ pytestmark = pytest.mark.redis
 
 
 @pytest.fixture
-def stack(redis_url, monkeypatch):
+def stack(redis_url, client, monkeypatch):
     monkeypatch.setattr(redis_repair, "REPAIR_PERIOD_S", 0.0)
-    monkeypatch.setattr(redis_repair, "STEP_KEYS", 5)
+    monkeypatch.setattr(
+        redis_repair, "STEP_KEYS", 5 + client.dbsize() // 4
+    )  # other tests leave keys
     with only_declared_keys(redis_url), ExitStack() as opened:
         yield opened
 
