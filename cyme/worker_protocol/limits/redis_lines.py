@@ -29,11 +29,13 @@ SPARE_LINES = (5, LINES_MAX)
 
 _CALLED = "cyme-call"
 
-#: This treats Kombu's record of the message as ``redis._PARK`` does.
+#: This treats Kombu's record of the message as ``redis._PARK`` does. The end of a session of the
+#: reliable fetch also puts messages back, and a worker that was cut off learns of that only later.
 _STORE = """
 local line, list, turns = KEYS[3], KEYS[4], KEYS[5]
 local entry, turn, message, tag, is_first = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[6] == 'first'
-if ARGV[5] == 'closed' and redis.call('HEXISTS', KEYS[6], tag) == 0 then return end
+local is_closed = ARGV[5] == 'closed' or KEYS[8] and redis.call('EXISTS', KEYS[8]) == 1
+if is_closed and redis.call('HEXISTS', KEYS[6], tag) == 0 then return end
 redis.call('SADD', list, entry)
 if is_first then redis.call('ZADD', turns, 0, turn)
 else redis.call('ZADD', turns, 'NX', time[1] * 1000000 + time[2], turn) end
@@ -165,7 +167,8 @@ class RedisLines(RepairingSession):
             raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
             # With the same tag, this worker's acknowledgement could remove the next one's record.
             copy = {**raw, "properties": {**raw["properties"], "delivery_tag": new_tag(line)}}
-            keys = (line.name, list_of(line.limit), self._turns_of(line), *records)
+            keys = [line.name, list_of(line.limit), self._turns_of(line), *records]
+            keys += _closed_key_of(waiter.message) if records else ()
             position = "first" if waiter.is_first else ""
             self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), *delivery, position)
         return [True] * len(waiters)
@@ -268,6 +271,12 @@ class RedisLines(RepairingSession):
 
     def _turns_of(self, line: Line) -> str:
         return f"{line.limit}.turns.{digest(line.queue)}.{self._channel.priority(line.rank)}"
+
+
+def _closed_key_of(message: Any) -> tuple[str, ...]:
+    """Return the key ``closed`` of a message's session (``sessions.scripts``), if it has one."""
+    session_id = message.delivery_tag.rpartition(":")[0]
+    return (f"{message.channel.unacked_key}.cyme.{session_id}.closed",) if session_id else ()
 
 
 def _keys_of(limit: Limit, line: Line) -> list[str]:

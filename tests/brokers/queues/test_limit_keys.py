@@ -10,6 +10,7 @@ from cyme.worker_protocol.limits import redis as sessions
 from cyme.worker_protocol.limits import redis_lines, redis_repair
 from cyme.worker_protocol.limits.definitions import SHARED, Line
 from cyme.worker_protocol.limits.session import session_on
+from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.queues.test_limit_sessions import Worker
 from tests.redis_scripts import only_declared_keys, recorded_commands
 from tests.waiting import eventually
@@ -113,3 +114,23 @@ def test_an_idle_session_runs_no_script_and_still_notices_its_end(redis_url, cli
     client.client_kill_filter(_type="pubsub")
     with pytest.raises(redis.ConnectionError):
         eventually(session.keep_alive, 1)
+
+
+@pytest.mark.parametrize("was_returned", [True, False])
+def test_a_message_without_a_record_is_parked_unless_its_session_has_returned_it(
+    redis_url, client, stack, monkeypatch, was_returned
+):
+    def store_as_fetched(waiters):
+        for each in waiters:
+            each.message.delivery_tag = "worker-1:7"
+        return store(waiters)
+
+    worker = Worker(redis_url, stack, at_once=1)
+    store, channel = worker.session.store, worker.queue.channel
+    monkeypatch.setattr(worker.session, "store", store_as_fetched)
+    closed = SessionStore(channel, channel.pool).keys_of("worker-1").closed
+    if was_returned:
+        client.set(closed, "")
+        stack.callback(client.delete, closed)
+    worker.park("all-1")
+    assert sum(worker.session.lines(worker.limit, None).values()) == (not was_returned)

@@ -64,11 +64,12 @@ class Starts(Gate):
 
     def _note_start(self, request: Any, fetcher: Fetcher | None) -> bool:
         """Return False if the session turns out to be closed."""
+        tag = request.message.delivery_tag
         # A task that has returned may have killed its worker faster than that could send anything.
-        tag, is_suspect = request.message.delivery_tag, RETURNED in request.message.properties
-        if not (request.task.acks_late or self._is_solo or is_suspect):
+        must_ask = RETURNED in request.message.properties or self._messages.may_count_as_dead
+        if not (request.task.acks_late or self._is_solo or must_ask):
             return True
-        if fetcher is not None and not is_suspect and not self._messages.may_count_as_dead:
+        if fetcher is not None and not must_ask:
             fetcher.note_start(tag)
             return True
         try:
