@@ -577,3 +577,8 @@ def test_a_missed_deadline_is_no_reason_to_start_a_broker():
     slow = diagnose(facts(failure="it does not answer", failure_kind=FailureKind.SLOW))
     assert (slow.findings, slow.is_whole) == ((), False)
     assert "it runs, but is slow" in slow.unknown[0]
+
+
+def test_a_slow_broker_was_reached_and_a_silent_one_was_not():
+    unreached = {kind for kind in FailureKind if kind.is_unreached}
+    assert unreached == {FailureKind.NO_CONNECTION, FailureKind.NO_ANSWER}
