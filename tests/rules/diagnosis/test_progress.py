@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts, brokers, consuming
+from cyme.features.diagnosis.rules import accounts, brokers
 from cyme.features.diagnosis.rules import diagnose as rules
 from cyme.features.diagnosis.rules.backlog import BACKLOG_WINDOW_S, Backlog
 from cyme.features.diagnosis.rules.catalogue import CATALOGUE, OBSERVED
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.effects import GENERAL
 from cyme.features.diagnosis.rules.failures import many_failures
-from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Finding
+from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis
 from cyme.features.diagnosis.rules.inputs import FreshFailures, NameFacts, QueueFacts, QueueProgress
 from cyme.features.diagnosis.rules.limits import Rise
 from cyme.features.diagnosis.rules.open_findings import OpenFindings
@@ -46,21 +46,17 @@ NAMED = {
 def take_out(monkeypatch, causes):
     """Let the rules give no finding of some named causes."""
 
-    def one(rule):
-        def without(*arguments):
-            found = rule(*arguments)
-            return None if isinstance(found, Finding) and found.cause in causes else found
+    def is_out(statement):
+        return getattr(getattr(statement, "statement", statement), "cause", None) in causes
 
-        return without
+    def without(rule):
+        return lambda known: [each for each in rule(known) if not is_out(each)]
 
-    def several(rule):
-        return lambda *arguments: [each for each in rule(*arguments) if each.cause not in causes]
+    def trouble(known, rule=brokers.broker_trouble):
+        return None if is_out(found := rule(known)) else found
 
-    monkeypatch.setattr(rules, "RULES", tuple(map(one, rules.RULES)))
-    monkeypatch.setattr(consuming, "paused", one(consuming.paused))
-    monkeypatch.setattr(brokers, "broker_trouble", one(brokers.broker_trouble))
-    for name in ("_of_workers", "_of_names", "_down"):
-        monkeypatch.setattr(rules, name, several(getattr(rules, name)))
+    monkeypatch.setattr(rules, "RULES", tuple(map(without, rules.RULES)))
+    monkeypatch.setattr(brokers, "broker_trouble", trouble)
 
 
 def stopped(known, chance):

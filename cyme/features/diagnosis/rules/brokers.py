@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from cyme.errors import FailureKind
@@ -112,12 +113,17 @@ def broker_trouble(facts: Facts) -> Finding | None:
     return _of_broker(facts, reason, seen, "", f"{mend}. Workers reconnect by themselves.")
 
 
-def broker_moved(facts: Facts) -> Finding | None:
+def broker_drops(facts: Facts) -> Iterator[Finding]:
+    if finding := facts.drops.finding(facts.broker, with_address(facts, "redis-cli")):
+        yield finding
+
+
+def broker_moved(facts: Facts) -> Iterator[Finding]:
     """Workers answer their branches on another server than the one that the URL leads to."""
     left = {name: server for name, server in facts.servers.items() if server != facts.server}
     if not left:
-        return None
-    return Finding(
+        return
+    yield Finding(
         cause=Cause.BROKER_MOVED,
         broker=facts.broker,
         reason=(
@@ -206,7 +212,11 @@ def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
     return not (case.queue.done_lately or case.waiting or any(e.active for e in case.workers))
 
 
-def backend_down(backend: BackendFault) -> Finding:
+def backends_down(facts: Facts) -> Iterator[Finding]:
+    return map(_backend_down, facts.backends)
+
+
+def _backend_down(backend: BackendFault) -> Finding:
     mend = "Start it, or correct result_backend"
     if backend.kind is FailureKind.WRONG_LOGIN:
         mend = "Correct its password, and restart the workers"

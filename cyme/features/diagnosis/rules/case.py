@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf
 from typing import Final
@@ -216,10 +216,12 @@ class Case:
         return tuple(evidence)
 
 
-#: A finding, a sentence that rules a cause out, or None. The caller adds the queue and its app to
-#: the findings of all rules.
+#: The result of one check of a queue: a finding, a sentence that rules a cause out, or None.
 Verdict = Finding | str | None
-Rule = Callable[[Case], Verdict]
+
+
+def cases_of(facts: Facts) -> list[Case]:
+    return [Case.of(facts, each) for each in facts.queues]
 
 
 def names(workers: Sequence[WorkerFacts]) -> tuple[str, ...]:

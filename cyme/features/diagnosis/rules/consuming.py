@@ -12,6 +12,7 @@ from cyme.features.diagnosis.rules.case import Case, Verdict, names
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, QueueFacts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Fallback
 from cyme.models.status import InstanceState
 from cyme.text.words import counted, does, duration, listed
 
@@ -116,16 +117,25 @@ def instance_down(worker: WorkerFacts) -> Finding:
     )
 
 
-def paused(case: Case) -> Verdict:
-    queue = case.queue
-    if not queue.is_paused or not queue.depth:
-        return None
-    return Finding(
-        cause=Cause.QUEUE_PAUSED,
-        reason=f"{queue.name} is paused.",
-        evidence=case.evidence(),
-        remedy=Remedy(RemedyAction.RESUME, app=queue.app, queue=queue.name),
-    )
+def instances_down(facts: Facts) -> Iterator[Fallback]:
+    """Yield the instances that are down, unless the findings of their queues name them."""
+
+    def unless_listed(worker: WorkerFacts) -> Fallback:
+        return Fallback(instance_down(worker), lambda it: worker.instance in it.instances)
+
+    return (unless_listed(it) for it in facts.concerned if it.state in FAILING and not it.runs)
+
+
+def paused(facts: Facts) -> Iterator[Finding]:
+    for queue in (each for each in facts.queues if each.is_paused and each.depth):
+        yield Finding(
+            cause=Cause.QUEUE_PAUSED,
+            app=queue.app,
+            queue=queue.name,
+            reason=f"{queue.name} is paused.",
+            evidence=Case.of(facts, queue).evidence(),
+            remedy=Remedy(RemedyAction.RESUME, app=queue.app, queue=queue.name),
+        )
 
 
 def not_running(case: Case) -> Verdict:

@@ -16,73 +16,116 @@ from dataclasses import replace
 from typing import Final
 
 from cyme.errors import FailureKind
-from cyme.features.diagnosis.rules import brokers, consuming, holding, losses, redelivery, slots
-from cyme.features.diagnosis.rules.additions import additions_disabled, additions_missing
-from cyme.features.diagnosis.rules.case import Case, Rule
+from cyme.features.diagnosis.rules import (
+    additions,
+    brokers,
+    consuming,
+    doubled_runs,
+    holding,
+    losses,
+    memory,
+    not_run,
+    piles,
+    progress,
+    put_off,
+    redelivery,
+    restarts,
+    silence,
+    slots,
+    timed,
+    unmanaged,
+    unreported,
+    workflows,
+)
+from cyme.features.diagnosis.rules.case import Case, cases_of
 from cyme.features.diagnosis.rules.deviations import deviations
-from cyme.features.diagnosis.rules.doubled_runs import doubled
 from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.failures import many_failures
 from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
-from cyme.features.diagnosis.rules.limits import findings_of_limits
-from cyme.features.diagnosis.rules.memory import leaks
-from cyme.features.diagnosis.rules.not_run import not_run, why_not_sent
-from cyme.features.diagnosis.rules.piles import piling_names, with_schedule
-from cyme.features.diagnosis.rules.progress import (
+from cyme.features.diagnosis.rules.rule import (
     Doubt,
-    fruitless,
-    progress_of,
-    stalled_limits,
-)
-from cyme.features.diagnosis.rules.put_off import circling, postponed, retrying
-from cyme.features.diagnosis.rules.restarts import has_just_died, possible_restarts, restarts
-from cyme.features.diagnosis.rules.silence import silences
-from cyme.features.diagnosis.rules.timed import stopped_timers
-from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
-from cyme.features.diagnosis.rules.unreported import (
-    deliveries_unreported,
-    hides_drops,
-    messages_vanish,
-    outcomes_missing,
-    tasks_dropped,
-    unexplained_absences,
-    unknown_outcomes,
+    Question,
+    Rule,
+    RuledOut,
+    Statement,
+    for_each_queue,
+    statements,
 )
 from cyme.features.diagnosis.rules.watched_advice import for_watched
-from cyme.features.diagnosis.rules.workflows import pausing_workflows, stalled_workflows
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration
-from cyme.worker_protocol.workflows import UNLOCK_TASK
 
+
+def _of_names(facts: Facts) -> Iterator[Finding]:
+    unusual = list(deviations(facts))
+    yield from unusual
+    failing = {each.name for each in unusual if each.cause is Cause.TASKS_FAILING}
+    yield from (each for each in many_failures(facts) if each.name not in failing)
+
+
+#: A rule that yields a ``Fallback`` stands after the rules that can explain it.
 RULES: Final[tuple[Rule, ...]] = (
-    lambda _case: "the broker answers and accepts messages",  # otherwise no rule would run
-    brokers.queue_unusable,
-    consuming.not_running,
-    consuming.no_consumer,
-    redelivery.consumer_timeout,
-    redelivery.visibility_timeout,
-    redelivery.task_ends_workers,
-    losses.lost_with_worker,
-    redelivery.tasks_stranded,
-    holding.prefetch_full,
-    holding.consumer_stalled,
-    slots.pool_stalled,
-    slots.slots_unused,
-    holding.tasks_held,
-    losses.queue_full,
-    losses.flushed,
-    slots.slots_busy,
-    losses.other_consumer,
-    losses.messages_expire,
-    brokers.sent_elsewhere,
-    lambda case: messages_vanish(case) or tasks_dropped(case) or deliveries_unreported(case),
-    outcomes_missing,
+    # Queues
+    consuming.paused,
+    for_each_queue(
+        lambda _case: "the broker answers and accepts messages",  # otherwise no rule would run
+        brokers.queue_unusable,
+        consuming.not_running,
+        consuming.no_consumer,
+        redelivery.consumer_timeout,
+        redelivery.visibility_timeout,
+        redelivery.task_ends_workers,
+        losses.lost_with_worker,
+        redelivery.tasks_stranded,
+        holding.prefetch_full,
+        holding.consumer_stalled,
+        slots.pool_stalled,
+        slots.slots_unused,
+        holding.tasks_held,
+        losses.queue_full,
+        losses.flushed,
+        slots.slots_busy,
+        losses.other_consumer,
+        losses.messages_expire,
+        brokers.sent_elsewhere,
+        unreported.messages_dropped,
+        unreported.outcomes_missing,
+    ),
+    progress.progress_of_queues,
+    consuming.instances_down,
+    progress.faulty_limits,
+    progress.stalled_limits,
+    unreported.unknown_outcomes,
+    # Servers
+    brokers.broker_drops,
+    brokers.broker_moved,
+    brokers.backends_down,
+    # Workers
+    silence.silences,
+    additions.additions_missing,
+    memory.leaks,
+    restarts.restarting,
+    restarts.possible_restarts,
+    unmanaged.unmanaged_workers,
+    # Tasks
+    slots.hanging_tasks,
+    slots.possible_hangs,
+    not_run.not_run,
+    losses.unrouted,
+    doubled_runs.doubled_schedules,
+    _of_names,
+    workflows.stalled_workflows,
+    workflows.pausing_workflows,
+    piles.piling_names,
+    put_off.circling,
+    put_off.retrying,
+    put_off.postponed,
+    timed.stopped_timers,
+    unreported.unexplained_absences,
+    progress.fruitless,
 )
-
-#: A finding of these causes names the tasks that hang on its workers.
-_OF_SLOTS: Final = frozenset({Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS})
 
 _OVER: Final = {
     "SUCCESS": "has succeeded",
@@ -101,54 +144,28 @@ def diagnose(facts: Facts) -> Diagnosis:
     if trouble is not None:
         gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
         return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
-    queues = together(_of_queue(Case.of(facts, queue)) for queue in facts.queues)
-    findings = (
-        *_down(facts, queues.findings),
-        *_of_workers(facts, queues.findings),
-        *_of_names(facts, queues.findings),
-    )
-    findings += tuple(fruitless(facts, (*findings, *queues.findings)))
-    doubts = (
-        *silences(facts),
-        *unknown_outcomes(facts),
-        *slots.possible_hangs(facts),
-        *pausing_workflows(facts),
-        *piling_names(facts),
-        *retrying(facts),
-        *possible_restarts(_concerned(facts)),
-    )
-    questions = (
-        *(text for _, text in postponed(facts)),
-        *stopped_timers(facts),
-        *unexplained_absences(facts),
-    )
-    # A finding usually answers them.
-    asked = () if findings or queues.findings else questions
-    gaps = (*facts.gaps, *doubts, *asked, *consuming.unread(facts.queues))
-    idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
-    states = (f"{each.instance} is {each.state}." for each in idle)
-    state = " ".join((*states, *additions_disabled(facts)))
-    rest = Diagnosis(
-        findings=findings, unknown=gaps, state=state, is_whole=not doubts, basis=_basis(facts)
-    )
-    whole = together([rest, queues])
+    made = statements(RULES, facts)
+    whole = together([_summed_up(facts, made), *map(_of_queue, cases_of(facts))])
     whole = _of_task(facts, whole) if facts.task else without_effects(whole)
-    advised = (with_schedule(facts, for_watched(facts, each)) for each in whole.findings)
+    advised = (piles.with_schedule(facts, for_watched(facts, each)) for each in whole.findings)
     return replace(whole, findings=tuple(advised))
 
 
-def _down(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
-    """Yield the instances that are down, and that the findings of their queues do not name."""
-    named = {name for finding in of_queues for name in finding.instances}
-    queues = {queue.name for queue in facts.queues}
-    for each in facts.workers:
-        is_asked = each.instance in facts.instances or not each.queues.isdisjoint(queues)
-        if (
-            is_asked
-            and each.state in consuming.FAILING
-            and not (each.runs or each.instance in named)
-        ):
-            yield consuming.instance_down(each)
+def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
+    findings = tuple(each for each in made if isinstance(each, Finding))
+    doubts = [each.text for each in made if isinstance(each, Doubt)]
+    questions = [each for each in made if isinstance(each, Question)]
+    asked = () if findings else (each.text for each in questions)  # a finding usually answers them
+    idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
+    states = (f"{each.instance} is {each.state}." for each in idle)
+    return Diagnosis(
+        findings=findings,
+        ruled_out=tuple(each.text for each in made if isinstance(each, RuledOut)),
+        unknown=(*facts.gaps, *filter(None, doubts), *asked, *consuming.unread(facts.queues)),
+        state=" ".join((*states, *additions.additions_disabled(facts))),
+        is_whole=not doubts,
+        basis=sum((each.counts for each in questions), _basis(facts)),
+    )
 
 
 def _basis(facts: Facts) -> Basis:
@@ -161,75 +178,17 @@ def _basis(facts: Facts) -> Basis:
         failed=sum(
             facts.failures[it.name].failed for it in facts.names if it.name in facts.failures
         ),
-        died=sum(map(has_just_died, _concerned(facts))),
-        uncounted=sum(hides_drops(Case.of(facts, each)) for each in facts.queues),
+        died=sum(map(restarts.has_just_died, facts.concerned)),
+        uncounted=sum(map(unreported.hides_drops, cases_of(facts))),
         plain=len(facts.unmanaged) + sum(each.is_watched for each in facts.workers),
-        postponed=sum(count for count, _ in postponed(facts)),
-        overdue=len(list(stopped_timers(facts))),
     )
 
 
-def _concerned(facts: Facts) -> list[WorkerFacts]:
-    asked = {*facts.instances, *(it.name for it in facts.queues)}
-    return [it for it in facts.workers if not asked.isdisjoint({it.instance, *it.queues})]
-
-
-def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
-    if dropped := facts.drops.finding(facts.broker, brokers.with_address(facts, "redis-cli")):
-        yield dropped
-    yield from filter(None, [brokers.broker_moved(facts)])
-    yield from map(brokers.backend_down, facts.backends)
-    yield from additions_missing(facts)
-    yield from filter(None, (leaks(facts, each) for each in facts.workers))
-    yield from filter(None, map(restarts, _concerned(facts)))
-    for each in facts.unmanaged:
-        if finding := unmanaged_worker(facts, each):
-            yield finding
-    named = {
-        name for finding in of_queues if finding.cause in _OF_SLOTS for name in finding.instances
-    }
-    hanging: dict[tuple[str, str], list[tuple[WorkerFacts, HeldTask]]] = {}
-    for worker in facts.workers:
-        if worker.instance not in named and (worker.answer is not None or worker.is_silent):
-            for task in (each for each in worker.active if holding.hangs(facts, each)):
-                hanging.setdefault((worker.app, task.name), []).append((worker, task))
-    yield from filter(None, (slots.tasks_hang(facts, each) for each in hanging.values()))
-
-
-def _of_names(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
-    yield from not_run(facts)
-    yield from filter(None, [losses.unrouted(facts)])
-    yield from (doubled(facts, each) for each in facts.doubled)
-    unusual = list(deviations(facts))
-    yield from unusual
-    failing = {each.name for each in unusual if each.cause is Cause.TASKS_FAILING}
-    yield from (each for each in many_failures(facts) if each.name not in failing)
-    yield from findings_of_limits(facts.limits, of_queues)
-    yield from stalled_limits(facts)
-    stalled = list(stalled_workflows(facts))
-    yield from (each for each in circling(facts) if not (stalled and each.name == UNLOCK_TASK))
-    yield from stalled
-
-
 def _of_queue(case: Case) -> Diagnosis:
-    # No worker should consume from a paused queue, so the other rules do not apply.
-    verdicts = [rule(case) for rule in ((consuming.paused,) if case.queue.is_paused else RULES)]
-    findings = [each for each in verdicts if isinstance(each, Finding)]
-    progress = None if findings else progress_of(case)
-    if isinstance(progress, Finding):
-        findings.append(progress)
-    doubts = (progress.text,) if isinstance(progress, Doubt) else ()
-    queue = case.queue
     return Diagnosis(
-        findings=tuple(
-            replace(each, queue=queue.name, app=each.app or queue.app) for each in findings
-        ),
-        ruled_out=tuple(each for each in verdicts if isinstance(each, str)),
-        # The error of a queue is reported together with the queues that have the same.
-        unknown=(*(() if queue.error else doubts), *consuming.unknown(case)),
-        is_whole=not doubts,
+        unknown=tuple(consuming.unknown(case)),
         state=_state(case),
-        depth=queue.depth or 0,
+        depth=case.queue.depth or 0,
         reserved=case.reserved,
     )
 
@@ -274,7 +233,7 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
     for failed in facts.not_run:
         if any(each.uuid == facts.task for each in failed.followers):
             about = tuple(each for each in queues.findings if failed.uuid in each.tasks)
-            state = f"It was never sent. {why_not_sent(failed)} The task was {failed.uuid}."
+            state = f"It was never sent. {not_run.why_not_sent(failed)} The task was {failed.uuid}."
             return replace(queues, findings=about, state=state)
     return replace(
         without_effects(queues),
@@ -298,7 +257,7 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
         hangs = slots.tasks_hang(facts, [(worker, task)])
         about = (hangs,) if hangs else about
     own = tuple(each for each in about if each.cause not in {Cause.SLOTS_BUSY, Cause.TASKS_HELD})
-    backends = tuple(map(brokers.backend_down, facts.backends))
+    backends = tuple(brokers.backends_down(facts))
     return replace(
         queues, findings=backends + own, state=f"{holding.runs_text(facts, worker, task)}."
     )

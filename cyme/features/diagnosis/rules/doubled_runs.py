@@ -6,7 +6,7 @@ at the period of the schedule.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from operator import sub
 from typing import Final
 
@@ -55,7 +55,11 @@ def beats_behind(tasks: Iterable[SeenTask], period_s: float, now: float) -> int:
     return 0
 
 
-def doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
+def doubled_schedules(facts: Facts) -> Iterator[Finding]:
+    return (_doubled(facts, each) for each in facts.doubled)
+
+
+def _doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
     watched = [each.instance for each in facts.workers if each.is_watched and each.answer]
     nodes = sorted(facts.beats) or [it.node for it in facts.unmanaged if it.answers] + watched
     suspects = (Evidence(f"workers that Cyme does not manage: {listed(nodes)}"),) if nodes else ()

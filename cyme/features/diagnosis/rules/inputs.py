@@ -493,6 +493,12 @@ class Facts:
     timed: Mapping[str, float] = field(default_factory=dict)
     piles: Mapping[str, Pile] = field(default_factory=dict)
 
+    @property
+    def concerned(self) -> list[WorkerFacts]:
+        """The workers that the question names, or whose queues it is about."""
+        asked = {*self.instances, *(it.name for it in self.queues)}
+        return [it for it in self.workers if not asked.isdisjoint({it.instance, *it.queues})]
+
     def longest(self, name: str) -> float:
         """Return the longest run of a name that is known, in seconds."""
         return max(self.longest_s.get(name, 0.0), self.usual_s.get(name, 0.0))

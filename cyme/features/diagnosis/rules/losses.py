@@ -6,7 +6,7 @@ No worker reports such a message. The evidence is a limit of the queue, the even
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -154,16 +154,16 @@ def other_consumer(case: Case) -> Verdict:
     )
 
 
-def unrouted(facts: Facts) -> Finding | None:
-    """Return the finding of tasks that were sent to an exchange, and are in no queue."""
+def unrouted(facts: Facts) -> Iterator[Finding]:
+    """Yield the finding of tasks that were sent to an exchange, and are in no queue."""
     tasks = [each for each in facts.unreceived if not each.queue and each.name in facts.known_tasks]
     may_be_queued = any(each.depth != 0 or each.hidden for each in facts.queues)
     may_be_somewhere = facts.strays or facts.unmanaged or may_be_queued
     if not tasks or may_be_somewhere:
-        return None
+        return
     names = list(dict.fromkeys(each.name for each in tasks))
     app = next((each.app for each in facts.workers if names[0] in each.registered), "")
-    return Finding(
+    yield Finding(
         cause=Cause.SENT_ELSEWHERE,
         app=app,
         name=names[0],

@@ -6,6 +6,7 @@ the running tasks, so five minutes are enough.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import chain, pairwise
 from typing import Final
 
@@ -26,7 +27,11 @@ LEAK_ADVICE: Final = (
 )
 
 
-def leaks(facts: Facts, worker: WorkerFacts) -> Finding | None:
+def leaks(facts: Facts) -> Iterator[Finding]:
+    return filter(None, (_leak(facts, each) for each in facts.workers))
+
+
+def _leak(facts: Facts, worker: WorkerFacts) -> Finding | None:
     memory = facts.memory.get(worker.instance, RecentMemory())
     floors = memory.floors
     if len(floors) < MINUTES or floors[-1] - floors[0] < RISE_BYTES_MIN:

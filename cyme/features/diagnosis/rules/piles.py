@@ -24,6 +24,7 @@ from cyme.features.diagnosis.rules.case import STALLED_AFTER_S, STANDSTILL_S, Ca
 from cyme.features.diagnosis.rules.findings import ASK_AGAIN, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.holding import hangs
 from cyme.features.diagnosis.rules.inputs import Facts, Pile
+from cyme.features.diagnosis.rules.rule import Doubt
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.recent_tasks import ENDED_MAX, SeenTask
 from cyme.text.words import duration
@@ -129,10 +130,10 @@ def piling_queue(case: Case) -> str:
     return f"whether the workers of {queue.name} keep up ({_rise(pile, 'tasks wait')})"
 
 
-def piling_names(facts: Facts) -> Iterator[str]:
+def piling_names(facts: Facts) -> Iterator[Doubt]:
     """Yield a doubt for each name whose runs pile up."""
     for name, pile in facts.piles.items():
-        yield f"whether the runs of {name} pile up ({_rise(pile, 'are unfinished')})"
+        yield Doubt(f"whether the runs of {name} pile up ({_rise(pile, 'are unfinished')})")
 
 
 def _rise(pile: Pile, what: str) -> str:

@@ -19,7 +19,6 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
@@ -29,6 +28,7 @@ from cyme.features.diagnosis.rules.case import (
     STALLED_AFTER_S,
     STANDSTILL_S,
     Case,
+    cases_of,
     names,
 )
 from cyme.features.diagnosis.rules.cluster import STARTING, USUAL_START_S_MAX
@@ -47,9 +47,10 @@ from cyme.features.diagnosis.rules.holding import (
     runs_text,
 )
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, WorkerFacts
-from cyme.features.diagnosis.rules.limits import LimitFacts
+from cyme.features.diagnosis.rules.limits import LimitFacts, findings_of_limits
 from cyme.features.diagnosis.rules.piles import piling_queue
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback, in_queue, unless_named
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.models.inspection import HeldTask
 from cyme.models.limits import read_rate
@@ -77,21 +78,23 @@ VANISHED_MIN: Final = 3
 FAILED_MIN: Final = 20
 
 
-@dataclass(frozen=True, slots=True)
-class Doubt:
-    """The evidence that is missing to tell whether a queue is healthy."""
+def progress_of_queues(facts: Facts) -> Iterator[Fallback]:
+    for case in cases_of(facts):
+        if (it := _progress_of(case)) is not None:
+            yield unless_named(
+                in_queue(case, it) if isinstance(it, Finding) else it, case.queue.name
+            )
 
-    text: str
 
-
-def progress_of(case: Case) -> Finding | Doubt | None:
+def _progress_of(case: Case) -> Finding | Doubt | None:
     """Return what is wrong with a queue's progress; None if the evidence shows that it is fine."""
     queue = case.queue
-    if queue.is_missing:
+    # Some brokers never count their messages, so finished tasks are all the evidence there is.
+    if queue.is_missing or (queue.depth is None and case.idle_s < MINUTE_S):
         return None
     if queue.depth is None:
-        # Some brokers never count their messages, so finished tasks are all the evidence there is.
-        return None if case.idle_s < MINUTE_S else Doubt(f"whether tasks wait in {queue.name}")
+        # An error is reported once for all the queues that have it.
+        return Doubt("" if queue.error else f"whether tasks wait in {queue.name}")
     if queue.age_s > STALE_S:
         return Doubt(f"how many messages wait in {queue.name} now (its figures are old)")
     if vanishing := _vanishing(case):
@@ -258,20 +261,20 @@ def _vanishing(case: Case) -> Finding | None:
     return None
 
 
-def fruitless(facts: Facts, known: Sequence[Finding]) -> Iterator[Finding]:
-    """Yield a finding for each queue whose tasks end without success, unless one is ``known``."""
-    explained = {name for each in known for name in (each.queue, each.name) if name}
-    for case in (Case.of(facts, each) for each in facts.queues):
+def fruitless(facts: Facts) -> Iterator[Fallback]:
+    """Yield a finding for each queue whose tasks end without success."""
+    for case in cases_of(facts):
         # A restart may have corrected the cause.
         started_s = min((each.state_s for each in case.running), default=inf)
         failed = [each for each in case.progress.failed if each.at_s < started_s]
-        is_explained = not explained.isdisjoint({case.queue.name, *(it.name for it in failed)})
-        if len(failed) >= FAILED_MIN and _keep_coming(failed) and not is_explained:
+        if len(failed) >= FAILED_MIN and _keep_coming(failed):
             reason = (
                 f"The last {len(failed)} tasks of {case.queue.name} have ended without success."
             )
             finding = _about(case, Cause.NO_PROGRESS, reason, failed)
-            yield replace(finding, app=case.queue.app, queue=case.queue.name)
+            yield unless_named(
+                in_queue(case, finding), case.queue.name, *(it.name for it in failed)
+            )
 
 
 def _keep_coming(tasks: Sequence[TroubledTask]) -> bool:
@@ -311,9 +314,15 @@ def _state_of(facts: Facts, worker: WorkerFacts) -> str:
 # --- work outside of queues ----------------------------------------------------------------------
 
 
+def faulty_limits(facts: Facts) -> Iterator[Finding | Fallback]:
+    for each in findings_of_limits(facts.limits, ()):
+        is_of_queue = each.cause in {Cause.QUEUE_PAUSED, Cause.NO_CONSUMER}
+        yield unless_named(each, each.queue) if is_of_queue else each
+
+
 def stalled_limits(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each limit behind which tasks wait, while none runs or ends."""
-    cases = [Case.of(facts, each) for each in facts.queues]
+    cases = cases_of(facts)
     for each in facts.limits:
         stood_s = min(facts.age(each.rise.since), facts.idle_s(each.limit.task))
         if each.usage.waiting and stood_s >= STOPPED_AFTER_S + _period_s(each):

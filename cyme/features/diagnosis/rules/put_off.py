@@ -18,6 +18,7 @@ from cyme.features.diagnosis.rules.findings import (
     ASK_AGAIN,
     LATELY_S,
     TASKS_MAX,
+    Basis,
     Cause,
     Evidence,
     Finding,
@@ -25,6 +26,7 @@ from cyme.features.diagnosis.rules.findings import (
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, PutOff
 from cyme.features.diagnosis.rules.progress import STOPPED_AFTER_S
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Question
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.text.words import counted, duration
 from cyme.worker_protocol.workflows import UNLOCK_TASK
@@ -44,11 +46,11 @@ def _circles(tasks: PutOff, idle_s: float) -> bool:
     return len(tasks.circling) >= TASKS_MIN and idle_s >= STOPPED_AFTER_S
 
 
-def circling(facts: Facts) -> Iterator[Finding]:
+def circling(facts: Facts) -> Iterator[Finding | Fallback]:
     """Yield a finding for each name whose tasks are retried far more often than any that ended."""
     for name, tasks, idle_s in _standing(facts):
         if _circles(tasks, idle_s):
-            yield Finding(
+            finding = Finding(
                 cause=Cause.NO_PROGRESS,
                 app=name.app,
                 queue=name.queue,
@@ -60,9 +62,13 @@ def circling(facts: Facts) -> Iterator[Finding]:
                 advice="Check what these tasks wait for, such as a lock that nobody releases.",
                 tasks=tasks.circling[:TASKS_MAX],
             )
+            if name.name == UNLOCK_TASK:
+                yield Fallback(finding, lambda it: it.cause is Cause.WORKFLOW_STALLED)
+            else:
+                yield finding
 
 
-def retrying(facts: Facts) -> Iterator[str]:
+def retrying(facts: Facts) -> Iterator[Doubt]:
     """Yield a doubt for each name whose tasks retry unusually often, or have only ever retried."""
     # New code may poll on purpose, and its deploy judges that by itself.
     deployed = {each.app for each in facts.queues if each.release}
@@ -71,19 +77,19 @@ def retrying(facts: Facts) -> Iterator[str]:
         if _circles(tasks, idle_s) or name.app in deployed or name.name == UNLOCK_TASK:
             continue
         if len(tasks.retrying) >= TASKS_MIN:
-            yield (
+            yield Doubt(
                 f"whether {name.name} still succeeds ({len(tasks.retrying)} tasks retry more often "
                 f"than earlier ones, and none has ended for {duration(idle_s)}; {ASK_AGAIN})"
             )
         elif len(tasks.polling) >= TASKS_MIN and not name.outcomes.succeeded:
-            yield (
+            yield Doubt(
                 f"whether {name.name} ever succeeds ({len(tasks.polling)} tasks keep retrying, and "
                 "none is known to have succeeded)"
             )
 
 
-def postponed(facts: Facts) -> Iterator[tuple[int, str]]:
-    """Yield for each name how many tasks have an unusual and late ETA, and the question."""
+def postponed(facts: Facts) -> Iterator[Question]:
+    """Yield a question for each name whose tasks have an unusual and late ETA."""
     etas = {task.uuid: task.eta for each in facts.workers for task in each.tasks if task.eta}
     for name, tasks, _ in _standing(facts):
         count = len(tasks.scheduled)
@@ -93,4 +99,4 @@ def postponed(facts: Facts) -> Iterator[tuple[int, str]]:
                 f"whether {count} tasks of {name.name} should wait {duration(left_s)} for their "
                 "ETA (earlier ones ran at once; check the sender's countdown, clock and time zone)"
             )
-            yield count, question
+            yield Question(question, Basis(postponed=count))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
 from cyme.features.diagnosis.rules.findings import ASK_AGAIN, Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import RemedyAction
+from cyme.features.diagnosis.rules.rule import Doubt
 from cyme.text.words import duration, listed
 
 #: So many deaths in a row are a pattern. A deploy that kills its workers causes one.
@@ -42,20 +43,22 @@ def has_just_died(worker: WorkerFacts) -> bool:
     return any(each < CALM_S_MIN for each in worker.deaths_s)
 
 
-def possible_restarts(workers: Iterable[WorkerFacts]) -> Iterator[str]:
+def possible_restarts(facts: Facts) -> Iterator[Doubt]:
     """Yield a doubt for each worker that has died twice, which is no pattern yet."""
-    for each in workers:
+    for each in facts.concerned:
         if may_keep_dying(each) and not keeps_dying(each):
             last, earlier = map(duration, each.deaths_s[:2])
-            yield (
+            yield Doubt(
                 f"whether {each.instance} keeps restarting (it was killed or has crashed {earlier} "
                 f"and {last} ago; {ASK_AGAIN})"
             )
 
 
-def restarts(worker: WorkerFacts) -> Finding | None:
-    if not keeps_dying(worker):
-        return None
+def restarting(facts: Facts) -> Iterator[Finding]:
+    return map(_restarts, filter(keeps_dying, facts.concerned))
+
+
+def _restarts(worker: WorkerFacts) -> Finding:
     count, (last_s, *_, first_s) = len(worker.deaths_s), worker.deaths_s
     every = duration((first_s - last_s) / (count - 1))
     evidence = [Evidence("it last ended without a shutdown", last_s)]

@@ -4,30 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cyme.features.diagnosis.rules.case import Case, names
+from cyme.features.diagnosis.rules.case import cases_of, names
 from cyme.features.diagnosis.rules.consuming import strangers
 from cyme.features.diagnosis.rules.holding import LONGER_THAN_ALL
 from cyme.features.diagnosis.rules.inputs import UNREPORTED, Facts, WorkerFacts
+from cyme.features.diagnosis.rules.rule import Doubt
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.text.words import listed
 
 
-def silences(facts: Facts) -> Iterator[str]:
+def silences(facts: Facts) -> Iterator[Doubt]:
     """Yield what is not known because workers do not answer."""
-    cases = [Case.of(facts, each) for each in facts.queues]
+    cases = cases_of(facts)
     concerned = {each.instance for case in cases for each in case.workers} | {*facts.instances}
     if mute := [it for it in facts.workers if it.instance in concerned and _is_mute(facts, it)]:
-        yield f"the state of {listed(names(mute))} (no answer in time)"
+        yield Doubt(f"the state of {listed(names(mute))} (no answer in time)")
     unserved = [each for each in cases if each.queue.app == facts.watched_app and not each.running]
     if not facts.watched_app or not unserved:
         return
     queues = listed([each.queue.name for each in unserved])
     if unknown := strangers(facts):
-        yield f"whether {listed(names(unknown))} will take the tasks of {queues} (no answer yet)"
+        yield Doubt(
+            f"whether {listed(names(unknown))} will take the tasks of {queues} (no answer yet)"
+        )
     elif not any(each.is_watched for each in facts.workers):
-        yield f"whether any worker consumes from {queues} (none has answered)"
+        yield Doubt(f"whether any worker consumes from {queues} (none has answered)")
     elif waiting := [it.queue.name for it in unserved if it.workers and it.queue.depth]:
-        yield f"whether a worker will take the tasks of {listed(waiting)} (its last one has ended)"
+        yield Doubt(
+            f"whether a worker will take the tasks of {listed(waiting)} (its last one has ended)"
+        )
 
 
 def _is_mute(facts: Facts, worker: WorkerFacts) -> bool:

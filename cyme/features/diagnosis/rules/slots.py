@@ -29,6 +29,7 @@ from cyme.features.diagnosis.rules.holding import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
@@ -344,6 +345,20 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
     )
 
 
+def hanging_tasks(facts: Facts) -> Iterator[Fallback]:
+    """Yield the names whose tasks hang, unless the finding of a queue names their workers."""
+
+    def unless_listed(finding: Finding) -> Fallback:
+        causes, workers = {Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS}, set(finding.instances)
+        return Fallback(finding, lambda it: it.cause in causes and workers <= set(it.instances))
+
+    hanging: dict[tuple[str, str], list[tuple[WorkerFacts, HeldTask]]] = {}
+    for worker in (each for each in facts.workers if each.answer is not None or each.is_silent):
+        for task in (each for each in worker.active if hangs(facts, each)):
+            hanging.setdefault((worker.app, task.name), []).append((worker, task))
+    return map(unless_listed, filter(None, (tasks_hang(facts, it) for it in hanging.values())))
+
+
 def tasks_hang(facts: Facts, running: _Running) -> Finding | None:
     """Return one finding for the tasks of one name that run much longer than usual.
 
@@ -376,7 +391,7 @@ def tasks_hang(facts: Facts, running: _Running) -> Finding | None:
     )
 
 
-def possible_hangs(facts: Facts) -> Iterator[str]:
+def possible_hangs(facts: Facts) -> Iterator[Doubt]:
     """Yield a doubt for each name whose tasks seem to hang, and are too young to be a finding."""
     overdue: dict[str, list[tuple[WorkerFacts, HeldTask]]] = {}
     for worker in (each for each in facts.workers if each.runs):
@@ -390,7 +405,7 @@ def possible_hangs(facts: Facts) -> Iterator[str]:
         delays = blocks_limit(facts, name) or any(_delays_others(facts, it) for it in fills)
         old = [each for each in running if hangs(facts, each[1])]
         if (is_stopped or delays) and not (old and tasks_hang(facts, old)):
-            yield f"whether {name} hangs ({runs_text(facts, *running[0])}; {ASK_AGAIN})"
+            yield Doubt(f"whether {name} hangs ({runs_text(facts, *running[0])}; {ASK_AGAIN})")
 
 
 def _delays_others(facts: Facts, worker: WorkerFacts) -> bool:

@@ -13,9 +13,10 @@ from itertools import pairwise
 from statistics import median
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import STANDSTILL_S, Case
-from cyme.features.diagnosis.rules.findings import LATELY_S
+from cyme.features.diagnosis.rules.case import STANDSTILL_S, cases_of
+from cyme.features.diagnosis.rules.findings import LATELY_S, Basis
 from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.features.diagnosis.rules.rule import Question
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.text.words import duration
 
@@ -46,16 +47,17 @@ def _period_s(tasks: Sequence[SeenTask]) -> float | None:
     return period_s if is_even and is_prompt and period_s >= PERIOD_MIN_S else None
 
 
-def stopped_timers(facts: Facts) -> Iterator[str]:
+def stopped_timers(facts: Facts) -> Iterator[Question]:
     """Yield a question for each timed name that is overdue, and does not wait in its queue."""
-    cases = (Case.of(facts, each) for each in facts.queues)
+    cases = cases_of(facts)
     empty = {each.queue.name for each in cases if not (each.queue.depth or each.limited)}
     for name in facts.names:
         period_s, arrived_at = facts.timed.get(name.name), name.outcomes.arrived_at
         if period_s is None or name.queue not in empty or facts.missed_at > arrived_at:
             continue
         if STANDSTILL_S < facts.age(arrived_at) - 2 * period_s < LATELY_S:
-            yield (
+            yield Question(
                 f"whether the beat or timer of {name.name} has stopped (the task came every "
-                f"{duration(period_s)}, and last {duration(facts.age(arrived_at))} ago)"
+                f"{duration(period_s)}, and last {duration(facts.age(arrived_at))} ago)",
+                Basis(overdue=1),
             )

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.text.words import counted, duration, listed
 
 
-def unmanaged_worker(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
+def unmanaged_workers(facts: Facts) -> Iterator[Finding]:
+    return filter(None, (_harm(facts, each) for each in facts.unmanaged))
+
+
+def _harm(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
     """Return the finding of a worker that discards tasks, sends them twice, or competes for them.
 
     A worker is not a finding if it is the only consumer of an app's queue and works correctly.

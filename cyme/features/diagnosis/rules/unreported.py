@@ -15,6 +15,7 @@ from cyme.features.diagnosis.rules.case import (
     STANDSTILL_S,
     Case,
     Verdict,
+    cases_of,
     names,
 )
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
@@ -28,6 +29,7 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, TroubledTask
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Doubt, Question
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.baselines import FACTOR
 from cyme.monitoring.roster import Deliveries
@@ -53,6 +55,10 @@ _ADVICE: Final = (
     "DecodeError). Compare the sender's task_serializer with accept_content. If the log shows "
     "nothing, another program consumes from the queue."
 )
+
+
+def messages_dropped(case: Case) -> Verdict:
+    return messages_vanish(case) or tasks_dropped(case) or deliveries_unreported(case)
 
 
 def messages_vanish(case: Case) -> Verdict:
@@ -189,12 +195,12 @@ def _absence(facts: Facts, name: NameFacts) -> str:
     )
 
 
-def unexplained_absences(facts: Facts) -> Iterator[str]:
+def unexplained_absences(facts: Facts) -> Iterator[Question]:
     """Yield a question for each name that may be dropped. Its sender may also have finished."""
-    for case in (Case.of(facts, each) for each in facts.queues):
+    for case in cases_of(facts):
         lately = [it for it in _absent(case) if facts.age(it.outcomes.arrived_at) < LATELY_S]
         for name in lately[:SHOWN_MAX]:
-            yield (
+            yield Question(
                 f"whether {name.name} is still sent ({_absence(facts, name)}; the log of "
                 f"{listed(names(case.consuming))} shows dropped messages)"
             )
@@ -228,17 +234,17 @@ def outcomes_missing(case: Case) -> Verdict:
     )
 
 
-def unknown_outcomes(facts: Facts) -> Iterator[str]:
+def unknown_outcomes(facts: Facts) -> Iterator[Doubt]:
     """Yield the gaps that are no finding: a few tasks are gone, or all may raise Ignore."""
-    for case in (Case.of(facts, each) for each in facts.queues):
+    for case in cases_of(facts):
         if (gone := _gone(case)) and not tasks_dropped(case):
-            yield (
+            yield Doubt(
                 f"what became of {counted(len(gone), 'task')} of {case.queue.name} (no worker has "
                 f"reported {gone[0].uuid}, and the queue is empty)"
             )
         tasks = [each for each in _without_outcome(case) if each.name not in facts.longest_s]
         if len(tasks) >= TASKS_MIN:
-            yield (
+            yield Doubt(
                 f"how the tasks of {case.queue.name} end (they raise Ignore, or the workers cannot "
                 "store their results)"
             )

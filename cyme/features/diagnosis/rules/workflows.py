@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import STANDSTILL_S, Case
+from cyme.features.diagnosis.rules.case import STANDSTILL_S, cases_of
 from cyme.features.diagnosis.rules.findings import (
     ASK_AGAIN,
     LATELY_S,
@@ -21,6 +21,7 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.inputs import DueStep, Facts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Doubt
 from cyme.features.workflows.rules.shape import (
     SUCCESS,
     Shape,
@@ -78,14 +79,14 @@ def stalled_workflows(facts: Facts) -> Iterator[Finding]:
     yield from map(_stalled, alike.values())
 
 
-def pausing_workflows(facts: Facts) -> Iterator[str]:
+def pausing_workflows(facts: Facts) -> Iterator[Doubt]:
     """Yield a doubt for the step that is closest to being overdue, if it waits in no queue."""
     late = [each for each in facts.due_steps if STANDSTILL_S <= each.due_s < OVERDUE_S]
     is_empty = not any(each.depth for each in facts.queues)
     step = max(late, key=lambda each: each.due_s, default=None)
     if step and is_empty and not _may_be_under_way(facts, step):
         due = f"{step.name or 'a group'} has been due for {duration(step.due_s)}"
-        yield f"whether a workflow goes on ({due}; {ASK_AGAIN})"
+        yield Doubt(f"whether a workflow goes on ({due}; {ASK_AGAIN})")
 
 
 def _is_overdue(facts: Facts, step: DueStep) -> bool:
@@ -96,7 +97,7 @@ def _is_overdue(facts: Facts, step: DueStep) -> bool:
 
 def _may_be_under_way(facts: Facts, step: DueStep) -> bool:
     """Return whether a step may wait in a queue, or may have run without an event."""
-    cases = [Case.of(facts, each) for each in facts.queues]
+    cases = cases_of(facts)
     may_wait = any(
         each.queue.hidden
         or (each.queue.depth is None and not each.queue.is_missing)

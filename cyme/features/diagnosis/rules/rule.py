@@ -1,0 +1,76 @@
+"""The signature of all rules, and the statements that a rule can make."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field, replace
+
+from cyme.features.diagnosis.rules.case import Case, Verdict, cases_of
+from cyme.features.diagnosis.rules.findings import Basis, Finding
+from cyme.features.diagnosis.rules.inputs import Facts
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """Evidence that is missing, so that Cyme cannot tell whether all is well."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """An observation that may be a fault, or may be meant. It is shown if there is no finding."""
+
+    text: str
+    counts: Basis = field(default_factory=Basis)
+
+
+@dataclass(frozen=True, slots=True)
+class RuledOut:
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Fallback:
+    """A statement that counts ``unless`` the finding of an earlier rule explains it."""
+
+    statement: Finding | Doubt
+    unless: Callable[[Finding], bool]
+
+
+Statement = Finding | Doubt | Question | RuledOut
+Rule = Callable[[Facts], Iterable[Statement | Fallback]]
+
+
+def statements(rules: Iterable[Rule], facts: Facts) -> list[Statement]:
+    """Apply rules in their order."""
+    made: list[Statement] = []
+    for rule in rules:
+        earlier = [each for each in made if isinstance(each, Finding)]
+        for each in rule(facts):
+            if not isinstance(each, Fallback):
+                made.append(each)
+            elif not any(map(each.unless, earlier)):
+                made.append(each.statement)
+    return made
+
+
+def unless_named(statement: Finding | Doubt, *subjects: str) -> Fallback:
+    """Return a statement that gives way to a finding about one of some queues or task names."""
+    named = set(subjects) - {""}
+    return Fallback(statement, lambda it: not named.isdisjoint({it.queue, it.name}))
+
+
+def for_each_queue(*checks: Callable[[Case], Verdict]) -> Rule:
+    """Return the rule that checks each queue from which workers should consume."""
+
+    def rule(facts: Facts) -> Iterator[Statement]:
+        for case in (each for each in cases_of(facts) if not each.queue.is_paused):
+            for verdict in filter(None, (check(case) for check in checks)):
+                yield RuledOut(verdict) if isinstance(verdict, str) else in_queue(case, verdict)
+
+    return rule
+
+
+def in_queue(case: Case, finding: Finding) -> Finding:
+    return replace(finding, queue=case.queue.name, app=finding.app or case.queue.app)
