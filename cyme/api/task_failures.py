@@ -15,7 +15,7 @@ from cyme.api.replies import reply
 from cyme.api.tasks import TaskFilterParameters, wanted_tasks
 from cyme.models.access import Role
 from cyme.models.tasks import TaskState
-from cyme.monitoring.failure_groups import grouped
+from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.reports.tasks import SELECTED_MAX
 
 #: A reply has at most this many groups.
@@ -32,7 +32,8 @@ class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     """Tasks that failed with one exception class at one ``place``, which viewers are not shown.
 
     ``example`` is the id of the latest task, and ``message`` is its exception. ``failure=<id>``
-    selects the group's tasks in the task list and in a retry.
+    selects the group's tasks in the task list and in a retry. ``new_in_release`` is the release
+    that first raised the error; it is null unless earlier code is known to have run without it.
     """
 
     id: str
@@ -45,6 +46,7 @@ class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     last_at: datetime
     example: str
     message: str
+    new_in_release: int | None
 
 
 class FailuresReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,8 +64,15 @@ class TaskFailuresResource(Resource):
         task_filter = replace(task_filter, states=task_filter.states or (str(TaskState.FAILURE),))
         groups = grouped(self._service.task_reports.matching(task_filter))
         hidden = {} if req.caller.role >= Role.OPERATOR else {"place": None}
+        shown = groups[:GROUPS_MAX]
+        records = self._service.error_reports.totals({app for each in shown for app in each.apps})
         return FailuresReply(
-            groups=[reply(FailureGroupReply, each, **hidden) for each in groups[:GROUPS_MAX]],
+            groups=[
+                reply(
+                    FailureGroupReply, each, new_in_release=release_behind(each, records), **hidden
+                )
+                for each in shown
+            ],
             is_complete=len(groups) <= GROUPS_MAX
             and sum(each.count for each in groups) < task_filter.limit,
         )

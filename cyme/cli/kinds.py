@@ -199,6 +199,7 @@ FAILURES = ResourceKind("failures", "failure", ("f",), "id", (
     column("apps", wide=True, flexible=True),
     age("first_at", "FIRST"),
     age("last_at", "LAST"),
+    column("new_in_release", "NEW-IN", wide=True),
     column("example", wide=True),
     column("message", flexible=True),
 ))  # fmt: skip

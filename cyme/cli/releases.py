@@ -44,6 +44,7 @@ ROLLING_WATCH_S = 5.0
 EXPLAIN_AFTER_S = 20.0
 
 BRANCHES_SHOWN_MAX = 5
+TASKS_SHOWN_MAX = 20
 
 #: All branches have read a change of an app after this many seconds.
 SEEN_S = 5.0
@@ -172,7 +173,17 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
     except KeyboardInterrupt:
         session.warn(goes_on(release))
         raise
+    if release["state"] == "done":
+        _show_doubts(session, release)
     return release
+
+
+def _show_doubts(session: Session, release: Row) -> None:
+    """Show what a release has left open. An earlier branch reports nothing."""
+    if unseen := release.get("unseen"):
+        session.info(f"not seen on the new code: {first_few(unseen, TASKS_SHOWN_MAX)}")
+    for doubt in release.get("doubts", ()):
+        session.warn(f"doubt: {doubt}")
 
 
 def _explain_delay(session: Session, release: Row) -> None:
@@ -182,8 +193,8 @@ def _explain_delay(session: Session, release: Row) -> None:
             session.info(f"{row['name']}: {row['state']}: {row['reason']}")
     if release["state"] == "first" and release["kind"] == "deploy":
         session.info(
-            "One worker of each group is watched until it has run 20 tasks, or for up to 2 minutes "
-            "(--watch sets another time)."
+            "One worker of each group is watched until it has run 20 tasks and no doubt is open, "
+            "or for up to 2 minutes (--watch sets another time)."
         )
 
 

@@ -72,6 +72,8 @@ class Release(Model):
     warnings: Field[tuple[str, ...]] = Field("What it changes for tasks that are in use.", names)
     waits_for: Field[str | None] = Field("What delays it, such as a long task.")
     behind: Field[tuple[str, ...]] = Field("The cut-off instances that kept the old code.", names)
+    doubts: Field[tuple[str, ...]] = Field("The evidence that was too thin to fail it.", names)
+    unseen: Field[tuple[str, ...]] = Field("The tasks that had not run on it at its end.", names)
     way_back: Field[str] = Field("The settings that a rollback restores.")
     shipment: Field[Info | None] = Field(
         "The ``commit``, the ``builds`` and the command ``before``."
@@ -127,6 +129,7 @@ class Releases:
         at_a_time: int | str | None = None,
         watch: float | None = None,
         start_timeout: float | None = None,
+        strict: bool = False,
         skip_comparison: bool = False,
         allow_different_code: bool = False,
         allow_stranded_tasks: bool = False,
@@ -143,6 +146,7 @@ class Releases:
             at_a_time: How many of the other instances restart together: ``2``, ``"25%"``.
             watch: The longest time for which the first worker is watched, in seconds.
             start_timeout: How long the code may load, and a worker start, in seconds.
+            strict: Roll the release back if a doubt remains.
             skip_comparison: Do not judge the release by its tasks.
             allow_different_code: Deploy although the branches have different Python files.
             allow_stranded_tasks: Deploy although tasks then wait where no worker takes them.
@@ -154,6 +158,7 @@ class Releases:
         """
         options = {"gate": gate, "at_a_time": at_a_time, "watch": watch}
         flags = {
+            "strict": strict,
             "skip_comparison": skip_comparison,
             "allow_different_code": allow_different_code,
             "allow_stranded_tasks": allow_stranded_tasks,

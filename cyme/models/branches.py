@@ -74,6 +74,11 @@ class BranchInfo:
         """Whether its version knows the parameter ``bundle``."""
         return self.runs_commands
 
+    @property
+    def knows_doubts(self) -> bool:
+        """Whether its version can keep a release with a doubt, or refuse it for one."""
+        return self.ships and not self.version.startswith("0.4.")
+
     def can_use(self, kind: BrokerKind) -> bool:
         """Return whether its version can run and watch the workers on a kind of broker."""
         return self.relays or not kind.needs_local_channel

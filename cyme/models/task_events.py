@@ -43,7 +43,10 @@ REFUSALS: Final = frozenset(
 EXPIRED: Final = "TaskRevokedError('expired')"
 
 _QUEUED_URL = re.compile(r"""['"]url['"]: (['"])(.*?)\1""")
-_CALL = re.compile(r'^[ |]*File "([^"\n]+)", line (\d+), in (\S+)', re.MULTILINE)
+_CALL = re.compile(
+    r'^[ |]*File "([^"\n]+)", line (\d+), in (\S+)(?:\n[ |]{4,}(?!File ")([^ |\n].*))?',
+    re.MULTILINE,
+)
 _LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python3[^/]*/|^<")
 _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
 
@@ -231,18 +234,29 @@ def frames_of(traceback: str) -> str:
     return "\n".join(lines)[-TRACEBACK_CHARS_MAX:]
 
 
-@lru_cache(maxsize=256)
 def location_in(traceback: str) -> str:
     """Return the innermost call in the application's code, as ``tasks.py:42 in charge``.
 
     Calls in libraries are skipped unless there are no others. The directory is left out, because it
     differs between machines and releases. A traceback without calls has no location.
     """
+    return call_in(traceback)[0]
+
+
+@lru_cache(maxsize=256)
+def call_in(traceback: str) -> tuple[str, str]:
+    """Return the location of a traceback, and the first line of the statement there."""
     calls = _CALL.findall(traceback)
     own = [call for call in calls if not _LIBRARY.search(call[0])]
-    for path, line, function in (own or calls)[-1:]:
-        return f"{path.rpartition('/')[2]}:{line} in {function}"[:NAME_CHARS_MAX]
-    return ""
+    for path, line, function, statement in (own or calls)[-1:]:
+        return f"{path.rpartition('/')[2]}:{line} in {function}"[:NAME_CHARS_MAX], statement
+    return "", ""
+
+
+def unregistered_name(exception: str) -> str:
+    """Return the task in ``NotRegistered('shop.mail')``; empty for any other exception."""
+    before, _, name = exception.partition("NotRegistered(")
+    return "" if before else name.strip("')\"")
 
 
 def exception_class(exception: str) -> str:

@@ -1,6 +1,6 @@
 """A baseline: what is usual for a series of samples, and whether the latest ones deviate from it.
 
-Each sample is ordinary or an *outlier*, such as a task that failed or that ran far longer than
+Each sample is ordinary or an *outlier*, such as a task that ran or waited far longer than
 usual. An outlier begins an *excursion*, which lasts while outliers are more frequent than usual.
 That is Page's CUSUM chart. An excursion is a *deviation* once chance cannot explain it.
 

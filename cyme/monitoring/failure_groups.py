@@ -9,6 +9,9 @@ from hashlib import blake2b
 from typing import Final
 
 from cyme.models.task_events import exception_class
+from cyme.monitoring.errors.kinds import without_line
+from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.performance.runs import FIRST_CODE
 from cyme.monitoring.vitals import TaskSighting
 
 #: A group names at most this many tasks and apps, the most frequent first.
@@ -53,6 +56,16 @@ def grouped(tasks: Iterable[TaskSighting]) -> list[FailureGroup]:
         members.setdefault(failure_id(task), []).append(task)
     groups = [_group(key, alike) for key, alike in members.items()]
     return sorted(groups, key=lambda each: (-each.count, -each.last_at))
+
+
+def release_behind(group: FailureGroup, records: Iterable[NameRecord]) -> int | None:
+    """Return the release that first raised the error of a group, if earlier code ran without it."""
+    own = [each for each in records if each.app in group.apps and each.name in group.names]
+    error = group.exception, without_line(group.place or "")
+    kinds = (it for each in own for it in each.kinds.values() if (it.class_name, it.place) == error)
+    first = min((each.first_release for each in kinds), default=FIRST_CODE)
+    ran_before = any(it.succeeded and it.release < first for each in own for it in each.periods)
+    return first if ran_before else None
 
 
 def _group(key: str, tasks: list[TaskSighting]) -> FailureGroup:

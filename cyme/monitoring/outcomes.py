@@ -48,12 +48,10 @@ class NameOutcomes:
         pace: Of the arrivals, in tasks per second.
         arrivals: How many tasks workers have received from ``first_at`` to ``arrived_at``.
         longest_gap_s: The longest time between two of those.
-        failures: The failures since the last success; ``retries`` counts late retries likewise.
         latest: The task that arrived last.
-        last: The task that failed or was retried last, at ``failed_at``, with ``exception``.
+        last: The task that failed or was retried last, at ``failed_at``.
     """
 
-    failing: Baseline = field(default_factory=Baseline)
     run_s: Baseline = field(default_factory=Baseline)
     wait_s: Baseline = field(default_factory=Baseline)
     pace: Baseline = field(default_factory=Baseline)
@@ -62,13 +60,10 @@ class NameOutcomes:
     arrived_at: float = 0.0
     longest_gap_s: float = 0.0
     succeeded: int = 0
-    failures: int = 0
-    retries: int = 0
     succeeded_at: float = 0.0
     failed_at: float = 0.0
     latest: SeenTask | None = None
     last: SeenTask | None = None
-    exception: str = ""
     _paced: int = 0  # the arrivals until the latest sample of the pace
     _paced_at: float = 0.0
 
@@ -142,7 +137,6 @@ class Outcomes:
         self.is_extended = True
         for each in earlier:
             stats = self._of(each.name)
-            stats.failing.extend(Tally(each.ended, each.failed))
             if each.run_s > 0:
                 # The history has only the mean, so that gets little weight.
                 count = min(each.runs, UNDECIDED_MAX)
@@ -159,25 +153,21 @@ class Outcomes:
             stats.wait_s.measure(task.started_at - since, now, margin=WAIT_MARGIN_S)
 
     def _succeeded(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
-        stats.failing.add(now, is_outlier=False)
         stats.succeeded += 1
-        stats.failures, stats.retries, stats.succeeded_at = 0, 0, now
+        stats.succeeded_at = now
         if task.runtime_s is not None:
             stats.run_s.measure(task.runtime_s, now, margin=RUN_MARGIN_S)
             self._add_run(task, task.runtime_s, now)
 
     def _failed(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
-        stats.failing.add(now, is_outlier=True)
-        stats.failures += 1
         self.failed[task.uuid] = task.name, now, stats.succeeded
-        stats.last, stats.exception, stats.failed_at = task, task.exception, now
+        stats.last, stats.failed_at = task, now
         self._add_run(task, FAILED, now)
 
     def _retried(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         # A retry without an exception is how a task waits for something.
         if task.retries >= RETRIES_MIN and task.exception not in {"", "None"}:
-            stats.retries += 1
-            stats.last, stats.exception, stats.failed_at = task, task.exception, now
+            stats.last, stats.failed_at = task, now
 
     def _add_run(self, task: SeenTask, run_s: float, now: float) -> None:
         key = task.name, task.queue, task.worker

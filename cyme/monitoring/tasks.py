@@ -23,6 +23,9 @@ from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker
 from cyme.models.task_events import SentTask, TaskEvent, TaskEventKind
 from cyme.monitoring.collector import Collecting, TaskFollower
+from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
+from cyme.monitoring.errors.record import ErrorRecord
+from cyme.monitoring.errors.storage import ERRORS_FILE, ErrorFile
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, ended_run
@@ -96,7 +99,8 @@ class TaskMonitor:
 
     Args:
         feed: Receives the task events that clients of this branch watch.
-        history: Writes the task history. With None, only recent tasks are kept.
+        history: Writes the task history. With None, only recent tasks are kept, and the error
+            record is not saved.
         watched_app: The app of the tasks of unmanaged workers, if they are watched.
     """
 
@@ -119,6 +123,7 @@ class TaskMonitor:
         self._records = records
         self._clock = clock
         self.history = TaskHistory(history, clock=clock, sighting=self.sighting, queues=queues)
+        self.errors = ErrorRecord()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [
             self.task_feed.put,
@@ -141,7 +146,10 @@ class TaskMonitor:
         )
         self._sent = SentTasks(self.enter_sent, peers)
         self._pulling = TaskPulling(self.collecting, self.task_feed, peers, feed)
-        self._parts: Sequence[Part] = (self.history, self.collecting, self._sent, self._pulling)
+        self._parts: list[Part] = [self.history, self.collecting, self._sent, self._pulling]
+        if history is not None:
+            path = history.path.with_name(ERRORS_FILE)
+            self._parts.insert(0, ErrorFile(self.errors, path, clock, kept_s=history.kept_s))
 
     def remote_targets(self) -> Sequence[object]:
         """Return the parts that other branches call."""
@@ -164,11 +172,13 @@ class TaskMonitor:
             return
         # A worker keeps the release of its first event, while the records go on to the next one.
         worker = event.node, event.pid
-        if worker not in self._worker_releases:
+        if worker not in self._worker_releases or event.kind is TaskEventKind.LOST:  # no pid
             self._worker_releases[worker] = self._present_release(event.node)
-        if event.kind in ENDS and task.name:
+        if event.kind in ENDINGS:
             app, release = self._worker_releases[worker]
-            self.history.note_run(ended_run(task, event, task.app or app, release))
+            self.errors.take(ending_of_event(task, event, app, release), self._clock.wall())
+            if event.kind in ENDS and task.name:
+                self.history.note_run(ended_run(task, event, task.app or app, release))
 
     def _present_release(self, node: str) -> tuple[str, int]:
         where = self.locate(node)

@@ -100,6 +100,7 @@ from cyme.monitoring.event_leaders import EventLeaders
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_task_finder import LostTasks
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.errors import ErrorReports
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
 from cyme.reports.performance import PerformanceReports
@@ -218,6 +219,7 @@ class Service:
         self.events = Events(context, self.feed)
         self.logs = Logs(context, parts.log_files)
         self.task_reports = TaskReports(context, self.feed, telemetry)
+        self.error_reports = ErrorReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
         self.running_tasks = RunningTasks(
             context,
@@ -304,7 +306,7 @@ class Service:
         )
 
     def _build_worker_features(self, parts: Parts, context: Context) -> None:
-        applications, reports = self.applications, self.task_reports
+        applications, errors = self.applications, self.error_reports
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
         self._build_shipping(parts, context)
         self._build_releases(parts, context)
@@ -314,7 +316,7 @@ class Service:
         self._scaling_steps = steps = ScalingSteps(
             context, self.branches, instances, marks, brokers
         )
-        new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
+        new_facts = partial(ScalingFacts, context, self.limits, self.statuses, errors, unmanaged)
         self.scaler = Scaler(
             context, applications, self.scaling, expiry, steps, parts.load_probe_of, new_facts
         )
@@ -375,7 +377,7 @@ class Service:
             context, self.limits, reports, parts.browser, self.unmanaged_workers
         )
         self._stand_ins = stand_ins = StandIns(context, self.branches, self.instances)
-        tasks = TrialTasks(context, facts, reports, brokers)
+        tasks = TrialTasks(context, facts, reports, brokers, self.error_reports)
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
             context,
@@ -413,7 +415,7 @@ class Service:
         cluster = ClusterFactFinder(context, statuses, self.vitals, self.feed, parts.not_joined)
         queues = QueueFactFinder(context, self.queue_monitor, parts.inspections)
         outcomes = OutcomeFactFinder(
-            context, self.application_runs, self.limits, reports, telemetry
+            context, self.application_runs, self.limits, reports, telemetry, self.error_reports
         )
         limits = LimitFactFinder(context, self.limits, statuses, telemetry)
         self._backend_facts = BackendFactFinder(
@@ -483,6 +485,7 @@ class Service:
             self.lost_tasks,
             self.lost_tasks.workers,
             *self.telemetry.remote_targets(),
+            self.error_reports,
         ]
         reports = [
             self.events,

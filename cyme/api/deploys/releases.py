@@ -57,6 +57,7 @@ class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, ca
     at_a_time: Part | None = None
     watch: Delay | None = None
     start_timeout: Delay | None = None
+    strict: Flag = False
     skip_comparison: Flag = False
     allow_different_code: Flag = False
     allow_stranded_tasks: Flag = False
@@ -112,6 +113,8 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     new code changes for tasks that are in use, and ``waits_for`` what delays it. A release that is
     done has succeeded only in part if ``behind`` names instances: their branches were cut off, and
     their workers still took tasks with the earlier code. ``shipment`` is null for code in place.
+    ``doubts`` has the evidence that was too thin to fail it, and ``unseen`` the tasks that had not
+    run on it when it was done.
     """
 
     number: int
@@ -130,6 +133,8 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     warnings: Sequence[str]
     waits_for: str | None
     behind: Sequence[str]
+    doubts: Sequence[str]
+    unseen: Sequence[str]
     passed: bool
     updated: int
     instances: int
@@ -184,6 +189,7 @@ class ReleasesResource(Resource):
             before=given.pop("before", None) or "",
             commit=given.pop("commit", None) or "",
             has_changes=given.pop("has_changes"),
+            is_strict=given.pop("strict"),
         )
         dry_run = given.pop("dry_run")
         release = self._service.releases.deploy(
@@ -264,6 +270,8 @@ def _release_reply(
         warnings=release.warnings or (),
         waits_for=release.waits_for if release.state in OPEN else None,
         behind=release.behind or (),
+        doubts=release.doubts or (),
+        unseen=release.unseen or (),
         passed=release.has_passed,
         updated=sum(releases.is_admitted(release, name) for name in {*instances}.difference(away)),
         instances=len(instances),

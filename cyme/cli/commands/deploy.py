@@ -40,9 +40,9 @@ _COMMON = together(
     "Roll out new code or settings to the workers of an app. Every branch loads the code first. "
     "Then one worker of each group of queues runs it, and must stay up and fail no more tasks than "
     "the earlier code. Then the rest follow. The release also fails if it brings a finding of "
-    "'cyme why'. The workers are then rolled back, and the exit code is 1. It is 8 if a worker "
-    "that is cut off keeps the earlier code. The cluster continues the release if this command "
-    "ends.",
+    "'cyme why'. The workers are then rolled back, and the exit code is 1. Thin evidence is a "
+    "doubt: the release stays, and the last lines name it. The exit code is 8 if a worker that is "
+    "cut off keeps the earlier code. The cluster continues the release if this command ends.",
     """
     cyme deploy shop --from .                   ship this project to every machine
     cyme deploy shop --from . --before 'python manage.py migrate'
@@ -75,6 +75,7 @@ _COMMON = together(
     "Time for the code to load, a worker to answer and the gate to run.  [default: 35, or three "
     "times the last start]",
 )
+@option("--strict", "Roll back if a doubt remains, such as a new error that came once.")
 @option(
     "--skip-comparison", "Do not judge the release by its tasks, as for a fix during an outage."
 )

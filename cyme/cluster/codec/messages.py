@@ -210,7 +210,7 @@ COMMAND_RUN = RowFormat(CommandRun)
 SHIPMENT = RowFormat(Shipment, builds=listed(BUILD.type, PAIRS_MAX))
 RELEASE = RowFormat(
     Release,
-    appended=7,
+    appended=12,
     name=text(15, r"\A[1-9][0-9]*\Z"),
     at_a_time=text(8, r"\A[1-9][0-9]*%?\Z"),
     watch_s=_duration,
@@ -222,6 +222,10 @@ RELEASE = RowFormat(
     warnings=listed(_field, PAIRS_MAX) | None,
     known_findings=listed(_words, PAIRS_MAX) | None,
     behind=_names | None,
+    doubts=listed(_field, PAIRS_MAX) | None,
+    unseen=listed(_words, PAIRS_MAX) | None,
+    failed_once=_names | None,
+    recovered=_names | None,
 )
 POLICY = RowFormat(Policy, name=_name())
 STATUS_UPDATE = RowFormat(

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
@@ -221,8 +222,11 @@ class ReleaseDriver(UseCases):
         deadline = self._deadlines.after(WRITE_TIMEOUT_S)
         with self._writes.holding_app(app.name, deadline, alone=True):
             if self._is_unchanged(app, release):
-                reason = without_secrets(step.reason, release, self._records.instances_of(app.name))
-                self._release_writer.take_step(app, release, replace(step, reason=reason), deadline)
+                instances = self._records.instances_of(app.name)
+                masked = partial(without_secrets, release=release, instances=instances)
+                doubts = tuple(map(masked, step.doubts or ())) or None
+                step = replace(step, reason=masked(step.reason), doubts=doubts)
+                self._release_writer.take_step(app, release, step, deadline)
 
     def _behind(self, app: App, release: Release, fleet: Fleet) -> tuple[str, ...]:
         """Return the instances of absent branches whose earlier workers are still at work."""

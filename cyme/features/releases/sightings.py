@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from cyme.features.releases.rules.fleet import BranchReport, Fleet
-from cyme.features.releases.rules.retries import Tries
+from cyme.features.releases.rules.retries import Poll
 from cyme.features.releases.rules.task_comparison import (
     COMPARED_MAX,
     TaskRun,
@@ -33,31 +33,18 @@ class RetriedTasks:
 
     def __init__(self) -> None:
         self._by_id: Latest[str, TaskSighting] = Latest(COMPARED_MAX)
-        self.tries: Latest[str, Tries] = Latest(COMPARED_MAX)  # by name
+        self.polls: Latest[str, Poll] = Latest(COMPARED_MAX)  # by name
 
-    def added_to(
-        self, of_new: Sequence[TaskSighting], of_old: Sequence[TaskSighting]
-    ) -> list[TaskSighting]:
+    def added_to(self, of_new: Sequence[TaskSighting]) -> list[TaskSighting]:
         """Return the tasks of the new workers with their retries."""
-        for task in (*of_new, *of_old):  # any worker may get the next try
-            self._note_second_try(task)
         tasks = [self._as_retry(each) for each in distinct([*self._by_id.values(), *of_new])]
         for task in tasks:
             self._remember(task)
         return tasks
 
-    def _note_second_try(self, task: TaskSighting) -> None:
-        retry, tries = self._by_id.get(task.uuid), self.tries.get(task.name)
-        if retry is None or tries is None:
-            return
-        if tries.second_at is None and _ran_again(task, retry):
-            tries.second_at = task.at
-
     def _remember(self, task: TaskSighting) -> None:
         if task.state == TaskState.RETRY:
-            if task.name not in self.tries:
-                self.tries[task.name] = Tries(task.at)
-            self.tries[task.name].poll.note(task.uuid, task.at, task.retries)
+            self.polls.setdefault(task.name, Poll()).note(task.uuid, task.at, task.retries)
             self._by_id[task.uuid] = task
         elif task.retries and task.state != TaskState.STARTED:
             self._by_id[task.uuid] = task  # its last try has ended
@@ -145,13 +132,6 @@ def distinct(tasks: Iterable[TaskSighting]) -> list[TaskSighting]:
     """Return the latest sighting of each task."""
     oldest_first = sorted(tasks, key=lambda task: task.at)
     return list({task.uuid: task for task in oldest_first}.values())
-
-
-def _ran_again(task: TaskSighting, retry: TaskSighting) -> bool:
-    """Return whether a task has had another try since it was seen to wait for one."""
-    if task.state in (TaskState.RETRY, *HELD):
-        return task.retries > max(retry.retries, 1)  # its receipt may count the first retry early
-    return task.at > retry.at
 
 
 def _began_at(task: TaskSighting) -> float:

@@ -1,7 +1,7 @@
 """Reads the lists of tasks that a release compares.
 
 A list of tasks is short, and frequent tasks would fill it. So each worker on trial has its own
-list, and so has each task that fails.
+list, and so has each task that is retried.
 """
 
 from __future__ import annotations
@@ -50,8 +50,7 @@ class TaskLists:
         ended = self._ended_on_trial(release, new)
         of_all = TaskFilter(instances=tuple(sorted(new)), since=release.created_at)
         held = self.matching(release, replace(of_all, states=HELD, limit=COMPARED_MAX))
-        failed = self.matching(release, replace(of_all, states=FAILED))
-        return [*ended, *failed, *held, *self.lately(release, new)]
+        return [*ended, *held, *self.lately(release, new)]
 
     def _ended_on_trial(self, release: Release, new: Collection[str]) -> list[TaskSighting]:
         """Read the stalest lists of the workers on trial again; return the ended tasks of all."""

@@ -1,7 +1,7 @@
 """Gathers the tasks that the driver of a release compares: those of the new and of the old code.
 
 ``task_lists`` reads their events, and ``sightings`` interprets them. Where events leave a question,
-this module asks the workers.
+this module asks the workers. The errors of both sides come from the error record.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.releases.facts import ReleaseFacts
-from cyme.features.releases.rules import pace
+from cyme.features.releases.rules import errors, pace
 from cyme.features.releases.rules.fleet import Fleet
 from cyme.features.releases.rules.task_comparison import (
     COMPARED_MAX,
@@ -28,8 +28,8 @@ from cyme.features.releases.rules.task_comparison import (
     compare,
 )
 from cyme.features.releases.sightings import (
-    FAILED,
     HELD,
+    RECONNECT_S,
     RejectedCode,
     RetriedTasks,
     by_worker,
@@ -46,8 +46,11 @@ from cyme.models.records import (
 )
 from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
+from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.performance import worker_releases
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
+from cyme.reports.errors import ErrorReports
 from cyme.reports.tasks import TaskReports
 
 #: Tasks are compared this often, in seconds.
@@ -58,7 +61,7 @@ COMPARE_S = 1.0
 QUIET_TASKS = 6
 QUIET_WATCH_S = 60.0
 
-#: One comparison reads the lists of at most this many failing tasks.
+#: One comparison reads the lists of at most this many retried tasks.
 NAMES_MAX = 5
 
 #: A worker that does not answer is at work if it has reported a task within this many seconds.
@@ -105,6 +108,7 @@ class TrialTasks(UseCases):
     _release_facts: ReleaseFacts
     _task_reports: TaskReports
     _brokers: Brokers
+    _error_reports: ErrorReports
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -130,10 +134,25 @@ class TrialTasks(UseCases):
             comparison = self._confirmed(fleet, comparison, memory)
             # The next comparison uses the counts. By then the events of those tasks have come.
             self._count(release, fleet, comparison, memory)
-            memory.comparison = comparison
+            memory.comparison = replace(comparison, errors=self._errors(release, fleet))
             memory.compared_step = release
             memory.compared_at = self._clock.monotonic()
         return memory.comparison
+
+    def _errors(self, release: Release, fleet: Fleet) -> errors.ErrorVerdict:
+        records = self._error_reports.of_app(release.app, since=release.created_at)
+        if records is None:
+            return errors.UNKNOWN
+        now = self._clock.wall()
+        outages = (each.broker_back_s for each in fleet.reports.values())
+        broker_back_s = min((each for each in outages if each is not None), default=inf)
+        sides = Sides(
+            release=release.number,
+            rejected=worker_releases.rejected(self._records.releases_of(release.app)),
+            since=now - broker_back_s + RECONNECT_S,
+            expects_success=release.kind is ReleaseKind.DEPLOY,
+        )
+        return errors.judged([each for each in records if each.name != release.gate], sides, now)
 
     def _memory_of(self, release: Release) -> _Memory:
         identity = release.name, release.created_at
@@ -218,16 +237,14 @@ class TrialTasks(UseCases):
     def _compare(self, release: Release, fleet: Fleet, memory: _Memory) -> Comparison:
         new, old = _sides(release, fleet)
         runs = self._gather(release, fleet, new, old, memory)
-        now, tries = self._clock.wall(), memory.retried.tries
+        now = self._clock.wall()
         comparison = compare(
             runs.new,
             runs.beside,
             runs.earlier,
-            is_strict=release.kind is ReleaseKind.DEPLOY,
             known_to_end=memory.known_to_end,
             counted=memory.counted,
-            overdue={name for name, each in tries.items() if each.is_overdue(now)},
-            polled_s={name: each.poll.lasted_s for name, each in tries.items()},
+            polled_s={name: each.lasted_s for name, each in memory.retried.polls.items()},
             watch_s=release.watch_s,
         )
 
@@ -242,13 +259,13 @@ class TrialTasks(UseCases):
     def _gather(
         self, release: Release, fleet: Fleet, new: set[str], old: set[str], memory: _Memory
     ) -> _Runs:
-        of_new, of_old, failing = _read_lists(release, new, old, memory)
-        of_new = memory.retried.added_to(of_new, of_old)
+        of_new, of_old, retried = _read_lists(release, new, old, memory)
+        of_new = memory.retried.added_to(of_new)
         of_new, of_replaced = by_worker(fleet, of_new, self._clock.wall())
         runs = self._runs(release, of_new)
         if release.state is ReleaseState.FIRST and not any(each.has_ended for each in runs):
             runs = self._active(release, fleet) or runs
-        if _may_hang(runs, memory.known_to_end):
+        if slow := _slow_names(runs, memory.known_to_end):
             of_old = self._without_ended(fleet, of_old)
 
         rejected = RejectedCode(release, self._records.releases_of(release.app))
@@ -258,7 +275,7 @@ class TrialTasks(UseCases):
             for each in report.finishing:
                 if not rejected.ran(each.instance, now - each.runtime_s):
                     beside.append(each)
-        earlier = rejected.without(memory.lists.earlier(release, failing))
+        earlier = rejected.without(memory.lists.earlier(release, [*retried, *slow[:NAMES_MAX]]))
         return _Runs(new=runs, beside=beside, earlier=self._runs(release, earlier))
 
     def _starved(self, fleet: Fleet, name: str, others: Sequence[TaskRun], up_s: float) -> str:
@@ -333,25 +350,25 @@ def _sides(release: Release, fleet: Fleet) -> tuple[set[str], set[str]]:
 def _read_lists(
     release: Release, new: set[str], old: set[str], memory: _Memory
 ) -> tuple[list[TaskSighting], list[TaskSighting], list[str]]:
-    """Return the tasks of the new and of the old instances, and the names that fail most."""
+    """Return the tasks of the new and of the old instances, and the names that retry most."""
     lists = memory.lists
     of_new = lists.of_new(release, new)
     of_old = lists.lately(release, old)
-    failures = Counter(task.name for task in of_new if task.state in (*FAILED, *HELD))
-    failing = [name for name, _ in failures.most_common(NAMES_MAX)]
-    for name in failing:
+    retries = Counter(task.name for task in of_new if task.state in (TaskState.RETRY, *HELD))
+    retried = [name for name, _ in retries.most_common(NAMES_MAX)]
+    for name in retried:
         of_new += lists.since_start(release, new, name)
         of_old += lists.since_start(release, old, name)
     listed = {task.name for task in of_new if task.state != TaskState.STARTED}
     for name in sorted(memory.known_to_end - listed)[:NAMES_MAX]:
         of_new += lists.since_start(release, new, name)  # frequent tasks may have hidden its end
-    return of_new, of_old, failing
+    return of_new, of_old, retried
 
 
-def _may_hang(runs: Sequence[TaskRun], known_to_end: set[str]) -> bool:
-    """Return whether a task runs long, and none of its name has ended."""
+def _slow_names(runs: Sequence[TaskRun], known_to_end: set[str]) -> list[str]:
+    """Return the names of which a task runs long, and none has ended."""
     ending = {each.name for each in runs if each.has_ended} | known_to_end
-    return any(each.runtime_s >= SLOW_S and each.name not in ending for each in runs)
+    return sorted({each.name for each in runs if each.runtime_s >= SLOW_S} - ending)
 
 
 def _workers_on_trial(release: Release, fleet: Fleet) -> list[WorkerProgress]:

@@ -88,6 +88,8 @@ class Releases(UseCases):
         record = self._find.app(app)
         # A driver of an earlier version would only answer that it does not know a parameter.
         self._judge.check_versions(record.spec, spec_with(record.spec, changes))
+        if options.is_strict:
+            self._check_knows_doubts()
         return self._at_driver(
             record,
             self.deploy_here,
@@ -98,6 +100,15 @@ class Releases(UseCases):
             caller=caller,
             timeout_s=timeout_s,
         )
+
+    def _check_knows_doubts(self) -> None:
+        """Any branch may come to drive a release, and an earlier Cyme would not be strict."""
+        for info in self._peers.infos():
+            if not (info.knows_doubts or info.is_absent):
+                raise Conflict(
+                    f"Branch {info.id!r} has Cyme {info.version}, which cannot drive a strict "
+                    "deploy. Upgrade it first."
+                )
 
     @remote(writes=True)
     def deploy_here(

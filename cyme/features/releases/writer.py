@@ -29,7 +29,7 @@ KEPT_MAX = 50
 _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 _position = attrgetter("state", "reached", "reason")
-_notes = attrgetter("waits_for", "known_findings", "shipment")
+_notes = attrgetter("waits_for", "known_findings", "shipment", "failed_once", "recovered")
 
 
 class ReleaseWriter(UseCases):
@@ -121,6 +121,8 @@ class ReleaseWriter(UseCases):
         if cause.warnings is None:  # only the step that brings the warnings records them
             for warning in record.warnings or ():
                 self._record("release.warning", f"release {record.number}: {warning}", record)
+        for doubt in (record.doubts or ())[len(cause.doubts or ()) :]:
+            self._record("release.doubt", f"release {record.number}: {doubt}", record)
         has_new_notes = _notes(record) != _notes(cause)
         has_moved = _position(record) != _position(cause)
         if has_new_notes and not has_moved:

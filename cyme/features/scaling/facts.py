@@ -26,10 +26,9 @@ from cyme.models.records import App, Instance, ReleaseState, WorkerSpec
 from cyme.models.releases import OPEN, is_admitted
 from cyme.models.scaling import Bounds, Queues, WorkerLoad, concurrency_max, group_of
 from cyme.models.status import InstanceState
-from cyme.models.tasks import TaskState
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
-from cyme.monitoring.task_filter import TaskFilter
-from cyme.reports.tasks import TaskReports
+from cyme.monitoring.errors.evidence import Count
+from cyme.reports.errors import ErrorReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.scaling import group_policy_name, mark_of, mark_record
 
@@ -51,9 +50,9 @@ WAKE_AHEAD_S: Final = 30.0
 FAILING_AFTER_S: Final = 120.0
 RESTARTS_MAX: Final = 2
 
-OUTCOMES_MAX: Final = 200
+#: A size is judged by the runs of at most this many seconds.
+OUTCOMES_S: Final = 300.0
 
-_FAILED: Final = (TaskState.FAILURE, TaskState.RETRY, TaskState.LOST)
 _STARTING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 _UP: Final = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE, InstanceState.STOPPING})
 
@@ -63,7 +62,7 @@ class ScalingFacts(UseCases):
 
     _limits: AppLimits
     _statuses: InstanceStatuses
-    _task_reports: TaskReports
+    _error_reports: ErrorReports
     _unmanaged_workers: UnmanagedWorkers
 
     def __post_init__(self) -> None:
@@ -159,7 +158,7 @@ class ScalingFacts(UseCases):
                     depth=in_queues + in_lines,
                     new_slots=new_slots,
                     stays_awake=not due.isdisjoint(own),
-                    outcomes=self._outcomes(app, workers) if queues in with_outcomes else (),
+                    outcomes=self._outcomes(app, queues) if queues in with_outcomes else (),
                 )
             )
         return groups
@@ -336,22 +335,16 @@ class ScalingFacts(UseCases):
                     due |= {queue} if queue else {name for group in names for name in group}
         return due
 
-    def _outcomes(self, app: App, workers: Sequence[Worker]) -> tuple[Outcome, ...]:
-        clock = self._clock
-        ended = TaskFilter(
-            apps=(app.name,),
-            instances=tuple(each.name for each in workers),
-            states=(TaskState.SUCCESS, *_FAILED),
-            limit=OUTCOMES_MAX,
-        )
-        try:
-            tasks = self._task_reports.recent(ended, timeout_s=QUEUES_TIMEOUT_S)
-        except CymeError:
-            return ()
-        offset_s = clock.monotonic() - clock.wall()
+    def _outcomes(self, app: App, queues: Queues) -> tuple[Outcome, ...]:
+        """Return the runs of the tasks that come through some queues, or through an unknown one."""
+        since = self._clock.wall() - OUTCOMES_S
+        offset_s = self._clock.monotonic() - self._clock.wall()
         return tuple(
-            Outcome((task.started_at or task.at) + offset_s, task.state in _FAILED)
-            for task in tasks
+            Outcome(each.first_at + offset_s, Count(each.runs - each.succeeded, each.runs))
+            for record in self._error_reports.of_app(app.name, since=since) or ()
+            if not record.queues.isdisjoint(queues) or not any(record.queues)
+            for each in record.periods
+            if each.first_at >= since
         )
 
 

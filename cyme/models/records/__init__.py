@@ -422,6 +422,11 @@ class Release:
     known_findings: tuple[str, ...] | None = None  # those of its app before its first restart
     behind: tuple[str, ...] | None = None  # instances that were cut off, and ran on with ``before``
     shipment: Shipment | None = None  # None unless ``after`` has a bundle
+    is_strict: bool | None = None  # whether a doubt rolls it back
+    doubts: tuple[str, ...] | None = None  # sentences about evidence that is too thin to fail it
+    unseen: tuple[str, ...] | None = None  # the tasks that had not run on it when it was done
+    failed_once: tuple[str, ...] | None = None  # instances whose new worker has failed
+    recovered: tuple[str, ...] | None = None  # those of them that have run well since
     unknown: UnknownFields | None = unknown_fields()
 
     @property

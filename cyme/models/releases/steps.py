@@ -88,6 +88,7 @@ def new_release(
         watch_s=options.watch_s,
         start_timeout_s=options.start_timeout_s,
         waived=options.waived or None,
+        is_strict=options.is_strict or None,
         reason=BUILDING if revisions[1].spec.bundle else LOADING,
         stamp=writer.stamp,
         created_at=writer.now,

@@ -39,6 +39,7 @@ class RolloutOptions:
     before: str = ""  # this and the next two become its ``shipment``
     commit: str = ""
     has_changes: bool = False
+    is_strict: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

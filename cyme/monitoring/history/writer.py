@@ -99,7 +99,7 @@ class HistoryWriter:
 
     def __init__(self, path: Path, *, kept_s: float, bytes_max: int) -> None:
         self.path = path
-        self._kept_s = kept_s
+        self.kept_s = kept_s
         self._bytes_max = bytes_max
         self._db: sqlite3.Connection | None = None
         self._swept_at = float("-inf")
@@ -158,7 +158,7 @@ class HistoryWriter:
             is_full = self.path.stat().st_size >= FULL_PART * self._bytes_max
         except OSError:
             is_full = False
-        return max(now - self._kept_s, oldest if is_full else 0.0)
+        return max(now - self.kept_s, oldest if is_full else 0.0)
 
     def close(self) -> None:
         db, self._db = self._db, None
@@ -203,7 +203,7 @@ class HistoryWriter:
     # --- bounds ---------------------------------------------------------------------------------
 
     def _remove_old(self, db: sqlite3.Connection, now: float, count: int) -> None:
-        before = first_position(now - self._kept_s)
+        before = first_position(now - self.kept_s)
         if (excess := _sizes(db)[1] - self._bytes_max) > 0:
             before, count = POSITION_MAX, min(count, 1 + excess // TASK_BYTES)
         db.execute(

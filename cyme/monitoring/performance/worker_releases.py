@@ -15,7 +15,31 @@ def release_of(instance: str, releases: Sequence[Release]) -> int:
     """Return the release that a new worker of an instance gets. Releases come latest first."""
     if releases and is_admitted(releases[0], instance):
         return releases[0].number
-    return next(iter(_completed(releases)), FIRST_CODE)
+    for each in releases:
+        # Overwritten files stay after their release has failed.
+        keeps_code = each.is_in_place and _has_reached(each, instance)
+        if each.state is ReleaseState.DONE or keeps_code:
+            return each.number
+    return FIRST_CODE
+
+
+def release_at(moment: float, instance: str, releases: Sequence[Release]) -> int:
+    """Estimate the release that an instance ran at an earlier moment."""
+    begun = [each for each in releases if each.created_at <= moment]
+    if begun and moment <= begun[0].updated_at and _has_reached(begun[0], instance):
+        return begun[0].number
+    return release_of(instance, begun)
+
+
+def rejected(releases: Sequence[Release]) -> frozenset[int]:
+    """Return the releases that were not completed, or that a rollback has undone."""
+    done = [each for each in releases if each.state is ReleaseState.DONE]
+    unfinished = {each.number for each in releases} - {each.number for each in done}
+    return frozenset(unfinished | {each.undoes for each in done if each.undoes})
+
+
+def _has_reached(release: Release, instance: str) -> bool:
+    return instance in (*release.tried, *(release.trial or ()))
 
 
 def last_two(releases: Sequence[Release]) -> tuple[int, int] | None:

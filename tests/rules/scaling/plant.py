@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, ScalingAction, Worker
 from cyme.features.scaling.rules.plan import plan
 from cyme.models.scaling import WorkerLoad
+from cyme.monitoring.errors.evidence import Count
 
 LOOK_S = 2.0
 START_S = 6.0
@@ -91,7 +92,7 @@ class Plant:
             if not running or running[0][0] > self.now:
                 break
             at, began_at, has_failed = heapq.heappop(running)
-            self.outcomes[worker.queue].append(Outcome(began_at, has_failed))
+            self.outcomes[worker.queue].append(Outcome(self.now, Count(has_failed, 1)))
         while queue and len(worker.reserved) < self.prefetch * slots:
             worker.reserved.append(queue.popleft())
 

@@ -1,13 +1,14 @@
 """The choice of the size to which a group returns when its failures rise."""
 
-from cyme.features.scaling.rules.failures import SHRINK_WAIT_S, Growth, Size, Tally, judged
+from cyme.features.scaling.rules.failures import SHRINK_WAIT_S, Growth, Size, judged
 from cyme.features.scaling.rules.inputs import Outcome
+from cyme.monitoring.errors.evidence import Count
 
-SMALL, UNTRIED = Size(1, False, Tally(50, 0)), Size(1, True, Tally(2, 0))
+SMALL, UNTRIED = Size(1, False, Count(0, 50)), Size(1, True, Count(0, 2))
 
 
 def failing(at):
-    return [Outcome(at, has_failed=True)] * 20
+    return [Outcome(at, Count(20, 20))]
 
 
 def test_a_size_that_ran_few_tasks_is_tried_before_a_smaller_one():

@@ -44,6 +44,12 @@ async function deploy(/** @type {Context} */ { api, session }, name) {
       placeholder: "120",
       hint: "The release continues after this long if too few tasks have arrived. A quiet app gets 60.",
     }),
+    strict: field({
+      name: "strict",
+      type: "checkbox",
+      label: "Go back if a doubt remains",
+      hint: "A doubt is thin evidence, such as a new error that came once.",
+    }),
     skip_comparison: field({
       name: "skip_comparison",
       type: "checkbox",
@@ -85,6 +91,7 @@ async function deploy(/** @type {Context} */ { api, session }, name) {
           fields.gate.node,
           fields.at_a_time.node,
           fields.watch.node,
+          fields.strict.node,
           fields.skip_comparison.node,
           fields.allow_stranded_tasks.node,
         ),

@@ -99,7 +99,9 @@ function releaseRow(/** @type {Schema.ReleaseReply} */ release, goBack) {
     h("p", { class: "release-reason" }, progress, release.reason),
     release.shipment && shipmentParts(release.shipment, Boolean(release.ended_at)),
     release.code.map((each) => each.digest && h("p", { class: "release-reason" }, codeText(each))),
-    [...release.warnings, release.waits_for].map(
+    release.unseen.length > 0 &&
+      h("p", { class: "release-reason" }, `Not seen on the new code: ${release.unseen.join(", ")}`),
+    [...release.warnings, ...release.doubts.map((each) => `Doubt: ${each}`), release.waits_for].map(
       (body) => body && h("div", { class: "release-changes" }, notice({ kind: "warn", body })),
     ),
   );

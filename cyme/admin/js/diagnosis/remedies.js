@@ -102,6 +102,7 @@ const LINKS = {
   logs: ({ instances }) => ["Read the log", "logs", { instance: instances.join(",") }],
   "failed-tasks": ({ app, name }) => ["Show the failed tasks", "tasks", { state: "FAILURE", app, name }],
   "test-alerts": () => ["Open the alert targets", "alerts"],
+  rollback: ({ app }) => ["Open the releases", "apps", app],
   "scale-max": ({ app }) => ["Raise the maximum", "apps", app],
   "limit-at-once": toLimits,
   "limit-total": toLimits,

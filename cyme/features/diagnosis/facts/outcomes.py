@@ -18,12 +18,18 @@ from cyme.features.diagnosis.rules.seen import self_sent, unrun
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import recurrence
+from cyme.models import releases
 from cyme.models.application import Application
+from cyme.models.records import ReleaseState
+from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.turns import fails_now_and_then
 from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.performance.worker_releases import rejected
 from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import WorkerLocation
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.errors import ErrorReports
 from cyme.reports.tasks import TaskReports
 from cyme.text.masking import masked_text
 
@@ -45,6 +51,7 @@ class OutcomeFactFinder(UseCases):
     _limits: AppLimits
     _task_reports: TaskReports
     _telemetry: TaskMonitor
+    _error_reports: ErrorReports
 
     def names(
         self, asked: Asked, outcomes: Outcomes, apps: Collection[str], tasks: Collection[SeenTask]
@@ -56,14 +63,14 @@ class OutcomeFactFinder(UseCases):
         runs = _runs_by_name(asked, outcomes, locate, now)
         periods = self._beat_periods(apps)
         limited = {each.task for app in apps for each in self._limits.all(app)}
+        deployed = {app: self._deployed(app) for app in apps}
         for name, stats in outcomes.by_name.items():
             latest = stats.latest or stats.last
             if latest is None or not concerns(asked.name_of(latest.worker), latest.queue):
                 continue
             app = locate(latest.worker).app or ""
-            failed_on = ""
-            if stats.last:
-                failed_on = locate(stats.last.worker).instance or stats.last.worker
+            errors = self._telemetry.errors.of(app, name)
+            nodes = {node for kind in errors.kinds.values() for node in kind.workers}
             yield NameFacts(
                 name=name,
                 outcomes=stats,
@@ -72,20 +79,37 @@ class OutcomeFactFinder(UseCases):
                 received=received[name],
                 self_sent=loops[name, False] + loops[name, True],
                 repeated=loops[name, True],
-                failed_on=failed_on,
-                exception=stats.exception and self._masked(stats.exception, failed_on),
+                errors=errors,
+                workers={node: locate(node).instance or node for node in nodes},
+                deployed=deployed.get(app),
                 runs=tuple(runs.get(name, ())),
                 beat_period_s=periods.get((app, name)),
                 is_limited=name in limited,
             )
 
+    def _deployed(self, app: str) -> Sides | None:
+        """Return the release that all workers of an app run, if a rollback would undo it."""
+        latest_first = self._records.releases_of(app)
+        release = releases.undoable(latest_first)
+        if release is None or release.state is not ReleaseState.DONE or release.undoes:
+            return None
+        if not releases.can_go_back(release):
+            return None
+        return Sides(release=release.number, rejected=rejected(latest_first))
+
     def not_run(self, asked: Asked, outcomes: Outcomes) -> tuple[UnrunTask, ...]:
-        concerns = _filter(asked)
+        concerns, telemetry = _filter(asked), self._telemetry
+
+        @cache
+        def is_usual(name: str, worker: str) -> bool:
+            return fails_now_and_then(telemetry.errors.of(telemetry.locate(worker).app or "", name))
+
         return tuple(
             replace(
                 each,
                 queue=asked.queue_of(each.instance, each.queue),
                 exception=self._masked(each.exception, each.instance),
+                is_usual=is_usual(each.name, each.instance),
             )
             for each in unrun(outcomes, self._clock.wall(), asked.name_of)
             if concerns(each.instance, each.queue)
@@ -96,6 +120,7 @@ class OutcomeFactFinder(UseCases):
         if outcomes.began_at is not None and not outcomes.is_extended:
             end = int(outcomes.began_at // MINUTE_S)
             figures, _ = self._task_reports.period(Minutes(end - USUAL_MINUTES, end, USUAL_MINUTES))
+            self._error_reports.take_over(apps)
             if not outcomes.is_extended:  # another diagnosis may have been faster
                 outcomes.extend(each for each in figures.names if each.app in {"", *apps})
 
@@ -176,6 +201,7 @@ def _runs_by_name(
                 app=where.app or "",
                 queue=asked.queue_of(node, queue),
                 runs_s=tuple(each.runs_s),
+                at=each.at,
             )
             runs.setdefault(name, []).append(on_worker)
     return runs

@@ -22,7 +22,7 @@ def conditions_of(findings: Iterable[Finding]) -> list[Condition]:
 def alert_of(finding: Finding) -> AlertKey | None:
     """Return the alert that a finding raises, if it raises one."""
     kind = CATALOGUE[finding.cause].raises
-    if kind is None:
+    if kind is None or finding.may_pass:
         return None
     if kind is AlertKind.QUEUE_UNCONSUMED:
         subject = finding.queue  # an instance that is down has one only while messages wait

@@ -4,8 +4,7 @@ Laws:
 
 * a name is compared with its own baselines (``cyme.monitoring.baselines``), and a worker with the
   others of its queue. No rule has a fixed rate or run time;
-* a batch is unusual too, so a deviation is no finding while its queue drains;
-* a name that only fails is a finding, however long that has lasted.
+* a batch is unusual too, so a deviation is no finding while its queue drains.
 """
 
 from __future__ import annotations
@@ -16,21 +15,11 @@ from statistics import median
 from typing import Any, Final
 
 from cyme.features.diagnosis.rules.case import LASTING_S, Case
-from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, RunsOnWorker
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.baselines import DAY_S, FACTOR, SAMPLES_MIN, Baseline, Tally
-from cyme.monitoring.outcomes import FAILED, NameOutcomes
+from cyme.monitoring.baselines import DAY_S, FACTOR, SAMPLES_MIN, Baseline
 from cyme.text.words import duration, fine_duration, listed
-
-#: So many failures are a finding if no task has succeeded lately, unless the usual rate gives
-#: them the probability ``CHANCE_MIN``.
-ONLY_FAILURES_MIN: Final = 3
-CHANCE_MIN: Final = 1e-5
-
-#: Retries are a finding when no task has succeeded for this many seconds.
-RETRYING_S: Final = 30.0
 
 #: Without a backlog, longer runs or waits count after this many seconds, and from one second more.
 #: The rates of a queue need over a minute to show that it drains.
@@ -65,58 +54,14 @@ def deviations(facts: Facts) -> Iterator[Finding]:
     cases = {each.name: Case.of(facts, each) for each in facts.queues}
     for name in facts.names:
         case = cases.get(name.queue)
-        for rule in (_failing, _worker_differs, _slower, _loops, _floods, _waits_longer, _stopped):
+        for rule in (_worker_differs, _slower, _loops, _floods, _waits_longer, _stopped):
             if finding := rule(facts, name, case):
                 yield finding
-
-
-def fails_now_and_then(stats: NameOutcomes) -> bool:
-    """Return whether both failures and successes are usual for a name."""
-    usual = stats.failing.usual
-    return ONLY_FAILURES_MIN <= usual.outliers < usual.count
 
 
 def _about(name: NameFacts, cause: Cause, reason: str, *seen: str, **more: Any) -> Finding:
     finding = Finding(cause=cause, app=name.app, queue=name.queue, name=name.name, reason=reason)
     return replace(replace(finding, evidence=tuple(map(Evidence, seen))), **more)
-
-
-# --- failures ------------------------------------------------------------------------------------
-
-
-def _failing(facts: Facts, name: NameFacts, _case: Case | None) -> Finding | None:
-    stats, usual = name.outcomes, name.outcomes.failing.usual
-    if stats.last is None or facts.age(stats.failed_at) >= LATELY_S:
-        return None
-    recent, idle_s = stats.failing.recent, facts.age(stats.succeeded_at)
-    by_chance = usual.outliers < usual.count and usual.rate**stats.failures >= CHANCE_MIN
-    remedy = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name)
-    seen = f"{recent.rate:.0%} of the latest tasks have failed, and usually {usual.rate:.0%} do"
-    advice = "Once the cause is corrected, 'cyme retry' runs the failed tasks again."
-    if stats.failures >= ONLY_FAILURES_MIN and idle_s >= LATELY_S and not by_chance:
-        how, seen = "fails every time", f"the last {stats.failures} tasks have failed"
-    elif stats.failing.deviates:
-        how = "fails more often than usual"
-    elif stats.retries >= SAMPLES_MIN and idle_s >= RETRYING_S:
-        how = "is retried repeatedly and never succeeds"
-        seen = f"{stats.retries} retries since the last success"
-        remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=stats.last.uuid)
-        advice = "Until the cause is corrected, retry_backoff and max_retries limit the load."
-    else:
-        return None
-    if stats.last.kind is TaskEventKind.REJECTED:  # no list of failed tasks has it
-        remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=stats.last.uuid)
-    last = f"the last one, {stats.last.uuid} on {name.failed_on}, raised {name.exception}"
-    return _about(
-        name,
-        Cause.TASKS_FAILING,
-        f"{name.name} {how}: {in_short(name.exception)}.",
-        evidence=(Evidence(seen), Evidence(last, facts.age(stats.failed_at))),
-        remedy=remedy,
-        advice=advice,
-        instances=(name.failed_on,) if name.app else (),
-        tasks=(stats.last.uuid,),
-    )
 
 
 def in_short(exception: str) -> str:
@@ -127,7 +72,7 @@ def in_short(exception: str) -> str:
 
 
 def _worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Finding | None:
-    """One worker fails or is slow with tasks that the other workers of the queue run well."""
+    """One worker is slow with tasks that the other workers of the queue run well."""
     for own in name.runs:
         # The latest runs decide, so that the finding ends soon after the fault.
         latest = own.runs_s[-SAMPLES_MIN:]
@@ -135,12 +80,6 @@ def _worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Findi
         theirs = [run_s for each in others for run_s in each.runs_s]
         if len(latest) < SAMPLES_MIN or len(theirs) < SAMPLES_MIN:
             continue
-        failures, usual = _failures(own.runs_s), _failures(theirs)
-        if FAILED in latest and failures.exceeds(usual) and usual.rate < failures.rate / FACTOR:
-            why = in_short(name.exception) if name.failed_on == own.worker else "see its log"
-            reason = f"{name.name} fails on {own.worker}, and not on the other workers: {why}."
-            seen = f"{failures.rate:.0%} fail there, and {usual.rate:.0%}"
-            return _differs(name, own, others, reason, seen)
         usual_s = median(theirs)
         # A batch with larger inputs reaches the others too.
         lately_s = max(run_s for each in others for run_s in each.runs_s[-SAMPLES_MIN:])
@@ -149,10 +88,6 @@ def _worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Findi
             seen = f"it takes {fine_duration(median(latest))} there, and {fine_duration(usual_s)}"
             return _differs(name, own, others, reason, seen)
     return None
-
-
-def _failures(runs_s: Sequence[float]) -> Tally:
-    return Tally(len(runs_s), runs_s.count(FAILED))
 
 
 def _differs(

@@ -11,7 +11,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -21,6 +21,7 @@ from cyme.features.diagnosis.rules import (
     brokers,
     consuming,
     doubled_runs,
+    failures,
     holding,
     losses,
     memory,
@@ -40,7 +41,6 @@ from cyme.features.diagnosis.rules import (
 from cyme.features.diagnosis.rules.case import Case, cases_of
 from cyme.features.diagnosis.rules.deviations import deviations
 from cyme.features.diagnosis.rules.effects import without_effects
-from cyme.features.diagnosis.rules.failures import many_failures
 from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.rule import (
@@ -56,14 +56,6 @@ from cyme.features.diagnosis.rules.watched_advice import for_watched
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration
-
-
-def _of_names(facts: Facts) -> Iterator[Finding]:
-    unusual = list(deviations(facts))
-    yield from unusual
-    failing = {each.name for each in unusual if each.cause is Cause.TASKS_FAILING}
-    yield from (each for each in many_failures(facts) if each.name not in failing)
-
 
 #: A rule that yields a ``Fallback`` stands after the rules that can explain it.
 RULES: Final[tuple[Rule, ...]] = (
@@ -115,7 +107,8 @@ RULES: Final[tuple[Rule, ...]] = (
     not_run.not_run,
     losses.unrouted,
     doubled_runs.doubled_schedules,
-    _of_names,
+    failures.failing_tasks,
+    deviations,
     workflows.stalled_workflows,
     workflows.pausing_workflows,
     piles.piling_names,

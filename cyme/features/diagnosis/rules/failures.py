@@ -1,14 +1,15 @@
-"""Rules: have many tasks failed lately, which nobody has retried?
+"""Rule: which tasks have turned to failing, and is a release or one worker the cause?
 
-``deviations`` finds a name while it fails. Its failed tasks are still there afterwards.
+``cyme.monitoring.errors.turns`` decides what is unusual. The failed tasks are still there when the
+errors have stopped, so many of them stay a finding for a while.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
-from cyme.features.diagnosis.rules.deviations import in_short
 from cyme.features.diagnosis.rules.findings import (
     LATELY_S,
     MANY_FAILURES,
@@ -16,53 +17,163 @@ from cyme.features.diagnosis.rules.findings import (
     Evidence,
     Finding,
 )
-from cyme.features.diagnosis.rules.inputs import Facts, FreshFailures, NameFacts
+from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.text.words import counted, duration
+from cyme.models.task_events import REFUSALS
+from cyme.monitoring.errors import turns
+from cyme.monitoring.errors.endings import LOST, REJECTED
+from cyme.monitoring.errors.evidence import STRONG, Count, evidence, presumed, total
+from cyme.monitoring.errors.record import Kind
+from cyme.monitoring.errors.turns import Turn
+from cyme.monitoring.outcomes import FAILED
+from cyme.text.words import counted, duration, listed
 
 #: If several names together have many failures, a name is a finding from this part of them.
 NAMED_PART: Final = 0.1
 
-#: A baseline can call failures usual only if it has this many times as many tasks.
-REFERENCE_FACTOR: Final = 3
+#: The first burst of an error raises an alert if no run has succeeded for this many seconds.
+UNRELIEVED_S: Final = 300.0
+
+_RETRY: Final = "Once the cause is corrected, 'cyme retry' runs the failed tasks again."
 
 
-def many_failures(facts: Facts) -> Iterator[Finding]:
-    """Yield the names that have a large part of many unusual failures."""
-    unusual = [
-        (name, failures)
-        for name in facts.names
-        if (failures := facts.failures.get(name.name)) and not _is_usual(name, failures)
-    ]
-    total = sum(failures.failed for _, failures in unusual)
-    if total < MANY_FAILURES:
-        return
-    most = max(failures.failed for _, failures in unusual)
-    for name, failures in unusual:
-        if failures.failed >= min(MANY_FAILURES, most, NAMED_PART * total):
-            yield _finding(facts, name, failures)
+def failing_tasks(facts: Facts) -> Iterator[Finding]:
+    others = []
+    for name in facts.names:
+        if turn := next((it for it in _turns(facts, name) if it and _is_open(facts, it)), None):
+            finding = _finding(facts, name, turn)
+            yield _of_one_worker(name, turn, finding) or finding
+        else:
+            others.append(name)
+    yield from _left_behind(facts, others)
 
 
-def _is_usual(name: NameFacts, failures: FreshFailures) -> bool:
-    usual, ended = name.outcomes.failing.usual, failures.failed + failures.succeeded
-    return usual.count >= REFERENCE_FACTOR * ended and failures.failed <= 2 * usual.rate * ended
+def _turns(facts: Facts, name: NameFacts) -> Iterator[Turn | None]:
+    record = name.errors
+    recent = [key for key, kind in record.kinds.items() if facts.age(kind.last_at) < LATELY_S]
+    if name.deployed and (recent or record.streak):
+        yield turns.since_release(record, name.deployed, facts.now)
+    yield turns.only_fails(record, facts.now)
+    yield from (turns.fails_more(record, key, facts.now) for key in recent)
 
 
-def _finding(facts: Facts, name: NameFacts, failures: FreshFailures) -> Finding:
+def _is_open(facts: Facts, turn: Turn) -> bool:
+    """Return whether an error is current. That of a rare task lasts until its next run is late."""
+    kind = turn.kind
+    has_own_rule = kind.class_name in REFUSALS or kind.exception in {LOST, REJECTED}
+    gap_s = (kind.last_at - turn.since) / max(1, turn.count.errors - 1)
+    return not has_own_rule and facts.age(kind.last_at) < max(LATELY_S, 3 * gap_s)
+
+
+def _finding(facts: Facts, name: NameFacts, turn: Turn) -> Finding:
+    kind, streak = turn.kind, name.errors.streak
+    how = "fails every time" if turn.is_total else "fails more often than usual"
+    remedy, advice = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name), _RETRY
+    if turn.is_total and streak and not streak.failed:
+        how = "is only retried and never succeeds"
+        remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)
+        advice = "Until the cause is corrected, retry_backoff and max_retries limit the load."
+    if turn.release is not None:
+        how += f" since release {turn.release}"
+        remedy = Remedy(RemedyAction.ROLLBACK, app=name.app, size=turn.release)
+    before = (
+        f"{turn.usual.errors} of {turn.usual.runs} did" if turn.usual.runs else "none succeeded"
+    )
+    seen = (
+        f"{turn.count.errors} of {counted(int(turn.count.runs), 'task')} raised that in the last "
+        f"{duration(facts.age(turn.since))}; before, {before}"
+    )
+    worker = _raised_on(name, kind, turn.since)[-1]
+    last = f"the last one, {kind.task} on {worker}, raised {kind.exception}"
+    is_first_burst = turn.is_total and not turn.usual.errors
+    is_unrelieved = is_first_burst and facts.age(turn.since) >= UNRELIEVED_S
     return Finding(
         cause=Cause.TASKS_FAILING,
         app=name.app,
         queue=name.queue,
         name=name.name,
-        reason=f"{counted(failures.failed, 'task')} of {name.name} failed in the last "
-        f"{duration(LATELY_S)}, and nobody has retried them: {in_short(name.exception)}.",
-        evidence=(
-            Evidence(
-                f"{failures.succeeded} have succeeded since the first of them",
-                facts.age(name.outcomes.failed_at),
-            ),
-        ),
-        remedy=Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name),
-        advice="Once the cause is corrected, 'cyme retry' runs them again. If they do not matter, "
-        "mute this finding.",
+        reason=f"{name.name} {how}: {kind.message}.",
+        evidence=(Evidence(seen), Evidence(last, facts.age(kind.last_at))),
+        remedy=remedy,
+        advice=advice,
+        instances=(worker,) if name.app else (),
+        tasks=(kind.task,),
+        may_pass=not (turn.is_lasting or is_unrelieved),
     )
+
+
+def _raised_on(name: NameFacts, kind: Kind, since: float) -> list[str]:
+    """Return the workers that have raised an error since some time; the latest is last."""
+    since = min(since, kind.last_at)
+    return [name.workers.get(node, node) for node, at in kind.workers.items() if at >= since]
+
+
+def _of_one_worker(name: NameFacts, turn: Turn, finding: Finding) -> Finding | None:
+    """Return the finding of a worker, if the others of its queue have run the task well since."""
+    raised_on = _raised_on(name, turn.kind, turn.since)
+    for own in (each for each in name.runs if each.worker in raised_on):
+        of_queue = (each for each in name.runs if each is not own and each.queue == own.queue)
+        others = [each for each in of_queue if each.at > turn.since]
+        here, *rest = (Count(it.runs_s.count(FAILED), len(it.runs_s)) for it in (own, *others))
+        are_well = all(it.rate < here.rate / 3 for it in rest)
+        is_alone = len(raised_on) == 1 or not turn.is_total
+        if is_alone and are_well and evidence(here, total(rest)) >= STRONG**2:
+            seen = (
+                f"{here.rate:.0%} fail there, and {total(rest).rate:.0%} on "
+                f"{listed([each.worker for each in others])}"
+            )
+            instances = (own.worker,) if own.app else ()
+            return replace(
+                finding,
+                cause=Cause.WORKER_DIFFERS,
+                queue=own.queue,
+                reason=f"{name.name} fails on {own.worker}, and not on the other workers: "
+                f"{turn.kind.message}.",
+                evidence=(Evidence(seen),),
+                remedy=Remedy(RemedyAction.RESTART, own.app, instances) if own.app else None,
+                command="",
+                advice="If a restart does not help, compare its machine and its settings with "
+                "theirs.",
+                instances=instances,
+            )
+    return None
+
+
+def _left_behind(facts: Facts, names: list[NameFacts]) -> Iterator[Finding]:
+    """Yield the names that have a large part of many unusual failures, which nobody has retried."""
+    unusual = [
+        (name, kind, facts.failures[name.name])
+        for name in names
+        if name.name in facts.failures and (kind := _unusual_kind(facts, name))
+    ]
+    counts = [failures.failed for _, _, failures in unusual]
+    if sum(counts) < MANY_FAILURES:
+        return
+    for name, kind, failures in unusual:
+        if failures.failed >= min(MANY_FAILURES, max(counts), NAMED_PART * sum(counts)):
+            seen = f"{failures.succeeded} have succeeded since the first of them"
+            yield Finding(
+                cause=Cause.TASKS_FAILING,
+                app=name.app,
+                queue=name.queue,
+                name=name.name,
+                reason=f"{counted(failures.failed, 'task')} of {name.name} failed in the last "
+                f"{duration(LATELY_S)}, and nobody has retried them: {kind.message}.",
+                evidence=(Evidence(seen, facts.age(kind.last_at)),),
+                remedy=Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name),
+                advice=f"{_RETRY} If they do not matter, mute this finding.",
+                may_pass=True,
+            )
+
+
+def _unusual_kind(facts: Facts, name: NameFacts) -> Kind | None:
+    """Return the error that has failed most tasks lately, unless it always fails so many."""
+    record = name.errors
+    lately = [each for each in record.periods if facts.age(each.last_at) < LATELY_S]
+    earlier = [each for each in record.periods if facts.age(each.last_at) >= LATELY_S]
+    counts = {key: total(each.failed((key,)) for each in lately) for key in record.kinds}
+    for key in sorted(counts, key=counts.__getitem__)[-1:]:
+        usual = presumed(total(each.failed((key,)) for each in earlier))
+        if evidence(counts[key], usual) >= STRONG:
+            return record.kinds[key]
+    return None

@@ -19,6 +19,8 @@ from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
 from cyme.models.unmanaged_workers import UnmanagedWorker
+from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.outcomes import NameOutcomes
 from cyme.monitoring.roster import Deliveries
 
@@ -239,6 +241,7 @@ class RunsOnWorker:
     app: str = ""
     queue: str = ""
     runs_s: tuple[float, ...] = ()
+    at: float = 0.0  # the end of the last one
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -249,7 +252,8 @@ class NameFacts:
         received: How many of the tasks that workers took last from their queue have this name.
         self_sent: How many of the recent tasks were sent by a task of this name, at once.
         repeated: How many of those had the arguments of several senders in a row.
-        failed_on: The worker of the latest failure, which raised ``exception``.
+        workers: The instances of the node names in ``errors``.
+        deployed: The release that its app runs, if a rollback can undo it.
         beat_period_s: The longest time between two runs, if the application's own beat sends it.
     """
 
@@ -260,8 +264,9 @@ class NameFacts:
     received: int = 0
     self_sent: int = 0
     repeated: int = 0
-    failed_on: str = ""
-    exception: str = ""
+    errors: NameRecord = field(default_factory=lambda: NameRecord("", ""))
+    workers: Mapping[str, str] = field(default_factory=dict)
+    deployed: Sides | None = None
     runs: tuple[RunsOnWorker, ...] = ()
     beat_period_s: float | None = None
     is_limited: bool = False

@@ -27,6 +27,7 @@ class RemedyAction(StrEnum):
     CANCEL = "cancel"
     TERMINATE = "terminate"
     RETRY = "retry"
+    ROLLBACK = "rollback"
     CONTINUE = "continue"
     STACK = "stack"
     LOGS = "logs"
@@ -59,6 +60,7 @@ _COMMANDS: Final = {
     RemedyAction.CANCEL: "cyme cancel {task}",
     RemedyAction.TERMINATE: "cyme cancel {tasks} --terminate",
     RemedyAction.RETRY: "cyme retry {task}",
+    RemedyAction.ROLLBACK: "cyme rollback {app} --release {size}",
     RemedyAction.CONTINUE: "cyme continue {continues}",
     RemedyAction.STACK: "cyme stack {task_or_instance}",
     RemedyAction.TEST_ALERTS: "cyme alert-target test",
@@ -90,7 +92,8 @@ class Remedy:
         queue: A queue, or those of a scaled group with commas.
         task: The id of a task; ``tasks`` has the ids if it takes several.
         name: The name of a task or of a schedule.
-        size: The number of instances that the app is scaled to, or the value of a limit.
+        size: The number of instances that the app is scaled to, the value of a limit, or the
+            number of a release.
     """
 
     action: str

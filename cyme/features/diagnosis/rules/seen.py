@@ -6,21 +6,18 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final
 
-from cyme.features.diagnosis.rules.deviations import LOOP_S, fails_now_and_then
+from cyme.features.diagnosis.rules.deviations import LOOP_S
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import TroubledTask, UnrunTask
 from cyme.models.inspection import DeliveredTask
 from cyme.models.stacks import Thread
-from cyme.models.task_events import TaskEventKind
+from cyme.models.task_events import TaskEventKind, unregistered_name
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 
 #: A chain may have a few equal steps. A call that follows so many equal ones is part of a loop.
 _SENDERS_MIN: Final = 5
-
-#: The exception of a task that its worker does not know: ``NotRegistered('shop.mail')``.
-_NOT_REGISTERED: Final = "NotRegistered("
 
 #: The file of Celery in which a task waits for a result.
 _RESULTS: Final = "celery/result.py"
@@ -192,11 +189,10 @@ def unrun(outcomes: Outcomes, now: float, name_of: NameOf = instance_of) -> list
     unrun_tasks = []
     for task, succeeded in reversed(outcomes.not_run.values()):
         stats = outcomes.by_name.get(task.name)
-        is_unknown = task.exception.startswith(_NOT_REGISTERED)
         unrun_tasks.append(
             UnrunTask(
                 uuid=task.uuid,
-                name=task.name or (_name_in(task.exception) if is_unknown else ""),
+                name=task.name or unregistered_name(task.exception),
                 instance=name_of(task.worker),
                 queue=task.queue,
                 exception=task.exception,
@@ -204,14 +200,9 @@ def unrun(outcomes: Outcomes, now: float, name_of: NameOf = instance_of) -> list
                 followers=task.followers,
                 is_revoked=task.kind is TaskEventKind.REVOKED,
                 succeeded_since=max(0, stats.succeeded - succeeded) if stats else 0,
-                is_usual=stats is not None and fails_now_and_then(stats),
             )
         )
     return unrun_tasks
-
-
-def _name_in(exception: str) -> str:
-    return exception.removeprefix(_NOT_REGISTERED).strip("')\"")
 
 
 def timeouts_in(text: str) -> int:

@@ -60,7 +60,7 @@ _NOT_OF_CODE: Final = frozenset({
     Cause.TASKS_STOPPED, Cause.SCHEDULE_NOT_SENT, Cause.BEAT_DOUBLED, Cause.ADDITION_MISSING,
 })  # fmt: skip
 
-#: These findings cannot replace ``task_comparison``. They compare a task with its past, so they
+#: These findings cannot replace those of the trial. They compare a task with its past, so they
 #: would blame the release for an outage that hits the old workers too. They also need more failures
 #: than a rare task has during a trial, and a minute for a task that hangs.
 _COMPARED: Final = frozenset({
@@ -73,7 +73,7 @@ _COMPARED: Final = frozenset({
 class Health:
     """What the diagnosis of an app means for its deploy."""
 
-    fault: str = ""  # a finding that the release brought, as it reads after 'release 43'
+    fault: str = ""  # a finding that the release brought, as a sentence
     is_unsettled: bool = False  # whether the next diagnosis may find a fault
     waiting: int = 0  # the app's tasks that wait
     is_piling_up: bool = False  # whether more wait than a moment ago
@@ -126,7 +126,7 @@ def health(
     may_wait = is_suspected or has_time_to_look
     awaits_whole_diagnosis = may_wait and _needs_another(diagnoses)
 
-    faults = (_fault(each) for each in brought if _key(each) in repeated)
+    faults = (_fault(release, each) for each in brought if _key(each) in repeated)
     gaps = () if latest.is_whole else latest.unknown or ("all of the app",)
     undated = (
         f"whether this finding is new: {each.reason.removesuffix('.')}"
@@ -165,6 +165,8 @@ def _is_new(release: Release, finding: Finding) -> bool | None:
 
 def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
     cause = finding.cause
+    if cause in _COMPARED or finding.may_pass:
+        return False
     if cause in _STRANDED:
         return STRANDING not in (release.waived or ())
     if cause is Cause.SLOTS_UNUSED and any(tasks.of(each).retried for each in finding.instances):
@@ -172,8 +174,6 @@ def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
     if cause in _BACKLOG:
         is_theirs = not finding.instances or not tasks.lagging.isdisjoint(finding.instances)
         return bool(tasks.lagging) and is_theirs
-    if cause in _COMPARED:
-        return cause is Cause.TASKS_FAILING and finding.name in tasks.overdue
     names_only_new_workers = all(is_admitted(release, each) for each in finding.instances)
     return cause not in _NOT_OF_CODE and names_only_new_workers
 
@@ -184,6 +184,6 @@ def _expire_anew(finding: Finding, earlier: Mapping[str, Finding]) -> bool:
     return finding.cause is Cause.TASKS_EXPIRED and not set(finding.tasks) <= set(earlier_tasks)
 
 
-def _fault(finding: Finding) -> str:
+def _fault(release: Release, finding: Finding) -> str:
     way_out = f". {ON_PURPOSE}" if finding.cause in _STRANDED else ""
-    return f"brought a finding: {finding.reason.removesuffix('.')}{way_out}"
+    return f"{finding.reason} That began with release {release.number}{way_out}"

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cyme.features.releases.rules.fleet import CodeCheck, Fleet, GateRun
-from cyme.models.records import BranchId, Release, ReleaseKind, ReleaseState
+from cyme.models.records import BranchId, Release, ReleaseKind
 from cyme.models.releases import (
     COMPARISON,
 )
@@ -53,10 +53,9 @@ class Faults:
     def of_worker(self, worker: WorkerProgress) -> str:
         release = self.release
         is_deploy = release.kind is ReleaseKind.DEPLOY
-        # Any worker may be killed once. A worker on trial in a deploy has to stay up.
-        is_on_trial = is_deploy and release.state is ReleaseState.FIRST
-        fatal_failures = 1 if is_on_trial else FAILURES_FATAL
-        if worker.failures >= fatal_failures:
+        # Any worker may be killed once. Its branch forgets that after a minute, the release never.
+        earlier_failures = worker.instance in (release.recovered or ())
+        if worker.failures + earlier_failures >= FAILURES_FATAL:
             return f"failed on {worker.instance}: {worker.trouble}"
         if worker.silent_s and worker.silent_s > self._silence_max_s(worker):
             return f"hangs on {worker.instance}: it has not answered for {worker.silent_s:.0f} s"

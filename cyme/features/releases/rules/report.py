@@ -39,6 +39,8 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
         notes.append(f"workers of {len(tried) - DESCRIBED_MAX} more groups passed")
     if unreported := named(task for name in tried for task in fleet.tasks.of(name).unreported):
         notes.append(f"{unreported} ran and reported no outcome, as after self.replace or Ignore")
+    if excused := named(fleet.tasks.errors.excused):
+        notes.append(f"the earlier code raised {excused} at the same time")
     # The diagnosis does not see every place, such as another broker that a task sends to.
     if missed := named(task for name in tried for task in fleet.tasks.of(name).awaited):
         notes.append(f"Cyme cannot tell whether {missed} is no longer sent, or waits elsewhere")
@@ -57,10 +59,9 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
 def _tasks_of(tasks: Tally, release: Release) -> str:
     if tasks.ended:
         noun = "task" if tasks.ended == 1 else "tasks"
-        excused = f" ({tasks.excused} as with the earlier code)" if tasks.excused else ""
         awaited = f", but no {named(tasks.awaited)}" if tasks.awaited else ""
         count = f"at least {tasks.ended}" if tasks.ended >= COMPARED_MAX else tasks.ended
-        return f"ran {count} {noun}, of which {tasks.failed} failed{excused}{awaited}"
+        return f"ran {count} {noun}, of which {tasks.failed} failed{awaited}"
     if tasks.retried:
         return f"answers, but has only retried its tasks so far ({tasks.retried})"
     if tasks.unreported:
@@ -96,10 +97,9 @@ def unchecked(release: Release, away: Collection[str], older: Collection[str]) -
     return notes + absentees(away)
 
 
-def unexplained(sign: str, health: Health) -> list[str]:
-    """Return notes on an open sign of a fault, on gaps, and on findings that fail no release."""
-    notes = [f"a doubt remains: {sign}"] if sign else []
-    notes += [f"Cyme could not check {each}" for each in health.unchecked[:NAMED_MAX]]
+def unexplained(health: Health) -> list[str]:
+    """Return notes on gaps, and on findings that fail no release."""
+    notes = [f"Cyme could not check {each}" for each in health.unchecked[:NAMED_MAX]]
     if findings := health.others:
         notes.append(f"a finding has opened meanwhile: {findings[0].removesuffix('.')}")
     return notes
@@ -115,6 +115,6 @@ def absentees(away: Collection[str]) -> list[str]:
 
 
 def after_rollback(release: Release) -> str:
-    """Return the cause of an automatic rollback, after what matters first: that it has worked."""
+    """Return the cause of an automatic rollback, and that the rollback has worked."""
     what = "settings apply" if release.kind is ReleaseKind.CHANGE else "code runs"
-    return ". ".join([f"the earlier {what} again: {release.reason}", *not_undone(release)])
+    return ". ".join([release.reason, f"The earlier {what} again", *not_undone(release)])

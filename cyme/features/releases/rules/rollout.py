@@ -22,8 +22,10 @@ Laws:
   not. The reason names its instances at the end.
 * An instance that was failing before the release gets the new revision, and cannot fail it.
 * A deploy passes its trial, and is done, only when no sign of a fault is open. A sign that the
-  diagnosis has not explained after ``EXPLAINED_S`` is named in the reason. So is what the
+  diagnosis has not explained after ``EXPLAINED_S`` is a doubt. The reason names what the
   diagnosis could not check.
+* Thin evidence is a doubt, which lengthens the watch up to its limit. A deploy is kept with its
+  doubts, unless it is strict.
 * A release that nobody can judge reports that and goes on.
 * A change of the app is watched only briefly, because programs wait for its workers. Only a deploy
   waits for a full verdict.
@@ -52,6 +54,7 @@ from cyme.models.releases import (
     part_size,
 )
 from cyme.models.workers import FAILURES_FATAL, WorkerProgress
+from cyme.text.words import counted
 from cyme.timers import timer_s
 
 #: A worker on trial must stay up this long, in seconds, and is judged by this many tasks.
@@ -72,6 +75,10 @@ EXPLAINED_S = 180.0
 #: A record names at most this many instances that it does not judge, and this many on trial.
 EXCUSED_MAX = 1000
 TRIAL_MAX = 200
+
+#: It has at most this many doubts, and this many tasks that the release has not seen.
+DOUBTS_MAX = 20
+UNSEEN_MAX = 100
 
 
 def next_step(release: Release, fleet: Fleet) -> Release:
@@ -143,9 +150,9 @@ class _Rollout:
             case ReleaseState.CHECKING:
                 return self._checking()
             case ReleaseState.FIRST:
-                return self._failed() or self._first()
+                return self._failed() or self._noted() or self._first()
             case ReleaseState.RUNNING:
-                return self._failed() or self._running()
+                return self._failed() or self._noted() or self._running()
             case ReleaseState.REVERTING:
                 return self._reverting()
         return self.release
@@ -211,25 +218,58 @@ class _Rollout:
             if fault := self.faults.of_worker(worker):
                 hangs = worker.silent_s and not worker.failures
                 return replace(self._back(fault), hung=worker.instance if hangs else "")
+        if tasks.errors.fault and self.compares:
+            return going_back(self.release, tasks.errors.fault)
         if tasks.fault and self.compares:
             return replace(self._back(tasks.fault), hung=tasks.hung)
         if fault := self.fleet.health.fault:
-            return self._back(fault)
+            return going_back(self.release, fault)
         return None
+
+    def _noted(self) -> Release | None:
+        """Return the step that records that a new worker has failed once, or runs well again."""
+        release = self.release
+        failed, recovered = release.failed_once or (), release.recovered or ()
+        for worker in self.admitted if self.is_deploy else ():
+            name = worker.instance
+            if worker.failures and name not in failed and len(failed) < TRIAL_MAX:
+                doubts = (*(release.doubts or ()), f"{name} failed once: {worker.trouble}")
+                return replace(release, failed_once=(*failed, name), doubts=doubts[:DOUBTS_MAX])
+            runs_well = worker.is_current and not worker.failures
+            if runs_well and name in failed and name not in recovered:
+                return replace(release, recovered=(*recovered, name))
+        return None
+
+    @property
+    def _doubts(self) -> tuple[str, ...]:
+        tasks = self.fleet.tasks
+        doubts = list(self.release.doubts or ())
+        if self.is_deploy and self.compares:
+            doubts += (*tasks.errors.doubts, *tasks.long_runs, self._open_sign)
+        return tuple(dict.fromkeys(filter(None, doubts)))[:DOUBTS_MAX]
+
+    def _refused_for_doubt(self) -> Release | None:
+        release, doubts = self.release, self._doubts
+        if not (release.is_strict and doubts):
+            return None
+        reason = f"{doubts[0]}. That is a doubt, and release {release.number} is strict"
+        return replace(going_back(release, reason), doubts=doubts)
 
     def _back(self, fault: str) -> Release:
         return going_back(self.release, f"release {self.release.number} {fault}")
 
     @property
     def _open_sign(self) -> str:
-        """A sign that the diagnosis may yet find a fault of the release; empty if there is none."""
+        """A sign that may yet turn out to be a fault of the release; empty if there is none."""
         tasks, health = self.fleet.tasks, self.fleet.health
+        if tasks.errors.pending and self.compares:
+            return tasks.errors.pending
         if not (self.is_deploy and self.compares):
             return ""
         if health.is_unsettled:
             return "the diagnosis of the app has not settled"
-        if tasks.retrying:
-            return f"{named(sorted(tasks.retrying))} is retried, and has not succeeded after that"
+        if tasks.polling:
+            return f"{named(sorted(tasks.polling))} is retried, and has not succeeded after that"
         has_left_on_purpose = self.may_strand and not tasks.ended
         if not tasks.lagging or has_left_on_purpose:
             return ""
@@ -243,9 +283,24 @@ class _Rollout:
     def _newest_up_s(self) -> float:
         return min((each.up_s for each in self.admitted), default=inf)
 
+    @property
+    def _oldest_up_s(self) -> float:
+        return max((each.up_s for each in self.admitted), default=inf)
+
+    def _awaits_errors(self) -> bool:
+        """Return whether the next workers wait, because an error has shown after the trial."""
+        errors = self.fleet.tasks.errors
+        if errors.pending:
+            return self._awaits_diagnosis()
+        has_watch_left = self.is_deploy and self._oldest_up_s < self.release.watch_s
+        return errors.is_open and self.compares and has_watch_left
+
     def _awaits_diagnosis(self) -> bool:
         is_in_time = self._newest_up_s < self.release.watch_s + EXPLAINED_S
         self.waits_for = self._open_sign if is_in_time else ""
+        if self.waits_for and self.fleet.tasks.errors.pending:
+            # Without its counts, so that the record does not change with every run.
+            self.waits_for = "an error fails the release unless it passes soon"
         return bool(self.waits_for)
 
     def _first(self) -> Release:
@@ -268,8 +323,6 @@ class _Rollout:
             return self._widened(untried, first, len(watched))
         if watched:
             return release
-        if self.compares and tasks.doubt:
-            return self._back(tasks.doubt) if tasks.is_doubt_due else release
         minds_starving = self.is_deploy and self.compares and not self.may_strand
         if minds_starving and tasks.starved:
             return self._back(f"{tasks.starved}. {ON_PURPOSE}")
@@ -277,7 +330,7 @@ class _Rollout:
             return release
         verdict = report.verdict(release, self.fleet, self.on_trial)
         passed = replace(release, state=ReleaseState.RUNNING, has_passed=True, reason=verdict)
-        return self._next_part(passed)
+        return self._refused_for_doubt() or self._next_part(passed)
 
     def _widened(self, untried: list[str], first: WorkerProgress, watched: int) -> Release:
         """Let further groups join the trial, once the first worker has had time to fail."""
@@ -336,12 +389,12 @@ class _Rollout:
             return False
         if worker.up_s >= self.release.watch_s:
             return True
-        if worker.up_s < STAYS_UP_S:
+        if worker.up_s < STAYS_UP_S or worker.failures:
             return False
         needs_no_tasks = worker.instance in self.stand_ins or not self.compares
         if needs_no_tasks:
             return True
-        has_open_questions = tally.awaited or tasks.doubt
+        has_open_questions = tally.awaited or tasks.errors.is_open
         return has_enough and not has_open_questions
 
     @property
@@ -350,12 +403,11 @@ class _Rollout:
         return not (self.compares and self.fleet.tasks.has_baseline)
 
     def _running(self) -> Release:
-        if not all(each.is_current for each in self.admitted):
+        if not all(each.is_current for each in self.admitted) or self._awaits_errors():
             return self.release
         if self.release.reached != EVERYONE:
             return self._next_part(self.release)
-        up_s = max((each.up_s for each in self.admitted), default=STAYS_UP_S)
-        is_judged = self.fleet.tasks.ended >= TASKS_JUDGED or up_s >= STAYS_UP_S
+        is_judged = self.fleet.tasks.ended >= TASKS_JUDGED or self._oldest_up_s >= STAYS_UP_S
         # A deploy has had its trial. Any other release has had only a glance so far.
         waits_for_tasks = not self.is_deploy and not self._is_blind
         needs_more_tasks = waits_for_tasks and not is_judged
@@ -365,8 +417,16 @@ class _Rollout:
         has_changes = self.is_deploy and self.compares and self.release.warnings
         if has_changes and self._newest_up_s < min(STAYS_UP_S, self.release.watch_s):
             return self.release
-        notes = report.unexplained(self._open_sign, self.fleet.health)
-        return self._done(self.release, "; ".join([self.release.reason, *notes]))
+        return self._refused_for_doubt() or self._kept()
+
+    def _kept(self) -> Release:
+        doubts, tasks = self._doubts, self.fleet.tasks
+        notes = [self.release.reason, *report.unexplained(self.fleet.health)]
+        if doubts:
+            notes.insert(0, f"kept with {counted(len(doubts), 'doubt')}")
+        unseen = tasks.errors.unseen[:UNSEEN_MAX] if self.is_deploy and self.compares else ()
+        release = replace(self.release, doubts=doubts or None, unseen=unseen or None)
+        return self._done(release, "; ".join(notes))
 
     def _next_part(self, release: Release) -> Release:
         waiting = [name for name in self.workers if not is_admitted(release, name)]

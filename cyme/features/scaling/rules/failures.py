@@ -13,10 +13,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from cyme.features.scaling.rules.inputs import Outcome
-
-#: A rise counts if the share of failures has grown by this much, and by this many standard errors.
-RISE_MIN: Final = 0.1
-ERRORS_MIN: Final = 2.5
+from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, evidence, total
+from cyme.monitoring.errors.turns import RISE_MIN
 
 #: A size is judged by at least this many tasks.
 TASKS_MIN: Final = 10
@@ -28,32 +26,12 @@ SIZES_MAX: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Tally:
-    """How many tasks ended, and how many of them failed."""
-
-    ended: int = 0
-    failed: int = 0
-
-    @property
-    def share(self) -> float:
-        return self.failed / self.ended if self.ended else 0.0
-
-    def is_worse_than(self, other: Tally) -> bool:
-        """Compare two shares with the two-proportion z-test."""
-        if self.ended < TASKS_MIN or not other.ended:
-            return False
-        pooled = (self.failed + other.failed) / (self.ended + other.ended)
-        error = math.sqrt(pooled * (1 - pooled) * (1 / self.ended + 1 / other.ended))
-        return self.share - other.share >= max(RISE_MIN, ERRORS_MIN * error)
-
-
-@dataclass(frozen=True, slots=True)
 class Size:
     """A size that a group had, and how its tasks ended then."""
 
     workers: int
     has_raised_pools: bool
-    tally: Tally
+    tally: Count
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,21 +57,26 @@ def judged(growth: Growth, outcomes: Iterable[Outcome], now: float) -> Growth:
     ceiling, sizes = growth.ceiling, growth.sizes
     tally = _tally(outcomes, growth.changed_at + (SHRINK_WAIT_S if ceiling else 0.0))
     # A ceiling that ran too few tasks gives way to a smaller size, if one is left.
-    has_few_tasks = ceiling is not None and ceiling.tally.ended < TASKS_MIN
+    has_few_tasks = ceiling is not None and ceiling.tally.runs < TASKS_MIN
     gives_way = has_few_tasks and bool(sizes)
     if ceiling is not None and not gives_way:
-        is_disproved = tally.is_worse_than(ceiling.tally)
+        is_disproved = _is_worse(tally, ceiling.tally)
         return Growth(changed_at=growth.changed_at + SHRINK_WAIT_S) if is_disproved else growth
-    better = [size.tally.share for size in sizes if tally.is_worse_than(size.tally)]
+    better = [size.tally.rate for size in sizes if _is_worse(tally, size.tally)]
     if not better:
         return growth
     # A size that ran too few tasks to be judged gets a try. The sizes before it stay in reserve.
     tolerable = min(better) + RISE_MIN
-    index = max(position for position, size in enumerate(sizes) if size.tally.share < tolerable)
-    reason = f"failures rose from {min(better):.0%} to {tally.share:.0%} when it grew"
+    index = max(position for position, size in enumerate(sizes) if size.tally.rate < tolerable)
+    reason = f"failures rose from {min(better):.0%} to {tally.rate:.0%} when it grew"
     return Growth(sizes=sizes[:index], changed_at=now, ceiling=sizes[index], reason=reason)
 
 
-def _tally(outcomes: Iterable[Outcome], since: float) -> Tally:
-    failed = [each.has_failed for each in outcomes if each.began_at >= since]
-    return Tally(len(failed), sum(failed))
+def _is_worse(tally: Count, other: Count) -> bool:
+    """A wrong ceiling is soon disproved, so it needs less evidence than a rollback."""
+    has_risen = tally.runs >= TASKS_MIN and tally.rate >= other.rate + RISE_MIN
+    return has_risen and evidence(tally, other) >= SUGGESTIVE
+
+
+def _tally(outcomes: Iterable[Outcome], since: float) -> Count:
+    return total(each.count for each in outcomes if each.at >= since)

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from cyme.models.scaling import GroupBounds, WorkerLoad
+from cyme.monitoring.errors.evidence import Count
 
 
 class Phase(Enum):
@@ -65,10 +66,10 @@ class Worker:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """A task that has ended."""
+    """Some runs that ended together, and how many of them raised an error."""
 
-    began_at: float  # on the clock of ``now``
-    has_failed: bool
+    at: float  # on the clock of ``now``
+    count: Count
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,101 @@
+"""The counts of a task name over time: by the second at first, and coarser as they age."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from math import ceil, log2
+from operator import add
+from typing import Final
+
+from msgspec import Struct, field, structs
+
+from cyme.monitoring.errors.evidence import Sample
+
+#: A name has at most so many periods. The latest ones are never joined.
+PERIODS_MAX: Final = 240
+FINE_PERIODS: Final = 120
+COARSE_PERIODS_MAX: Final = 80
+
+#: A joined period spans about this part of its age.
+AGE_PART: Final = 0.25
+
+
+class Errors(Struct, array_like=True, gc=False):
+    """The errors of one kind in one period.
+
+    Attributes:
+        tasks: The tasks that raised it. A task that raises it again at its retry counts once.
+        failed: The tasks that ended with it.
+        recovered: The tasks that succeeded after it, on the same release.
+        onsets: How often it came right after a success. An outage has one, however long it lasts.
+        seconds: In how many different seconds a task first raised it.
+    """
+
+    tasks: int = 0
+    failed: int = 0
+    recovered: int = 0
+    onsets: int = 0
+    seconds: int = 0
+
+    def __add__(self, other: Errors) -> Errors:
+        return Errors(*map(add, structs.astuple(self), structs.astuple(other)))
+
+
+class Period(Struct, array_like=True, gc=False):
+    """The runs that the workers of one release ended in a span of time; errors by their kinds."""
+
+    release: int
+    first_at: float
+    last_at: float
+    succeeded: int = 0
+    errors: dict[str, Errors] = field(default_factory=dict)
+
+    @property
+    def runs(self) -> int:
+        return self.succeeded + sum(each.tasks for each in self.errors.values())
+
+    def of(self, kinds: Collection[str]) -> Errors:
+        return sum((self.errors[each] for each in self.errors if each in kinds), Errors())
+
+    def raised(self, kinds: Collection[str]) -> Sample:
+        """Return how many of its tasks raised some kinds, also inside a retry."""
+        errors = self.of(kinds)
+        return Sample(self.first_at, self.last_at, errors.tasks, self.runs, errors.seconds)
+
+    def failed(self, kinds: Collection[str]) -> Sample:
+        """Return how many of the tasks that ended in it have failed with some kinds."""
+        errors = self.of(kinds)
+        ended = self.succeeded + sum(each.failed for each in self.errors.values())
+        seconds = min(errors.failed, max(1, errors.seconds))
+        return Sample(self.first_at, self.last_at, errors.failed, ended, seconds)
+
+    def onsets(self, kind: str) -> Sample:
+        """Return how many of its successes were followed by an error of a kind."""
+        errors = self.of((kind,))
+        runs, seconds = max(self.succeeded, errors.onsets), min(errors.onsets, errors.seconds)
+        return Sample(self.first_at, self.last_at, errors.onsets, runs, seconds)
+
+
+def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list[Period]:
+    """Return new periods, in which those with the same release and the same key are added up."""
+    by_key: dict[Hashable, Period] = {}
+    for each in periods:
+        empty = Period(each.release, each.first_at, each.last_at)
+        period = by_key.setdefault((each.release, key(each)), empty)
+        period.last_at = max(period.last_at, each.last_at)
+        period.succeeded += each.succeeded
+        for kind, errors in each.errors.items():
+            period.errors[kind] = period.errors.get(kind, Errors()) + errors
+    return list(by_key.values())
+
+
+def coarsened(periods: Sequence[Period]) -> list[Period]:
+    """Return fewer periods for the same runs."""
+    now = periods[-1].last_at
+
+    def step_of(period: Period) -> tuple[int, float]:
+        step_s = 2 ** ceil(log2(max(1.0, AGE_PART * (now - period.first_at))))
+        return step_s, period.first_at // step_s
+
+    coarse = joined(periods[:-FINE_PERIODS], step_of)
+    return [*coarse[-COARSE_PERIODS_MAX:], *periods[-FINE_PERIODS:]]

@@ -1,0 +1,300 @@
+"""Counts how the runs of each task name end.
+
+Laws:
+
+* The record follows a task, and not a delivery: one bad input is one error, however often it is
+  retried. A retry without an exception is how a task waits for something, and is no error.
+* Moments are those at which the branch heard of a run, so the clocks of workers do not matter.
+* A run takes constant time, and each table has a bound.
+
+The values are stored, and sent to other branches, as arrays. A new field goes last, with a default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from math import inf
+from typing import Final, NamedTuple
+
+from msgspec import Struct, field, structs
+
+from cyme.latest import Latest
+from cyme.models.task_events import exception_class
+from cyme.monitoring.errors.evidence import ERRORS_MIN
+from cyme.monitoring.errors.kinds import Nature, kind_id, nature_of, without_line
+from cyme.monitoring.errors.periods import PERIODS_MAX, Errors, Period, coarsened, joined
+from cyme.monitoring.performance.runs import Series
+
+NAMES_MAX: Final = 1_000
+RETRYING_MAX: Final = 10_000
+
+#: The bounds for each name: its kinds and its queues, and the workers and episodes of each kind.
+KINDS_MAX: Final = 30
+QUEUES_MAX: Final = 50
+WORKERS_MAX: Final = 10
+EPISODES_MAX: Final = 10
+
+#: An excerpt has this many periods from before its start. They show an outage that is under way.
+LEAD_PERIODS: Final = 10
+
+_MESSAGE_CHARS_MAX: Final = 100
+
+
+class Ending(NamedTuple):
+    """How one run has ended. ``exception`` is empty for a success."""
+
+    series: Series
+    uuid: str
+    worker: str = ""
+    queue: str = ""
+    exception: str = ""
+    place: str = ""
+    statement: str = ""
+    is_retried: bool = False
+
+
+class Kind(Struct, array_like=True):
+    """A kind of error of one task name.
+
+    Attributes:
+        first_release: The release that raised it first, at ``first_at``.
+        exception: Its latest exception, which ``task`` raised at ``last_at``.
+        workers: When each worker raised it last, by node name; the latest is last.
+        pause_s: How long a task waited for its retry after it; None if none has run again.
+        episodes_s: The lengths of its latest streaks that have ended.
+    """
+
+    place: str
+    first_at: float
+    first_release: int
+    last_at: float = 0.0
+    exception: str = ""
+    task: str = ""
+    workers: dict[str, float] = field(default_factory=dict)
+    pause_s: float | None = None
+    episodes_s: tuple[float, ...] = ()
+
+    @property
+    def nature(self) -> Nature:
+        return nature_of(self.exception)
+
+    @property
+    def class_name(self) -> str:
+        return exception_class(self.exception)
+
+    @property
+    def message(self) -> str:
+        """Its latest exception, short enough for a sentence."""
+        return " ".join(self.exception.split())[:_MESSAGE_CHARS_MAX]
+
+
+class Streak(Struct, array_like=True):
+    """The errors since the last success of a name. ``tasks`` are by kind, the first one first."""
+
+    first_at: float
+    last_at: float = 0.0
+    tries: int = 0
+    failed: int = 0
+    tasks: dict[str, int] = field(default_factory=dict)
+
+    @property
+    def kind(self) -> str:
+        """The kind that most of its tasks have raised."""
+        return max(self.tasks, key=self.tasks.__getitem__)
+
+    @property
+    def span_s(self) -> float:
+        return self.last_at - self.first_at
+
+
+class NameRecord(Struct, array_like=True):
+    """The runs of one task name of an app. The latest period is last."""
+
+    app: str
+    name: str
+    periods: list[Period] = field(default_factory=list)
+    kinds: dict[str, Kind] = field(default_factory=dict)
+    streak: Streak | None = None
+    queues: set[str] = field(default_factory=set)
+
+    @property
+    def last_at(self) -> float:
+        return self.periods[-1].last_at if self.periods else -inf
+
+    @property
+    def succeeded(self) -> int:
+        return sum(each.succeeded for each in self.periods)
+
+    def excerpt(self, since: float) -> NameRecord:
+        """Return the record with one period for each release before some time."""
+        earlier = sum(each.last_at < since for each in self.periods)
+        cut = max(0, earlier - LEAD_PERIODS) if self.streak or self.kinds else earlier
+        periods = [*joined(self.periods[:cut], lambda _: None), *self.periods[cut:]]
+        return structs.replace(self, periods=periods)
+
+    def period_at(self, now: float, release: int) -> Period:
+        """Return the period that counts a run."""
+        if now < self.last_at:
+            self._shift(now - self.last_at)  # the clock was set back
+        for each in reversed(self.periods):
+            if each.first_at // 1 != now // 1:
+                break
+            if each.release == release:
+                each.last_at = now
+                return each
+        if len(self.periods) >= PERIODS_MAX:
+            self.periods = coarsened(self.periods)
+        self.periods.append(Period(release, now, now))
+        return self.periods[-1]
+
+    def end_streak(self) -> None:
+        streak, self.streak = self.streak, None
+        if streak and streak.tasks[streak.kind] >= ERRORS_MIN:
+            kind = self.kinds[streak.kind]
+            kind.episodes_s = (*kind.episodes_s, streak.span_s)[-EPISODES_MAX:]
+
+    def forget_kinds(self, before: float = -inf) -> None:
+        """Forget the kinds that were last raised before some time, and those beyond the bound."""
+        by_age = sorted(self.kinds.items(), key=lambda item: item[1].last_at)
+        self.kinds = {key: kind for key, kind in by_age[-KINDS_MAX:] if kind.last_at >= before}
+        for key in (key for key, _ in by_age if key not in self.kinds):
+            for period in self.periods:
+                period.errors.pop(key, None)
+            if self.streak and self.streak.tasks.pop(key, None) and not self.streak.tasks:
+                self.streak = None
+
+    def _shift(self, seconds: float) -> None:
+        spans: list[Period | Kind | Streak] = [*self.periods, *self.kinds.values()]
+        for each in (*spans, self.streak) if self.streak else spans:
+            each.first_at += seconds
+            each.last_at += seconds
+        for kind in self.kinds.values():
+            kind.workers = {node: at + seconds for node, at in kind.workers.items()}
+
+
+class _Retry(NamedTuple):
+    """The error after which a task waits for its next try."""
+
+    kind: str
+    release: int
+    at: float
+
+
+class ErrorRecord:
+    """The records of all names. ``changes`` grows whenever one of them changes."""
+
+    def __init__(self) -> None:
+        self._names: Latest[tuple[str, str], NameRecord] = Latest(NAMES_MAX)
+        self._retrying: Latest[str, _Retry] = Latest(RETRYING_MAX)
+        self.changes = 0
+
+    def __iter__(self) -> Iterator[NameRecord]:
+        return iter(self._names.values())
+
+    def of(self, app: str, name: str) -> NameRecord:
+        return self._names.get((app, name)) or NameRecord(app, name)
+
+    def take(self, ending: Ending, now: float) -> None:
+        if ending.is_retried and ending.exception in {"", "None"}:
+            return
+        app, name, release = ending.series
+        record = self._names[app, name] = self.of(app, name)
+        self.changes += 1
+        if len(record.queues) < QUEUES_MAX:
+            record.queues.add(ending.queue)
+        follows_success = bool(record.periods) and record.streak is None
+        period = record.period_at(now, release)
+        earlier = self._earlier_kind(record, ending, now)
+        if not ending.exception:
+            period.succeeded += 1
+            record.end_streak()
+            if earlier:
+                period.errors.setdefault(earlier, Errors()).recovered += 1
+            return
+        # The last try raises the same error at another place: where the task gives up.
+        class_name = exception_class(ending.exception)
+        is_repeated = bool(earlier) and record.kinds[earlier].class_name == class_name
+        key = earlier if is_repeated else kind_id(ending.exception, ending.place, ending.statement)
+        errors = period.errors.setdefault(key, Errors())
+        errors.failed += not ending.is_retried
+        if not is_repeated:
+            errors.tasks += 1
+            errors.onsets += follows_success
+            errors.seconds = 1
+        if ending.is_retried:
+            self._retrying[ending.uuid] = _Retry(key, release, now)
+        _lengthen_streak(record, key, ending, now, is_repeated=is_repeated)
+        _describe_kind(record, key, ending, now)
+
+    def _earlier_kind(self, record: NameRecord, ending: Ending, now: float) -> str:
+        """Return the kind that a task raised at its last try on the same release, if it did."""
+        retry = self._retrying.pop(ending.uuid, None)
+        if retry is None or retry.kind not in record.kinds:
+            return ""
+        record.kinds[retry.kind].pause_s = now - retry.at
+        return retry.kind if retry.release == ending.series.release else ""
+
+    def adopt(self, records: Iterable[NameRecord]) -> None:
+        """Add the records of a file or of another branch. A run that both have counts once."""
+        for each in records:
+            self._names[each.app, each.name] = _merged(self.of(each.app, each.name), each)
+            self.changes += 1
+
+    def forget(self, before: float) -> None:
+        """Forget the runs before some time."""
+        for key, record in list(self._names.items()):
+            if record.periods[0].last_at < before:
+                record.periods = [each for each in record.periods if each.last_at >= before]
+                self.changes += 1
+            record.forget_kinds(before)
+            if not record.periods:
+                del self._names[key]
+
+
+def _lengthen_streak(
+    record: NameRecord, key: str, ending: Ending, now: float, *, is_repeated: bool
+) -> None:
+    streak = record.streak = record.streak or Streak(now)
+    streak.last_at = now
+    streak.tries += 1
+    streak.failed += not ending.is_retried
+    streak.tasks[key] = max(1, streak.tasks.get(key, 0) + (not is_repeated))
+
+
+def _describe_kind(record: NameRecord, key: str, ending: Ending, now: float) -> None:
+    if key not in record.kinds:
+        record.kinds[key] = Kind(without_line(ending.place), now, ending.series.release)
+    kind = record.kinds[key]
+    kind.last_at, kind.exception, kind.task = now, ending.exception, ending.uuid
+    kind.workers.pop(ending.worker, None)
+    kind.workers[ending.worker] = now
+    if len(kind.workers) > WORKERS_MAX:
+        del kind.workers[next(iter(kind.workers))]
+    if len(record.kinds) > KINDS_MAX:
+        record.forget_kinds()
+
+
+def _merged(one: NameRecord, other: NameRecord) -> NameRecord:
+    """Return the later of two records, with the times that only the earlier one has."""
+    earlier, later = sorted((other, one), key=lambda each: each.last_at)
+    if not earlier.periods:
+        return later
+    missing = [each for each in earlier.periods if not _overlaps(each, later.periods)]
+    periods = sorted([*missing, *later.periods], key=lambda each: each.first_at)
+    kinds = earlier.kinds | later.kinds
+    for key, kind in earlier.kinds.items():
+        if kind.first_at < kinds[key].first_at:
+            kinds[key] = structs.replace(
+                kinds[key],
+                first_at=kind.first_at,
+                first_release=kind.first_release,
+                episodes_s=(*kind.episodes_s, *kinds[key].episodes_s)[-EPISODES_MAX:],
+            )
+    periods = coarsened(periods) if len(periods) > PERIODS_MAX else periods
+    return structs.replace(later, periods=periods, kinds=kinds)
+
+
+def _overlaps(period: Period, others: Iterable[Period]) -> bool:
+    first, last = period.first_at // 1, period.last_at // 1
+    same_release = (each for each in others if each.release == period.release)
+    return any(each.first_at // 1 <= last and first <= each.last_at // 1 for each in same_release)
