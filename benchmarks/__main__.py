@@ -19,18 +19,21 @@ from benchmarks.day.command import day
 from benchmarks.questions import QUESTIONS
 from benchmarks.report import Report, comparison, made_with, table
 from benchmarks.run import BenchmarkFailed, Run
+from benchmarks.verdicts.command import verdicts
 
 NAMED = {question.__name__: (question, bars) for question, bars in QUESTIONS.items()}
+ALONE = {command.name: command for command in (day, verdicts)}
 
 
 class Commands(click.Group):
-    """``run day`` is a command of its own, because it shares few options with the questions."""
+    """Some questions are commands of their own, because they share few options with the rest."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args[:2] == ["run", "day"]:
-            return "run day", day, args[2:]
+        for name, command in ALONE.items():
+            if args[:2] == ["run", name]:
+                return f"run {name}", command, args[2:]
         return super().resolve_command(ctx, args)
 
 
@@ -44,7 +47,8 @@ def list_questions() -> None:
     """List the questions."""
     for name, (question, _) in NAMED.items():
         click.echo(f"{name:<12} {(inspect.getdoc(question) or '').splitlines()[0]}")
-    click.echo(f"{day.name:<12} {day.help}")
+    for command in ALONE.values():
+        click.echo(f"{command.name:<12} {command.help}")
 
 
 @main.command()
@@ -56,7 +60,7 @@ def run(names: tuple[str, ...], *, quick: bool, path: Path | None, broker: str) 
     """Answer the questions NAMES, or all of them.
 
     Give a broker that is used for nothing else: queues of the workers are left on it.
-    The question 'day' runs alone: see 'run day --help'.
+    The questions 'day', 'verdicts' and 'deploys' run alone: see, for example, 'run day --help'.
     """
     console = Console()
     report = Report(made_with(broker, quick=quick))

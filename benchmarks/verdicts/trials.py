@@ -1,0 +1,178 @@
+"""Plays one seed in virtual time, and sets each verdict beside the truth."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+
+import gevent
+
+from benchmarks.verdicts import plans
+from benchmarks.verdicts.plans import Change, Size, Turn
+from benchmarks.verdicts.results import RUNS_DUE, Deploy, Health, Naming, names
+from cyme.events.event import Event
+from cyme.features.diagnosis.rules.findings import Cause
+from cyme.models.records import ReleaseState
+from cyme.models.releases import COMPARISON, OPEN
+from cyme.testing.clock import WALL_S
+from cyme.testing.days import Burst, Day, Span
+from cyme.testing.days.chance import stream
+from cyme.testing.playing.branch import RELEASE_S_MAX, Branch, running
+from cyme.testing.playing.defects import Planted
+from cyme.testing.playing.player import Player
+from cyme.testing.playing.scene import APP, workdir_of
+from cyme.testing.playing.virtual_time import virtual_time
+
+#: A day has so many seconds for each release. A release that would not fit is left out.
+ROOM_S = 600.0
+#: The longest wait for a finding about a defect, in seconds.
+FOLLOW_S = 1800.0
+#: A failing task must be named within so many runs or seconds, whichever is later.
+NAMING_RUNS, NAMING_S = 5, 120.0
+#: The event of a run has so many seconds to arrive.
+ARRIVAL_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    seed: int
+    size: Size
+    tell: Callable[[str], object] | None = None  # receives the story
+
+    def releases(self, change: Change, count: int) -> Iterator[Deploy]:
+        chance, is_good = stream(self.seed, "moments"), change is Change.NONE
+        history_s = self.size.history_s(chance)
+        room_s = ROOM_S if is_good else ROOM_S + FOLLOW_S
+        day = self.size.day(self.seed, history_s + count * room_s + RELEASE_S_MAX)
+        day = day if is_good else plans.with_targets(day)
+        with self._playing(day) as (player, branch):
+            for number in range(1, count + 1):
+                gevent.sleep(history_s if number == 1 else self.size.gap_s(chance))
+                if player.clock.now_s + room_s > day.traffic.length_s:
+                    return
+                defect, workdir = plans.defect_of(change, day, number), workdir_of(number)
+                planted = player.plant(workdir, defect) if defect else None
+                self._note(player.clock.now_s, f"TRUTH {workdir}: {defect or change}")
+                deploy = self._deploy(branch, workdir, change, planted)
+                if planted and deploy.state == ReleaseState.DONE:
+                    deploy = replace(deploy, is_named_later=_follow(player, branch, planted))
+                yield deploy
+                if deploy.state in OPEN:
+                    return
+                if planted and deploy.state == ReleaseState.DONE and number < count:
+                    repair = branch.deploy(f"{workdir}-fixed", COMPARISON)
+                    if repair.state != ReleaseState.DONE:
+                        return
+
+    def _deploy(
+        self, branch: Branch, workdir: str, change: Change, planted: Planted | None
+    ) -> Deploy:
+        seen = len(branch.events)
+        release = branch.deploy(workdir)
+        turns = (each.at for each in branch.events[seen:] if each.kind == "release.reverting")
+        until_s = next(turns, release.updated_at - ARRIVAL_S) - WALL_S
+        runs = [each for each in planted.runs if each.at_s <= until_s] if planted else []
+        return Deploy(
+            label=f"{self._label} release {release.number}",
+            change=change,
+            defect=planted.defect if planted else None,
+            state=release.state,
+            reason=release.reason,
+            doubts=tuple(getattr(release, "doubts", None) or ()),  # An earlier Cyme has none.
+            took_s=release.updated_at - release.created_at,
+            runs=len(runs),
+            struck=sum(each.is_struck for each in runs),
+        )
+
+    def healthy(self, length_s: float) -> Health:
+        with self._playing(plans.healthy(self.size.day(self.seed, length_s))) as (_, branch):
+            gevent.sleep(length_s)
+        alerts = (
+            f"{it.at - WALL_S:.0f} s {it.data['alert']}: {it.reason}" for it in branch.alerts()
+        )
+        return Health(self._label, length_s, tuple(alerts))
+
+    def failing(self, turn: Turn) -> Naming:
+        chance = stream(self.seed, "moments")
+        history_s = self.size.history_s(chance)
+        day = plans.with_targets(plans.healthy(self.size.day(self.seed, history_s + 2 * FOLLOW_S)))
+        if turn is Turn.YOUNG:  # It has succeeded two to ten times, within the last minute.
+            span = Span(history_s - 50, history_s + FOLLOW_S)
+            jobs = round(FOLLOW_S / chance.uniform(5, 25))
+            bursts = (*day.traffic.bursts, Burst(plans.like_usual(day, plans.YOUNG), jobs, span))
+            day = replace(day, traffic=replace(day.traffic, bursts=bursts))
+        defect = plans.defect_after(turn, day)
+        with self._playing(day) as (player, branch):
+            before = player.plant(workdir_of(0), replace(defect, share=0.0))
+            gevent.sleep(history_s)
+            while not before.runs and player.clock.now_s < history_s + FOLLOW_S:
+                gevent.sleep(1)
+            self._note(player.clock.now_s, f"TRUTH {defect}, after {len(before.runs)} runs")
+            planted = player.plant(workdir_of(0), defect)
+            is_named = _await_name(player, branch, planted, NAMING_RUNS, NAMING_S)
+            took_s = player.clock.now_s - planted.runs[0].at_s if planted.runs else 0.0
+            return Naming(self._label, turn, defect, is_named, len(planted.runs), took_s)
+
+    @property
+    def _label(self) -> str:
+        return f"seed {self.seed} ({self.size})"
+
+    def _note(self, at_s: float, text: object) -> None:
+        if self.tell:
+            self.tell(f"{at_s:8.1f} {text}")
+
+    @contextmanager
+    def _playing(self, day: Day) -> Iterator[tuple[Player, Branch]]:
+        def note_event(event: Event) -> None:
+            self._note(event.at - WALL_S, f"{event.kind}: {event.reason}")
+
+        self._note(0, day.setup)
+        for flow in day.traffic.flows:
+            kind = flow.kind
+            self._note(
+                0, f"{kind.name} {flow.rate_per_s:.3g}/s {kind.median_s:.2g} s {kind.errors}"
+            )
+        happenings = [
+            *((each.at_s, each) for each in day.faults),
+            *((each.span.start_s, each) for each in day.traffic.outages),
+            *((each.start_s, f"idle until {each.end_s:.0f}") for each in day.traffic.idle_spells),
+            *((it.span.start_s, f"{it.jobs} of {it.kind.name}") for it in day.traffic.bursts),
+        ]
+        with virtual_time() as clock, running(player := Player(day, clock)) as branch:
+            branch.service.parts.journal.subscribe(note_event)
+            for at_s, what in happenings:
+                clock.after(at_s, self._note, at_s, f"TRUTH {what}")
+            yield player, branch
+
+
+def _follow(player: Player, branch: Branch, planted: Planted) -> bool | None:
+    """Return whether a finding names the defect of a release that was kept."""
+    if planted.defect.share < 1:
+        return _await_name(player, branch, planted, RUNS_DUE, 0.0)
+    return _await_name(
+        player, branch, planted, NAMING_RUNS if planted.defect.error else 1, NAMING_S
+    )
+
+
+def _await_name(
+    player: Player, branch: Branch, planted: Planted, runs_due: int, due_s: float
+) -> bool | None:
+    """Return whether a finding names a defect in time; None if its task ran too seldom.
+
+    The branch diagnoses at its own pace. Only when the time is up does somebody ask ``cyme why``.
+    """
+    clock, runs, diagnoses = player.clock, planted.runs, branch.service.diagnoses
+    deadline_s = clock.now_s + FOLLOW_S
+    while clock.now_s < deadline_s:
+        is_due = len(runs) >= runs_due and clock.now_s + ARRIVAL_S >= runs[0].at_s + due_s
+        is_due = is_due and bool(player.broker.up)
+        gevent.sleep(ARRIVAL_S)
+        findings = diagnoses.why(APP).findings if is_due else diagnoses.open_findings()
+        about_tasks = (each for each in findings if each.cause is not Cause.RELEASE_FAILED)
+        texts = (f"{each.name} {each.reason} {each.evidence}" for each in about_tasks)
+        if any(names(text, planted.defect) for text in texts) and any(it.is_struck for it in runs):
+            return True
+        if is_due:
+            return False
+    return None

@@ -1,0 +1,193 @@
+"""A branch with its real use cases and duties, whose ports lead to a scene."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import MISSING, fields
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+from typing import Any
+
+import gevent
+
+from cyme.application.known import KnownApplications
+from cyme.branch.duties import Duties, make_duties
+from cyme.branch.offline.stand_ins import unsupported
+from cyme.events.event import Event
+from cyme.events.log import Journal
+from cyme.features.adoption.file import AdoptionFile
+from cyme.features.alerts.targets import AlertTargets
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.mutes.shared import SharedMutes
+from cyme.features.schedules.unsent import UnsentRuns
+from cyme.greenlets.part import Part
+from cyme.models.access import Caller, Role
+from cyme.models.branches import BranchInfo
+from cyme.models.records import Instance, Record, Release
+from cyme.models.releases import OPEN, RolloutOptions, revision_for
+from cyme.models.status import InstanceStatus
+from cyme.monitoring.history.writer import DAY_S, HistoryWriter
+from cyme.monitoring.queues import QueueMonitor, QueuePollers
+from cyme.peers.peers import Peers
+from cyme.service.parts import Parts
+from cyme.service.service import Service
+from cyme.store.records import RecordStore
+from cyme.testing.cluster import FakeMembers
+from cyme.testing.inspections import FakeStacks
+from cyme.testing.playing.ports import SceneBroker, SceneCode, SceneSupervisor
+from cyme.testing.playing.scene import APP, BRANCH, BROKER, KILLED, Scene, workdir_of
+from cyme.testing.store import MemoryStore
+from cyme.testing.surveys import FakeBrowser, FakeSurveys
+from cyme.testing.tasks import FakeTaskGateway
+from cyme.testing.worker_logs import FakeWorkerLogs
+from cyme.testing.workers import FakeMachine
+
+AT_A_TIME = RolloutOptions().at_a_time
+REQUEST_S = 10.0
+#: A release that is still open after so many seconds is stuck.
+RELEASE_S_MAX = 1200.0
+
+_AS_ADMIN: dict[str, Any] = {"caller": Caller(Role.ADMIN, "anna"), "timeout_s": REQUEST_S}
+
+
+class Branch:
+    """Manages the app of a scene. ``events`` has its whole journal."""
+
+    def __init__(self, scene: Scene, directory: Path) -> None:
+        self._scene = scene
+        self._records = RecordStore(MemoryStore(), scene.clock, BRANCH)
+        self._records.load()
+        parts = self._parts(directory)
+        self.service = Service(parts)
+        parts.peers.serve(*self.service.remote_targets())
+        self.duties = self._duties(parts, directory)
+        self.events: list[Event] = []
+        parts.journal.subscribe(self.events.append)
+        self._records.listen(self._on_records)
+        scene.on_failure.append(
+            lambda name: parts.journal.record("instance.failed", KILLED, app=APP, instance=name)
+        )
+        spec = {"celery_app": APP, "workdir": workdir_of(0), "pool": scene.setup.pool}
+        self.service.apps.put(APP, spec, **_AS_ADMIN)
+        for instance in scene.wanted:
+            self.service.instances.put(APP, instance, {}, **_AS_ADMIN)
+
+    def deploy(self, workdir: str, *waived: str) -> Release:
+        """Deploy with the defaults of ``cyme deploy``, and return the release when it has ended."""
+        releases, clock = self.service.releases, self._scene.clock
+        watch_s = releases.default_watch_s(APP)
+        options = RolloutOptions(at_a_time=AT_A_TIME, watch_s=watch_s, waived=waived)
+        release = releases.deploy(APP, {"workdir": workdir}, options, **_AS_ADMIN)
+        while release.state in OPEN and clock.wall() < release.created_at + RELEASE_S_MAX:
+            gevent.sleep(0.25)
+            release = self._records.release(APP) or release
+        return release
+
+    def alerts(self) -> list[Event]:
+        return [each for each in self.events if each.kind == "alert.firing"]
+
+    def _on_records(self, records: Sequence[Record], _here: bool) -> None:
+        for release in (each for each in records if isinstance(each, Release)):
+            specs = {name: revision_for(release, name).spec for name in self._scene.wanted}
+            self._scene.want({name: str(spec.workdir) for name, spec in specs.items()})
+
+    def _parts(self, directory: Path) -> Parts:
+        scene, records, clock = self._scene, self._records, self._scene.clock
+        supervisor, gateway, pollers = SceneSupervisor(scene), FakeTaskGateway(), QueuePollers()
+        broker: Any = SceneBroker(scene)
+        members = _Alone(supervisor)
+        peers = Peers(members, BRANCH)
+        known = KnownApplications(SceneCode(scene), "/python", clock, records)
+        known.follow_records()
+        gateway.late.update(scene.names if scene.setup.acks_late else ())
+        common: dict[str, Any] = {
+            "records": records,
+            "find_application": known,
+            "namespace_of": str,
+            "clock": clock,
+            "default_broker": BROKER,
+            "inspections": broker,
+        }
+        given = common | {
+            "journal": Journal(clock, BRANCH),
+            "members": members,
+            "peers": peers,
+            "default_result_backend": None,
+            "supervisor": supervisor,
+            "known_applications": known,
+            "machine": FakeMachine(),
+            "log_files": FakeWorkerLogs(),
+            "read_stacks": FakeStacks().read,
+            "load": float,
+            "hub_lag_s": float,
+            "memory_bytes": int,
+            "brokers": broker,
+            "gateway": gateway,
+            "event_listeners": scene.listeners.listener,
+            "new_queue_monitor": partial(
+                QueueMonitor, pollers=pollers, probe_of=broker.control, **common
+            ),
+            "polled_queues": pollers.known,
+            "surveys": FakeSurveys(),
+            "browser": FakeBrowser(),
+            "cancelled": CancelledTasks(None, clock),
+            "adoption_file": AdoptionFile(),
+            "alert_targets": AlertTargets(None, peers=peers, cluster=APP, clock=clock),
+            "mutes": SharedMutes(None, records=records, peers=peers, clock=clock),
+            "task_history": HistoryWriter(directory / "tasks", kept_s=7 * DAY_S, bytes_max=2**30),
+            "alerts": lambda: self.duties.alerts.firing(),  # noqa: PLW0108 - they are built later
+        }
+        needed = (each.name for each in fields(Parts) if each.default is MISSING)
+        return Parts(**{name: unsupported(f"has {name}") for name in needed} | given)
+
+    def _duties(self, parts: Any, directory: Path) -> Duties:
+        """Build the duties with the wiring of a real branch."""
+        having: Any = SimpleNamespace
+        base = having(
+            records=parts.records,
+            clock=parts.clock,
+            journal=parts.journal,
+            branch_id=BRANCH,
+            directory=directory / "absent",  # The real disk is no part of the day.
+            default=having(broker=BROKER),
+            settings=having(cluster=APP, alert_depths=()),
+        )
+        return make_duties(
+            base,
+            having(members=parts.members, peers=parts.peers, driver=having(clock_fault=str)),
+            self.service,
+            broker_parts=having(brokers=parts.brokers, lease_of=unsupported("has leases")),
+            supervisor=parts.supervisor,
+            unsent_runs=UnsentRuns(parts.journal, parts.clock),
+        )
+
+
+class _Alone(FakeMembers):
+    def __init__(self, supervisor: SceneSupervisor) -> None:
+        super().__init__(BranchInfo(id=BRANCH, instances_max=1000))
+        self._supervisor = supervisor
+
+    def status(self, instance: Instance) -> tuple[InstanceStatus, float]:
+        return self._supervisor.status(instance.name), 0.0
+
+
+@contextmanager
+def running(scene: Scene) -> Iterator[Branch]:
+    """Start a branch, and then the scene. Call this in the scene's virtual time."""
+    with TemporaryDirectory(prefix="cyme-play-") as directory, ExitStack() as stack:
+        branch = Branch(scene, Path(directory))
+        service, duties = branch.service, branch.duties
+        stack.callback(service.stop, REQUEST_S)
+        parts: Sequence[Part] = (
+            *(service.telemetry, service.lost_tasks, service.release_driver),
+            *(service.queue_monitor, duties.diagnoses, duties.alerts),
+        )
+        for part in parts:
+            part.start()
+            stack.callback(part.stop, REQUEST_S)
+        gevent.sleep(0)
+        scene.start()
+        yield branch

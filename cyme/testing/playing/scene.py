@@ -1,0 +1,102 @@
+"""What a branch can observe of one app: its workers, their tasks and their broker."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+
+from cyme.brokers.interfaces import BrokerView
+from cyme.models.records import BranchId, Broker
+from cyme.testing.days import Setup
+from cyme.testing.events import FakeEventListeners
+from cyme.testing.playing.virtual_time import VirtualClock
+
+APP = "shop"
+BRANCH = BranchId("one")
+BROKER = Broker("redis://127.0.0.1:7000/0")
+KILLED = "its process was ended by signal 9"
+
+
+def workdir_of(release: int) -> str:
+    return f"/srv/shop-{release}"
+
+
+@dataclass(slots=True, eq=False)
+class Message:
+    uuid: str
+    name: str
+    queue: str
+    eta: float | None = None
+    began_at: float | None = None
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class Worker:
+    """One main process. Times are seconds since 1970, and messages are kept by their ids."""
+
+    instance: str
+    pid: int
+    workdir: str
+    started_at: float
+    up_at: float | None = None  # since when it answers
+    stopped_at: float | None = None  # since when it takes no more tasks
+    failures: int = 0  # of the workers before it with the same code
+    active: dict[str, Message] = field(default_factory=dict)
+    reserved: dict[str, Message] = field(default_factory=dict)
+    scheduled: dict[str, Message] = field(default_factory=dict)
+    begun: Counter[str] = field(default_factory=Counter)
+
+    @property
+    def node(self) -> str:
+        return f"{self.instance}@{BRANCH}"
+
+    @property
+    def is_up(self) -> bool:
+        return self.up_at is not None and self.stopped_at is None
+
+
+class Scene(ABC):
+    """The state that ``ports`` reads.
+
+    Attributes:
+        workers: The latest worker of each instance.
+        earlier: The replaced workers that finish their tasks.
+        wanted: The directory of the code that each instance should run.
+        on_failure: Each is called with an instance whose worker was killed.
+    """
+
+    def __init__(self, setup: Setup, names: Iterable[str], clock: VirtualClock) -> None:
+        self.setup, self.clock = setup, clock
+        self.names = tuple(sorted(set(names)))
+        self.listeners = FakeEventListeners()
+        self.broker = BrokerView(up=True, since=clock.monotonic())
+        self.workers: dict[str, Worker] = {}
+        self.earlier: list[Worker] = []
+        self.wanted = {f"w{number}": workdir_of(0) for number in range(setup.workers)}
+        self.on_failure: list[Callable[[str], object]] = []
+
+    @abstractmethod
+    def start(self) -> None:
+        """Put the first steps on the clock's agenda."""
+
+    @abstractmethod
+    def depth(self, queue: str) -> int: ...
+
+    @abstractmethod
+    def end(self, pid: int) -> None:
+        """Kill a worker."""
+
+    def want(self, workdirs: Mapping[str, str]) -> None:
+        self.wanted.update(workdirs)
+
+    def is_blocked(self, worker: Worker) -> bool:
+        """Return whether a task keeps a worker from fetching and from answering."""
+        return self.setup.pool == "solo" and bool(worker.active)
+
+    def _set_broker(self, *, is_up: bool) -> None:
+        reason = "" if is_up else "it does not answer"
+        self.broker = BrokerView(
+            up=is_up, since=self.clock.monotonic(), reason=reason, revived=is_up
+        )
