@@ -1,12 +1,12 @@
 """Releases over HTTP; the tests take each step of the driver themselves."""
 
 from dataclasses import replace
+from itertools import count
 
 import pytest
 
 from cyme.features.releases.writer import KEPT_MAX
-from cyme.monitoring.task_filter import WorkerLocation, matcher
-from cyme.monitoring.vitals import TaskSighting
+from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.text.urls import MASK
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
@@ -119,30 +119,24 @@ def test_a_rollback_undoes_the_last_release_that_is_done(shop):
 
 
 @pytest.fixture
-def fail(shop, monkeypatch):
-    """Return a function that fails five tasks on an instance."""
-    clock, supervisor, tasks = shop.branch.clock, shop.branch.supervisor, []
+def fail(shop):
+    """Return a function that fails a task every ten seconds on a new worker of an instance."""
+    clock, supervisor, ids = shop.branch.clock, shop.branch.supervisor, count()
     progress = supervisor.progress
-    shop.started_at = clock.wall()
-    supervisor.progress = lambda name: replace(progress(name), started_at=shop.started_at, up_s=5.0)
+    shop.started_at, shop.ran_s = clock.wall(), 5.0
+    supervisor.progress = lambda name: replace(
+        progress(name), started_at=shop.started_at, up_s=shop.ran_s
+    )
+    shop.branch.service.telemetry.collecting.judge()
 
-    def fail(instance, exception="KeyError()"):
-        clock.advance(2.0)
-        ended = {
-            "state": "FAILURE",
-            "exception": exception,
-            "at": clock.wall(),
-            "instance": instance,
-        }
-        tasks.extend(TaskSighting(uuid=f"{len(tasks)}-{n}", name="pay", **ended) for n in range(5))
-        clock.advance(2.0)
+    def fail(instance, exception="KeyError()", times=9):
+        about = {"name": "pay", "exception": exception, "pid": next(ids)}
+        for _ in range(times):
+            clock.advance(10.0)
+            uuid, node = f"t{next(ids)}", f"{instance}@b1"
+            for sink in shop.branch.listeners.listening.values():
+                sink.take([TaskEvent(TaskEventKind.FAILED, uuid, node, clock.wall(), **about)])
 
-    def recent(wanted, timeout_s):
-        locate = lambda worker: WorkerLocation(instance=worker, app="shop")  # noqa: E731
-        seen = (replace(each, worker=each.instance) for each in tasks)
-        return list(filter(matcher(wanted, locate), seen))
-
-    monkeypatch.setattr(shop.branch.service.task_reports, "recent", recent)
     return fail
 
 
@@ -160,8 +154,19 @@ def test_failures_of_a_rejected_release_do_not_excuse_the_next(shop, fail):
         fail("w1")
         assert shop.steps() == ["reverting", "reverted"]
         assert shop.get(f"/shop/releases/{number}/")["reason"].startswith(
-            f"the earlier code runs again: release {number} failed 5 of 5 pay"
+            f"pay raised KeyError() in 9 of 9 runs of release {number}"
         )
+
+
+@pytest.mark.parametrize(("strict", "state"), [(False, "done"), (True, "reverted")])
+def test_one_bad_input_is_a_doubt_without_a_secret(shop, fail, strict, state):
+    begin(shop, strict=strict, env={"API_TOKEN": "hush-hush-hush"})
+    fail("w1", "KeyError('hush-hush-hush')", times=1)
+    shop.ran_s = 200.0
+    assert shop.steps()[-1] == state
+    assert shop.get("/shop/releases/1/")["doubts"] == [
+        "pay raised KeyError('********') in 1 of 1 run of release 1 (before: none ran)"
+    ]
 
 
 def test_an_outage_just_before_is_not_blamed_on_the_release(shop, fail):
@@ -191,7 +196,7 @@ def test_a_bare_rollback_after_a_failed_release_undoes_nothing(shop, fail):
     fail("w1")
     shop.steps()
     (finding, *_) = shop.get("/cluster/why/")["findings"]
-    assert finding["reason"].startswith("App shop: the earlier code runs again: release 2 failed")
+    assert finding["reason"].startswith("App shop: pay raised KeyError() in 9 of 9 runs")
     reply = shop.ask("POST", "/shop/rollback/")
     assert (reply.status_code, reply.json["number"], reply.json["state"]) == (200, 2, "reverted")
     assert shop.get("/shop/")["pool"] == "threads"

@@ -302,7 +302,7 @@ def test_a_file_is_taken_up_no_further_than_it_works(cli, branch, workers, faili
     workers.failing.add(failing)
     printed = cli("apply -f fleet.toml --rolling", code=code).err.splitlines()
     assert (
-        f"reverted: the earlier code runs again: release 1 failed on {failing}: no such pool"
+        f"reverted: release 1 failed on {failing}: no such pool. The earlier code runs again"
         in printed
     )
     assert printed[-5:] == [

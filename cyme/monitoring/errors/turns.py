@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import dropwhile
 from typing import Final
 
 from cyme.monitoring.baselines import DAY_S
-from cyme.monitoring.errors.comparison import RATE_MIN, Sides, Suspect, Weight, compare
+from cyme.monitoring.errors.comparison import Sides, Suspect, Weight, compare
 from cyme.monitoring.errors.evidence import (
     DECISIVE,
     ERRORS_MIN,
@@ -33,7 +34,7 @@ from cyme.monitoring.errors.record import Kind, NameRecord
 #: A few tasks count as many once they have had this many tries together.
 TRIES_MIN: Final = 5
 
-#: The rate of a known error must rise by this much.
+#: The rate of an error must rise by this much, and that of a new error by half as much.
 RISE_MIN: Final = 0.1
 
 #: An error is absent from some runs if it would have come so often at its rate.
@@ -108,10 +109,10 @@ def _episode_s(kind: Kind) -> float:
     return max(EPISODE_S[kind.nature], EPISODE_S[Nature.UNKNOWN], _recurring_s(kind))
 
 
-def fails_more(record: NameRecord, key: str, now: float) -> Turn | None:
+def fails_more(record: NameRecord, key: str, now: float, rise: float = RISE_MIN) -> Turn | None:
     """Return since when a task fails more often with one kind of error, if it still does."""
     kind, samples = record.kinds[key], [each.onsets(key) for each in record.periods]
-    rises = list(_rises(samples, now))
+    rises = list(_rises(samples, now, rise))
     strength, at = max(rises, default=(0.0, 0))
     if strength < DECISIVE * len(rises) or not rises:
         return None
@@ -119,19 +120,19 @@ def fails_more(record: NameRecord, key: str, now: float) -> Turn | None:
     failed = total(each.failed((key,)) for each in later)
     usually_failed = total(each.failed((key,)) for each in record.periods[:at])
     # Retries that succeed have not failed.
-    has_failures = failed.errors >= ERRORS_MIN and failed.rate >= RATE_MIN
+    has_failures = failed.errors >= ERRORS_MIN and failed.rate >= rise / 2
     lasts = outlasts(samples[at:], usual, _episode_s(kind)) and _goes_on(samples[at:], usual)
     if not (has_failures and lasts):
         return None
     return Turn(kind=kind, since=later[0].first_at, count=failed, usual=usually_failed)
 
 
-def _rises(samples: Sequence[Sample], now: float) -> Iterator[tuple[float, int]]:
+def _rises(samples: Sequence[Sample], now: float, rise: float) -> Iterator[tuple[float, int]]:
     """Yield the evidence and the index of each sample from which on the rate is higher."""
     before, every = Count(), total(samples)
     for index, sample in enumerate(samples):
         after = Count(every.errors - before.errors, every.runs - before.runs)
-        least_rate = before.rate + RISE_MIN if before.errors else RATE_MIN
+        least_rate = before.rate + rise if before.errors else rise / 2
         is_recent = now - sample.first_at < DAY_S
         if sample.errors and is_recent and after.errors >= ERRORS_MIN and after.rate >= least_rate:
             yield evidence(after, before), index
@@ -140,7 +141,8 @@ def _rises(samples: Sequence[Sample], now: float) -> Iterator[tuple[float, int]]
 
 def _goes_on(samples: Sequence[Sample], usual: Count) -> bool:
     """Return whether the latest of some runs still have a good part of their higher rate."""
-    rise, latest = total(samples).rate - usual.rate, Count()
+    until_last_error = dropwhile(lambda each: not each.errors, reversed(samples))
+    rise, latest = total(until_last_error).rate - usual.rate, Count()
     for sample in reversed(samples):
         latest = total((latest, sample))
         expected = latest.runs * rise
@@ -169,9 +171,4 @@ def since_release(record: NameRecord, sides: Sides, now: float) -> Turn | None:
 
 def _is_steady(suspect: Suspect) -> bool:
     """Return whether an error has its rate from the first runs of a release to the latest."""
-    first = suspect.errors[0].first_at
-    before = total(each for each in suspect.new if each.first_at < first)
-    since = [each for each in suspect.new if each.first_at >= first]
-    began_later = before.runs * total(since).rate >= MISSED_ERRORS
-    is_even = _goes_on(suspect.new[::-1], suspect.usual) and _goes_on(since, suspect.usual)
-    return is_even and not began_later
+    return _goes_on(suspect.new, suspect.usual) and _goes_on(suspect.new[::-1], suspect.usual)

@@ -31,11 +31,16 @@ def release_at(moment: float, instance: str, releases: Sequence[Release]) -> int
     return release_of(instance, begun)
 
 
+def withdrawn(releases: Sequence[Release]) -> frozenset[int]:
+    """Return the releases that have gone back, or that a rollback has undone."""
+    reverted = {each.number for each in releases if each.state is ReleaseState.REVERTED}
+    undone = {each.undoes for each in releases if each.undoes and each.state is ReleaseState.DONE}
+    return frozenset(reverted | undone)
+
+
 def rejected(releases: Sequence[Release]) -> frozenset[int]:
-    """Return the releases that were not completed, or that a rollback has undone."""
-    done = [each for each in releases if each.state is ReleaseState.DONE]
-    unfinished = {each.number for each in releases} - {each.number for each in done}
-    return frozenset(unfinished | {each.undoes for each in done if each.undoes})
+    """Return the releases that do not count as earlier code."""
+    return withdrawn(releases) | {it.number for it in releases if it.state is not ReleaseState.DONE}
 
 
 def _has_reached(release: Release, instance: str) -> bool:

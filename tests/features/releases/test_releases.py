@@ -362,3 +362,9 @@ def test_a_cut_off_worker_that_is_older_than_a_deploy_is_behind(
     behind = {f"w{gone[1]}"} if is_behind else set()
     assert (done.state, set(done.behind or ())) == ("done", behind)
     assert house.service.releases.out_of_reach(done) == behind
+
+
+def test_a_strict_deploy_is_refused_beside_a_branch_that_knows_no_doubts(town):
+    town["b1"].members.change("b2", version="0.4.0")
+    with pytest.raises(Conflict, match="cannot drive a strict deploy"):
+        town["b1"].admin.releases.deploy("shop", {}, RolloutOptions(is_strict=True))

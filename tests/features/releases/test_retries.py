@@ -61,12 +61,6 @@ def test_a_deploy_waits_for_the_next_try_of_a_task(after, second_try, has_passed
     assert after(4.0, **second_try).has_passed is has_passed
 
 
-def test_tasks_that_raise_at_each_quick_try_fail_a_deploy(after):
-    after(4.0, **RAISED)
-    assert after(20.0, **RAISED, retries=2).state is ReleaseState.FIRST
-    assert "failed 9 of 9 poll" in after(20.0, **RAISED, retries=7).reason
-
-
 def test_a_task_that_polls_without_end_fails_a_deploy(after, earlier):
     done = TaskSighting(uuid="", name="poll", app="shop", state="SUCCESS", runtime_s=0.1, at=0.0)
     earlier += (replace(done, uuid=f"old{n}") for n in range(5))

@@ -14,6 +14,8 @@ from cyme.features.diagnosis.rules.open_findings import OpenFindings
 from cyme.models.broker import REDIS
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
+from cyme.monitoring.errors.record import ErrorRecord
 from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.seen_workers import per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -53,6 +55,7 @@ class Shop:
         self.now, self.queue, self.flows, self.looks = BEGIN, deque(), {}, []
         self._ledger, self._history, self._backlog = TaskLedger(), QueueHistory(), Backlog()
         self._ledger.missed_at = BEGIN
+        self._errors = ErrorRecord()
         self._open, self._ids, self._taken = OpenFindings(), count(), 0
         self.schedules = {}
 
@@ -124,7 +127,9 @@ class Shop:
         if worker.is_heard:
             node = f"{worker.name}@b1"
             event = TaskEvent(TaskEventKind(kind), task.uuid, node, self.now, task.name, **more)
-            self._ledger.take(event, self.now)
+            known = self._ledger.take(event, self.now)
+            if known and event.kind in ENDINGS:
+                self._errors.take(ending_of_event(known, event, "shop", 0), self.now)
 
     def _look(self):
         tasks, outcomes = list(self._ledger.recents), self._ledger.outcomes
@@ -152,7 +157,7 @@ class Shop:
                 app="shop",
                 queue="orders",
                 received=received[name],
-                exception=stats.exception,
+                errors=self._errors.of("shop", name),
             )
             for name, stats in outcomes.by_name.items()
         )

@@ -8,7 +8,6 @@ from math import pi, sin
 import pytest
 
 from cyme.features.diagnosis.rules import accounts
-from cyme.features.diagnosis.rules.deviations import fails_now_and_then
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import NameFacts, RunsOnWorker, WorkerFacts
@@ -26,6 +25,8 @@ from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import EXPIRED, Follower, TaskEvent, TaskEventKind
 from cyme.monitoring import outcomes
 from cyme.monitoring.baselines import DAY_S
+from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
+from cyme.monitoring.errors.record import ErrorRecord
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_charts import NameFigures
 from cyme.monitoring.task_stats import TaskLedger
@@ -41,12 +42,15 @@ class Broker:
 
     def __init__(self):
         self.ledger, self.now, self._ids = TaskLedger(), NOW, count()
+        self.errors, self.release = ErrorRecord(), 0
 
     def add_event(self, kind, uuid=None, name="mail", after_s=0.1, on="w1", **more):
         self.now += after_s
         uuid = uuid or f"t{next(self._ids)}"
         event = TaskEvent(TaskEventKind(kind), uuid, f"{on}@b1", self.now, name=name, **more)
-        self.ledger.take(event, self.now)
+        task = self.ledger.take(event, self.now)
+        if task and event.kind in ENDINGS:
+            self.errors.take(ending_of_event(task, event, "shop", self.release), self.now)
         return uuid
 
     def run(self, pattern, after_s=0.1, run_s=0.2, wait_s=0.0, **more):
@@ -85,10 +89,10 @@ class Broker:
                     each.name == name and self.now - (each.received_at or 0) < 60
                     for each in (self.ledger.recents if depth else ())
                 ),
-                failed_on=stats.last.worker[:2] if stats.last else "",
-                exception=stats.exception,
+                errors=self.errors.of("shop", name),
+                workers={"w1@b1": "w1", "w2@b1": "w2"},
                 runs=tuple(
-                    RunsOnWorker(worker=node[:2], app="shop", runs_s=tuple(runs.runs_s))
+                    RunsOnWorker(worker=node[:2], app="shop", runs_s=tuple(runs.runs_s), at=runs.at)
                     for (of, _, node), runs in kept.by_worker.items()
                     if of == name
                 ),
@@ -102,65 +106,6 @@ class Broker:
 
     def reason(self, **more):
         return " | ".join(each.reason for each in self.findings(**more))
-
-
-@pytest.mark.parametrize(
-    ("pattern", "earlier", "reason"),
-    [
-        ("." * 200 + "F" * 5, (0, 0), "mail fails more often than usual: KeyError()."),
-        ("..F" * 20, (1000, 10), "mail fails more often than usual: KeyError()."),
-        ("FFF", (0, 0), "mail fails every time: KeyError()."),
-        ("FFF", (0, 5000), "mail fails every time: KeyError()."),
-        ("FF", (0, 0), ""),
-        ("FFF", (500, 500), ""),
-        ("..F" * 20, (0, 0), ""),
-        ("..F" * 20, (700, 300), ""),
-        ("." * 200 + "F" * 20 + "." * 7, (1000, 0), ""),
-    ],
-)
-def test_a_name_is_compared_with_its_own_earlier_tasks(pattern, earlier, reason):
-    assert Broker().with_history(*earlier).run(pattern).reason() == reason
-
-
-def test_the_history_also_judges_the_tasks_that_ended_before_it_was_read():
-    broker = Broker().run(".FF" * 5)
-    assert broker.reason() == ""
-    assert "more often than usual" in broker.with_history(1000, 0).reason()
-
-
-@pytest.mark.parametrize("rate", [0.01, 0.05, 0.3, 0.6])
-def test_a_steady_rate_of_failures_raises_no_alarm(rate):
-    chance, broker = random.Random(7), Broker().run(".")
-    for _ in range(200):
-        broker.run(("F" if chance.random() < rate else "." for _ in range(20)), after_s=0.3)
-        assert broker.reason() == ""
-
-
-def test_a_fault_of_hours_does_not_become_usual_and_does_not_come_and_go():
-    chance, broker = random.Random(7), Broker().run("." * 100).run("F" * 5)
-    for _ in range(100):
-        broker.run(("F" if chance.random() < 0.6 else "." for _ in range(20)), after_s=30.0)
-        assert "more often than usual" in broker.reason()
-    assert broker.mail.failing.usual.rate == 0
-
-
-def test_failures_of_long_ago_are_no_finding():
-    broker = Broker().run("." * 200 + "F" * 5)
-    broker.now += 700.0
-    assert broker.reason() == ""
-
-
-def test_failures_are_usual_unless_they_were_a_fault():
-    assert fails_now_and_then(Broker().run("..F" * 20).mail)
-    assert not fails_now_and_then(Broker().run("." * 200 + "F" * 20 + "." * 20).mail)
-
-
-@pytest.mark.parametrize(("exception", "is_found"), [("OSError()", True), ("None", False)])
-def test_retries_without_a_success_are_a_finding_unless_the_task_only_waits(exception, is_found):
-    broker = Broker().run(".")
-    for retries in range(8):
-        broker.add_event("retried", "t", exception=exception, retries=retries, after_s=5.0)
-    assert ("never succeeds: OSError()" in broker.reason()) is is_found
 
 
 def test_a_retry_whose_sender_reports_it_is_no_second_delivery():
@@ -207,26 +152,11 @@ def test_the_history_gives_the_usual_run_time_after_a_restart():
 def test_one_worker_differs_from_the_others_until_it_is_restarted(how, reason):
     broker = Broker().run("." * 50, pid=1)
     for _ in range(15):
-        broker.run(".", pid=1).run(on="w2", pid=2, **how)
+        broker.run(".", pid=1, after_s=3.0).run(on="w2", pid=2, **how)
     [found] = broker.findings()
     assert (found.reason, found.command) == (reason, "cyme restart w2")
     broker.run("." * 4, on="w2", pid=3)
     assert Cause.WORKER_DIFFERS not in {each.cause for each in broker.findings()}
-
-
-def test_a_worker_that_fails_with_several_names_is_one_finding():
-    broker = Broker()
-    for name in ("mail", "bill"):
-        broker.run("." * 30, name=name).run("F" * 10, name=name, on="w2")
-    [found] = broker.findings()
-    assert "bill fails on w2" in found.evidence[-1].text
-
-
-def test_a_task_that_fails_everywhere_blames_no_worker():
-    broker = Broker().run("." * 50).run("." * 50, on="w2")
-    for _ in range(30):
-        broker.run("F").run("F", on="w2")
-        assert Cause.WORKER_DIFFERS not in {each.cause for each in broker.findings()}
 
 
 @pytest.mark.parametrize("is_new", [True, False])

@@ -11,7 +11,7 @@ from cyme.features.diagnosis.rules.backlog import BACKLOG_WINDOW_S, Backlog
 from cyme.features.diagnosis.rules.catalogue import CATALOGUE, OBSERVED
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.effects import GENERAL
-from cyme.features.diagnosis.rules.failures import many_failures
+from cyme.features.diagnosis.rules.failures import failing_tasks
 from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis
 from cyme.features.diagnosis.rules.inputs import FreshFailures, NameFacts, QueueFacts, QueueProgress
 from cyme.features.diagnosis.rules.limits import Rise
@@ -262,18 +262,19 @@ def test_all_is_well_names_what_it_rests_on():
 
 
 def test_hundreds_of_usual_failures_wake_nobody_and_are_not_called_well():
-    broker = Broker().with_history(succeeded=8000, failed=2000).run("....F" * 250)
+    broker = Broker().run("....F" * 250).run(".", after_s=3600.0).run("....F" * 250)
     failures = accounts.fresh_failures(broker.ledger.outcomes, broker.now)
-    names = (NameFacts(name="mail", outcomes=broker.mail),)
+    names = (NameFacts(name="mail", outcomes=broker.mail, errors=broker.errors.of("shop", "mail")),)
     known = replace(facts(worker(), depth=0, names=names, failures=failures), now=broker.now)
     assert verdict(known).startswith("Nothing is stuck, but 250 tasks have failed in the last 10")
 
 
 def test_a_few_failures_are_not_named_beside_hundreds():
-    outcomes = Broker().run("FFF").mail
-    names = tuple(NameFacts(name=name, outcomes=outcomes) for name in ("mail", "report"))
+    broker = Broker().run("FFF.")
+    about = {"outcomes": broker.mail, "errors": broker.errors.of("shop", "mail")}
+    names = tuple(NameFacts(name=name, **about) for name in ("mail", "report"))
     failures = {"mail": FreshFailures(300, 0), "report": FreshFailures(2, 0)}
-    found = many_failures(facts(worker(), depth=0, names=names, failures=failures))
+    found = failing_tasks(facts(worker(), depth=0, names=names, failures=failures))
     assert [each.name for each in found] == ["mail"]
 
 

@@ -15,7 +15,7 @@ from tests.rules.releases.samples import change, deploy
 from tests.rules.releases.test_rollout import BUSY, UP, first, fleet, ran, waits
 
 LAGS = replace(BUSY, lagging=frozenset({"w2"}))
-RETRIES = replace(BUSY, retrying=frozenset({"mail"}))
+RETRIES = replace(BUSY, polling=frozenset({"mail"}))
 POLLS = replace(LAGS, tallies={"w2": Tally(retried=9)})
 GAP = Diagnosis(unknown=("the queue mails",), is_whole=False)
 
@@ -38,7 +38,7 @@ def test_a_new_finding_fails_a_deploy_at_its_second_sight():
     assert health(first(), [Diagnosis(), found()], BUSY) == Health(is_unsettled=True)
     step = next_step(first(), fleet(health=Health(fault=fault(found()))))
     assert step.state is ReleaseState.REVERTING
-    assert step.reason.startswith("release 43 brought a finding: It is stuck. If that is intended")
+    assert step.reason.startswith("It is stuck. That began with release 43. If that is intended")
 
 
 def test_a_finding_from_before_or_of_another_app_fails_nothing():
@@ -96,7 +96,7 @@ def test_a_gap_delays_a_deploy_only_where_another_diagnosis_may_change_its_verdi
         (found(Cause.SLOTS_BUSY, instances=("w1",)), LAGS, False),
         (found(Cause.TASKS_FAILING, name="mail"), BUSY, False),
         (found(Cause.TASKS_FAILING, name="mail"), RETRIES, False),
-        (found(Cause.TASKS_FAILING, name="mail"), replace(RETRIES, overdue={"mail"}), True),
+        (found(Cause.WORKER_DIFFERS, may_pass=True), LAGS, False),
         (found(Cause.SLOTS_UNUSED, instances=("w2",)), LAGS, True),
         (found(Cause.SLOTS_UNUSED, instances=("w2",)), POLLS, False),
         (found(Cause.QUEUE_PAUSED), LAGS, False),
@@ -142,7 +142,7 @@ def test_a_deploy_waits_for_a_sign_to_be_explained_but_not_for_ever(release, sig
     step = next_step(release, fleet(**sign))
     assert (step.state, bool(step.waits_for)) == (release.state, True)
     late = {name: {**UP, "up_s": 300.0} for name in ("w1", "w2", "w3")}
-    assert "a doubt remains" in next_step(last(), fleet(**sign, **late)).reason
+    assert next_step(last(), fleet(**sign, **late)).doubts
 
 
 def test_a_deploy_without_a_sign_or_a_warning_ends_with_its_last_worker():
@@ -174,7 +174,7 @@ def every(period_s, instance, from_s, to_s):
 
 def test_the_verdict_says_where_its_figures_end():
     assert "ran at least 200 tasks" in next_step(first(), fleet(tasks=ran(200))).reason
-    idle = compare([], [], every(1, "w2", 0, 60), is_strict=True, watch_s=120.0)
+    idle = compare([], [], every(1, "w2", 0, 60), watch_s=120.0)
     assert "cannot tell whether m is no longer sent" in next_step(first(), fleet(tasks=idle)).reason
 
 
@@ -194,26 +194,6 @@ def test_a_few_tasks_just_before_a_release_are_no_pace(ended, lags):
 
 
 @pytest.mark.parametrize(
-    ("error", "age_s", "has_recovered", "verdict"),
-    [
-        (None, 99.0, False, "open"),
-        (None, 99.0, True, ""),
-        ("NotReady()", 1.0, False, "open"),
-        ("NotReady()", 31.0, True, ""),
-        ("NotReady()", 31.0, False, "fault"),
-    ],
-)
-def test_a_retry_fails_only_after_an_exception_from_which_no_task_recovers(
-    error, age_s, has_recovered, verdict
-):
-    new = [TaskRun(name="m", error=error, is_retried=True, age_s=age_s)] * 9
-    new += [TaskRun(name="m", has_recovered=has_recovered)]
-    overdue = {"m"} if age_s > 30 else ()
-    tasks = compare(new, [], every(1, "w1", 100, 200), is_strict=True, overdue=overdue)
-    assert (bool(tasks.fault), bool(tasks.retrying)) == (verdict == "fault", verdict == "open")
-
-
-@pytest.mark.parametrize(
     ("new", "words"),
     [
         ([TaskRun(name="next", instance="w2")], "w2 ran 1 task, of which 0 failed"),
@@ -224,7 +204,7 @@ def test_a_retry_fails_only_after_an_exception_from_which_no_task_recovers(
 )
 def test_a_task_that_only_its_worker_has_counted_is_not_missed(new, words):
     counted = {"w2": {"m", *(each.name for each in new)}}
-    tasks = compare(new, [], every(1, "w2", 0, 60), is_strict=True, counted=counted, watch_s=120.0)
+    tasks = compare(new, [], every(1, "w2", 0, 60), counted=counted, watch_s=120.0)
     assert next_step(first(), fleet(tasks=tasks)).reason == (
         f"{words}; m ran and reported no outcome, as after self.replace or Ignore"
     )
@@ -232,5 +212,5 @@ def test_a_task_that_only_its_worker_has_counted_is_not_missed(new, words):
 
 def test_a_task_that_waits_for_a_retry_has_reported_that():
     new, earlier = [TaskRun(name="m", instance="w2", is_retried=True)], every(1, "w2", 0, 60)
-    tally = compare(new, [], earlier, is_strict=True, counted={"w2": {"m"}}, watch_s=120.0).of("w2")
+    tally = compare(new, [], earlier, counted={"w2": {"m"}}, watch_s=120.0).of("w2")
     assert (tally.unreported, tally.awaited) == ((), ("m",))

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.releases.rules import report, rollout
+from cyme.features.releases.rules.errors import ErrorVerdict
 from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, Fleet, GateRun
 from cyme.features.releases.rules.rollout import next_step, stranded
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
@@ -126,7 +127,7 @@ def test_the_verdict_shows_what_it_rests_on():
 @pytest.mark.parametrize(
     ("how", "cause", "hung"),
     [
-        ({"w2": {"failures": 1, "trouble": "exit code 1"}}, "failed on w2: exit code 1", ""),
+        ({"w2": {"failures": 2, "trouble": "exit code 1"}}, "failed on w2: exit code 1", ""),
         ({"w2": {"silent_s": 36.0}}, "hangs on w2: it has not answered for 36 s", "w2"),
         ({"tasks": Comparison(fault="failed 9 of 20 x")}, "failed 9 of 20 x", ""),
         ({"tasks": Comparison(fault="hangs in x", hung="w2")}, "hangs in x", "w2"),
@@ -205,7 +206,7 @@ def test_the_rest_follows_a_part_at_a_time():
 
 def test_a_later_worker_fails_the_release_only_if_it_fails_twice_and_worked_before():
     release = deploy(state=RUNNING, first="w2", reached="w1")
-    assert waits(release, w1={"failures": 1})
+    assert next_step(release, fleet(w1={"failures": 1})).state is RUNNING
     assert next_step(release, fleet(w1={"failures": 2})).state is REVERTING
     excused = replace(release, excused=("w1",))
     assert next_step(excused, fleet(w1={"failures": 2})).reached == EVERYONE
@@ -240,7 +241,7 @@ def test_workers_go_back_a_part_at_a_time():
         assert waits(release, w3={}) == (release.reached != EVERYONE)
         release = next_step(release, fleet())
     assert reached == [EVERYONE, "w2", "w1", ""]
-    assert (release.state, release.reason) == (REVERTED, "the earlier code runs again: the cause")
+    assert (release.state, release.reason) == (REVERTED, "the cause. The earlier code runs again")
 
 
 def test_the_end_reports_what_did_not_go_back():
@@ -254,7 +255,7 @@ def test_a_first_worker_whose_branch_is_gone_is_shut_down_if_the_release_goes_ba
     without_b2 = fleet(without=["b2"])
     release = next_step(next_step(deploy(), fleet()), without_b2)
     assert (release.tried, stranded(release, without_b2)) == (("w2", "w1"), [])
-    release = next_step(release, fleet(without=["b2"], w1={"failures": 1}))
+    release = next_step(release, fleet(without=["b2"], w1={"failures": 2}))
     assert [each.name for each in stranded(release, without_b2)] == ["w2"]
     assert next_step(release, without_b2).reason.endswith("w2 was asked to shut down")
 
@@ -314,7 +315,7 @@ def test_the_last_group_is_watched_like_the_first():
     release = first(trial=("w3",))
     assert waits(release, groups=GROUPS, tasks=BUSY, w3={**UP, "up_s": 119.0})
     assert waits(release, groups=GROUPS, tasks=BUSY, w3={})
-    assert next_step(release, fleet(groups=GROUPS, w3={"failures": 1})).state is REVERTING
+    assert next_step(release, fleet(groups=GROUPS, w3={"failures": 2})).state is REVERTING
     assert next_step(release, fleet(groups=GROUPS, tasks=BUSY)).reason == (
         "w2 (mails) ran 20 tasks, of which 1 failed; "
         "w3 (reports) answers, but received no task during the check"
@@ -377,20 +378,15 @@ def test_a_stopped_app_reports_what_was_not_tried():
 
 
 def test_a_worker_is_watched_until_its_usual_tasks_have_come():
-    tasks = ran(20, failed=2, excused=2, awaited=("report",))
+    tasks = replace(
+        ran(20, failed=2, awaited=("report",)), errors=ErrorVerdict(excused=("OSError",))
+    )
     assert waits(first(), tasks=tasks, w2={**UP, "up_s": 119.0})
     assert next_step(first(), fleet(tasks=tasks)).reason == (
-        "w2 ran 20 tasks, of which 2 failed (2 as with the earlier code), but no report; "
+        "w2 ran 20 tasks, of which 2 failed, but no report; "
+        "the earlier code raised OSError at the same time; "
         "Cyme cannot tell whether report is no longer sent, or waits elsewhere"
     )
-
-
-def test_a_task_that_has_only_failed_keeps_the_release_waiting_and_then_fails_it():
-    doubtful = replace(BUSY, doubt="failed 1 of 1 report")
-    due = replace(doubtful, is_doubt_due=True)
-    assert waits(first(), tasks=doubtful)
-    assert waits(first(), tasks=due, w2={**UP, "up_s": 119.0})
-    assert next_step(first(), fleet(tasks=due)).reason == "release 43 failed 1 of 1 report"
 
 
 @pytest.mark.parametrize(
@@ -407,18 +403,20 @@ def test_a_restart_for_memory_counts_unless_the_earlier_code_needed_it_too(earli
 
 def test_a_deploy_without_the_comparison_still_needs_its_gate_and_a_worker_that_stays_up():
     release = first(waived=(COMPARISON,))
-    bad = Comparison(fault="failed 9 of 20 x", doubt="failed", is_undecided=True)
+    bad = Comparison(
+        fault="failed 9 of 20 x", errors=ErrorVerdict(fault="raised"), is_undecided=True
+    )
     step = next_step(release, fleet(tasks=bad, w2={**UP, "up_s": 10.0, "overflow": (1.0, 0.0)}))
     assert step.reason.endswith("the tasks were not compared with those of the earlier code")
-    assert next_step(release, fleet(w2={"failures": 1})).state is REVERTING
+    assert next_step(release, fleet(w2={"failures": 2})).state is REVERTING
     assert waits(replace(release, gate="g"))
 
 
-def test_only_an_automatic_rollback_begins_with_the_good_news():
+def test_only_an_automatic_rollback_ends_with_the_good_news():
     def end(release):
         return next_step(replace(release, state=REVERTING, reason="why"), fleet()).reason
 
-    assert end(change()[1]) == "the earlier settings apply again: why"
+    assert end(change()[1]) == "why. The earlier settings apply again"
     assert end(deploy(taken_back_by="ann")) == "why"
 
 

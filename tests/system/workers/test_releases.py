@@ -115,7 +115,7 @@ def test_good_code_reaches_all_workers_and_bad_code_only_the_first(shop):
 def test_code_that_is_too_slow_for_the_traffic_goes_back_although_no_task_fails(shop):
     app = shop.start(shop.write("41"), ["w1"])
     slow = app.releases.add(workdir=shop.write("42", charge="time.sleep(4)"), watch=30)
-    with pytest.raises(ReleaseFailed, match="release 1 brought a finding"):
+    with pytest.raises(ReleaseFailed, match="That began with release 1"):
         slow.wait(150)
     assert (slow.state, app.refresh().workdir) == ("reverted", str(shop.directory / "41"))
 

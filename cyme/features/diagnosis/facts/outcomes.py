@@ -20,11 +20,11 @@ from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.models import releases
 from cyme.models.application import Application
-from cyme.models.records import ReleaseState
+from cyme.models.records import Release, ReleaseState
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.turns import fails_now_and_then
 from cyme.monitoring.outcomes import Outcomes
-from cyme.monitoring.performance.worker_releases import rejected
+from cyme.monitoring.performance.worker_releases import rejected, withdrawn
 from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import WorkerLocation
@@ -63,7 +63,8 @@ class OutcomeFactFinder(UseCases):
         runs = _runs_by_name(asked, outcomes, locate, now)
         periods = self._beat_periods(apps)
         limited = {each.task for app in apps for each in self._limits.all(app)}
-        deployed = {app: self._deployed(app) for app in apps}
+        latest_first = {app: self._records.releases_of(app) for app in apps}
+        deployed = {app: _deployed(each) for app, each in latest_first.items()}
         for name, stats in outcomes.by_name.items():
             latest = stats.latest or stats.last
             if latest is None or not concerns(asked.name_of(latest.worker), latest.queue):
@@ -82,20 +83,11 @@ class OutcomeFactFinder(UseCases):
                 errors=errors,
                 workers={node: locate(node).instance or node for node in nodes},
                 deployed=deployed.get(app),
+                withdrawn=withdrawn(latest_first.get(app, ())),
                 runs=tuple(runs.get(name, ())),
                 beat_period_s=periods.get((app, name)),
                 is_limited=name in limited,
             )
-
-    def _deployed(self, app: str) -> Sides | None:
-        """Return the release that all workers of an app run, if a rollback would undo it."""
-        latest_first = self._records.releases_of(app)
-        release = releases.undoable(latest_first)
-        if release is None or release.state is not ReleaseState.DONE or release.undoes:
-            return None
-        if not releases.can_go_back(release):
-            return None
-        return Sides(release=release.number, rejected=rejected(latest_first))
 
     def not_run(self, asked: Asked, outcomes: Outcomes) -> tuple[UnrunTask, ...]:
         concerns, telemetry = _filter(asked), self._telemetry
@@ -178,6 +170,16 @@ class OutcomeFactFinder(UseCases):
     def _masked(self, text: str, instance: str) -> str:
         record = self._records.instance(instance)
         return masked_text(text, () if record is None else self._find.effective(record).secrets)
+
+
+def _deployed(latest_first: Sequence[Release]) -> Sides | None:
+    """Return the release that all workers of an app run, if a rollback would undo it."""
+    release = releases.undoable(latest_first)
+    if release is None or release.state is not ReleaseState.DONE:
+        return None
+    if release.undoes or not releases.can_go_back(release):
+        return None
+    return Sides(release=release.number, rejected=rejected(latest_first))
 
 
 def _received_lately(asked: Asked, tasks: Iterable[SeenTask]) -> Counter[str]:

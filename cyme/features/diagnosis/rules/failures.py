@@ -6,8 +6,7 @@ errors have stopped, so many of them stay a finding for a while.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from cyme.features.diagnosis.rules.findings import (
@@ -22,7 +21,7 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.task_events import REFUSALS
 from cyme.monitoring.errors import turns
 from cyme.monitoring.errors.endings import LOST, REJECTED
-from cyme.monitoring.errors.evidence import STRONG, Count, evidence, presumed, total
+from cyme.monitoring.errors.evidence import ERRORS_MIN, STRONG, Count, evidence, presumed, total
 from cyme.monitoring.errors.record import Kind
 from cyme.monitoring.errors.turns import Turn
 from cyme.monitoring.outcomes import FAILED
@@ -40,21 +39,35 @@ _RETRY: Final = "Once the cause is corrected, 'cyme retry' runs the failed tasks
 def failing_tasks(facts: Facts) -> Iterator[Finding]:
     others = []
     for name in facts.names:
-        if turn := next((it for it in _turns(facts, name) if it and _is_open(facts, it)), None):
-            finding = _finding(facts, name, turn)
-            yield _of_one_worker(name, turn, finding) or finding
+        if finding := next(_findings(facts, name), None):
+            yield finding
         else:
             others.append(name)
     yield from _left_behind(facts, others)
 
 
-def _turns(facts: Facts, name: NameFacts) -> Iterator[Turn | None]:
-    record = name.errors
+def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
+    """Yield the findings of a name, the most telling first."""
+    record, now = name.errors, facts.now
+    erring = next((each for each in reversed(record.periods) if each.errors), None)
+    if erring is None or erring.release in name.withdrawn:
+        return
     recent = [key for key, kind in record.kinds.items() if facts.age(kind.last_at) < LATELY_S]
-    if name.deployed and (recent or record.streak):
-        yield turns.since_release(record, name.deployed, facts.now)
-    yield turns.only_fails(record, facts.now)
-    yield from (turns.fails_more(record, key, facts.now) for key in recent)
+    for turn in _turns(name, recent, now):
+        if turn and _is_open(facts, turn):
+            yield _of_one_worker(name, turn) or _finding(facts, name, turn)
+    # One worker of many hardly raises the rate of the whole app.
+    for key in recent if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs) else ():
+        turn = turns.fails_more(record, key, now, rise=0.0)
+        if finding := turn and _of_one_worker(name, turn):
+            yield finding
+
+
+def _turns(name: NameFacts, kinds: Sequence[str], now: float) -> Iterator[Turn | None]:
+    if name.deployed and (kinds or name.errors.streak):
+        yield turns.since_release(name.errors, name.deployed, now)
+    yield turns.only_fails(name.errors, now)
+    yield from (turns.fails_more(name.errors, key, now) for key in kinds)
 
 
 def _is_open(facts: Facts, turn: Turn) -> bool:
@@ -108,7 +121,7 @@ def _raised_on(name: NameFacts, kind: Kind, since: float) -> list[str]:
     return [name.workers.get(node, node) for node, at in kind.workers.items() if at >= since]
 
 
-def _of_one_worker(name: NameFacts, turn: Turn, finding: Finding) -> Finding | None:
+def _of_one_worker(name: NameFacts, turn: Turn) -> Finding | None:
     """Return the finding of a worker, if the others of its queue have run the task well since."""
     raised_on = _raised_on(name, turn.kind, turn.since)
     for own in (each for each in name.runs if each.worker in raised_on):
@@ -123,18 +136,19 @@ def _of_one_worker(name: NameFacts, turn: Turn, finding: Finding) -> Finding | N
                 f"{listed([each.worker for each in others])}"
             )
             instances = (own.worker,) if own.app else ()
-            return replace(
-                finding,
+            return Finding(
                 cause=Cause.WORKER_DIFFERS,
+                app=name.app,
+                name=name.name,
                 queue=own.queue,
                 reason=f"{name.name} fails on {own.worker}, and not on the other workers: "
                 f"{turn.kind.message}.",
                 evidence=(Evidence(seen),),
                 remedy=Remedy(RemedyAction.RESTART, own.app, instances) if own.app else None,
-                command="",
                 advice="If a restart does not help, compare its machine and its settings with "
                 "theirs.",
                 instances=instances,
+                may_pass=not turn.is_lasting,
             )
     return None
 

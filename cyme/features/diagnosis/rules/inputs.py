@@ -254,6 +254,7 @@ class NameFacts:
         repeated: How many of those had the arguments of several senders in a row.
         workers: The instances of the node names in ``errors``.
         deployed: The release that its app runs, if a rollback can undo it.
+        withdrawn: The releases of its app that were rolled back.
         beat_period_s: The longest time between two runs, if the application's own beat sends it.
     """
 
@@ -267,6 +268,7 @@ class NameFacts:
     errors: NameRecord = field(default_factory=lambda: NameRecord("", ""))
     workers: Mapping[str, str] = field(default_factory=dict)
     deployed: Sides | None = None
+    withdrawn: frozenset[int] = frozenset()
     runs: tuple[RunsOnWorker, ...] = ()
     beat_period_s: float | None = None
     is_limited: bool = False

@@ -261,11 +261,13 @@ class _Rollout:
     @property
     def _open_sign(self) -> str:
         """A sign that may yet turn out to be a fault of the release; empty if there is none."""
-        tasks, health = self.fleet.tasks, self.fleet.health
-        if tasks.errors.pending and self.compares:
-            return tasks.errors.pending
-        if not (self.is_deploy and self.compares):
+        if not self.compares:
             return ""
+        return self.fleet.tasks.errors.pending or (self._sign_of_finding if self.is_deploy else "")
+
+    @property
+    def _sign_of_finding(self) -> str:
+        tasks, health = self.fleet.tasks, self.fleet.health
         if health.is_unsettled:
             return "the diagnosis of the app has not settled"
         if tasks.polling:
