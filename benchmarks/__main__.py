@@ -16,13 +16,14 @@ import msgspec
 from rich.console import Console
 
 from benchmarks.day.command import day
+from benchmarks.deploys.command import deploys
 from benchmarks.questions import QUESTIONS
 from benchmarks.report import Report, comparison, made_with, table
 from benchmarks.run import BenchmarkFailed, Run
 from benchmarks.verdicts.command import verdicts
 
 NAMED = {question.__name__: (question, bars) for question, bars in QUESTIONS.items()}
-ALONE = {command.name: command for command in (day, verdicts)}
+ALONE = {command.name: command for command in (day, verdicts, deploys)}
 
 
 class Commands(click.Group):

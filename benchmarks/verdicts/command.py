@@ -1,4 +1,4 @@
-"""``python -m benchmarks run verdicts``: plays trials, and prints the wrong ones and the figures."""
+"""``python -m benchmarks run verdicts``: plays trials, and prints their figures."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ import logging
 import math
 import sys
 import time
-from collections.abc import Iterable
-from contextlib import nullcontext
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Any
 
 import click
 
@@ -24,55 +25,88 @@ KINDS = (*map(str, Change), HEALTHY, *map(str, Turn))
 GOOD_RELEASES, BROKEN_RELEASES = 10, 3
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Method:
+    length_s: int
+    releases: int | None
+    coarse: bool
+    without_diagnosis: bool
+
+    def play(self, trial: Trial, kind: str) -> list[Result]:
+        gc.collect()  # the branch of the last day
+        if kind == HEALTHY:
+            return [trial.healthy(self.length_s)]
+        if kind in tuple(Turn):
+            return [trial.failing(Turn(kind))]
+        usual = GOOD_RELEASES if kind == Change.NONE else BROKEN_RELEASES
+        with ExitStack() as stack:
+            if self.coarse:
+                stack.enter_context(pace.coarse())
+            if self.without_diagnosis:
+                stack.enter_context(pace.without_diagnosis())
+            return list(trial.releases(Change(kind), self.releases or usual))
+
+
+class _Errors(logging.Handler):
+    """A duty that fails only logs its error. Its silence must not count as a right verdict."""
+
+    count = 0
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.count += 1
+        click.echo(self.format(record), err=True)
+
+
 @click.command()
 @click.argument("kinds", nargs=-1, type=click.Choice(KINDS))
+@click.option("--seed", "seeds", type=numbers, default="0-9", help="Days, such as 0-99,120.")
 @click.option(
-    "--seed", "seeds", type=numbers, default="0-9", help="One day each, such as 0-99,120."
+    "--length", "length_s", type=click.IntRange(1), default=3600, help="Seconds of a healthy day."
 )
-@click.option("--length", "length_s", default=3600.0, help="Seconds of a healthy day.")
+@click.option("--releases", type=click.IntRange(1), help="In a day. Default: 10 good or 3 broken.")
 @click.option("--rate-max", default=math.inf, help="Skip the days with more tasks a second.")
 @click.option("--workers-max", default=math.inf, help="Skip the days with more workers.")
-@click.option("--coarse", is_flag=True, help="Diagnose less often during the days of releases.")
+@click.option("--coarse", is_flag=True, help="Poll and diagnose less often on days of releases.")
+@click.option("--without-diagnosis", is_flag=True, help="Let no finding roll a release back.")
 @click.option("--story", is_flag=True, help="Print the truth and the journal of each day.")
 def verdicts(
     kinds: tuple[str, ...],
     *,
     seeds: list[int],
-    length_s: float,
     rate_max: float,
     workers_max: float,
-    coarse: bool,
     story: bool,
+    **options: Any,
 ) -> None:
     """How often is a verdict on a release or a task wrong, on simulated days?"""
-    logging.getLogger("cyme").setLevel(logging.ERROR)  # The faults of a day cause warnings.
-    gc.set_threshold(50_000)
     trials = [
         Trial(seed, size, click.echo if story else None)
         for seed in seeds
         if (size := Size.of(seed)).rate_per_s <= rate_max and size.workers <= workers_max
     ]
-    is_met = True
-    for kind in kinds or KINDS:
-        results, began_s = [], time.process_time()
-        for result in (each for trial in trials for each in _play(trial, kind, length_s, coarse)):
-            results.append(result)
-            is_doubted = isinstance(result, Deploy) and result.has_doubt and not result.defect
-            if result.wrong or is_doubted or story:
-                click.echo(f"{result.wrong or 'right'}: {result}")
-        click.echo(f"{kind}: {len(trials)} days, {time.process_time() - began_s:.0f} s to compute")
-        for figure in figures(results):
-            click.echo(str(figure))
-            is_met &= figure.is_met
-    sys.exit(0 if is_met else 1)
+    if not trials:
+        raise click.UsageError("No seed has a day within --rate-max and --workers-max.")
+    logging.getLogger("cyme").addHandler(errors := _Errors(logging.ERROR))
+    gc.set_threshold(50_000)
+    are_met = [_measure(kind, trials, _Method(**options)) for kind in kinds or KINDS]
+    if errors.count:
+        raise click.ClickException(f"The figures are void: branches logged {errors.count} errors.")
+    sys.exit(0 if all(are_met) else 1)
 
 
-def _play(trial: Trial, kind: str, length_s: float, is_coarse: bool) -> Iterable[Result]:
-    gc.collect()  # the branch of the last day
-    if kind == HEALTHY:
-        return [trial.healthy(length_s)]
-    if kind in tuple(Turn):
-        return [trial.failing(Turn(kind))]
-    count = GOOD_RELEASES if kind == Change.NONE else BROKEN_RELEASES
-    with pace.coarse() if is_coarse else nullcontext():
-        return list(trial.releases(Change(kind), count))
+def _measure(kind: str, trials: list[Trial], method: _Method) -> bool:
+    """Return whether all bars are met. An interrupted run prints its figures so far."""
+    results: list[Result] = []
+    days, began_s = 0, time.process_time()
+    try:
+        for trial in trials:
+            for result in method.play(trial, kind):
+                results.append(result)
+                is_doubted = isinstance(result, Deploy) and result.has_doubt and not result.defect
+                if result.wrong or is_doubted or trial.tell:
+                    click.echo(f"{result.wrong or 'right'}: {result}")
+            days += 1
+    finally:
+        title = f"{kind}: {days} days, {time.process_time() - began_s:.0f} s to compute"
+        click.echo("\n".join([title, *map(str, figures(results))]))
+    return all(each.is_met for each in figures(results))

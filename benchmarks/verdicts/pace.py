@@ -1,29 +1,67 @@
-"""A coarser pace for a simulated branch, whose own periodic work takes most of the time."""
+"""Ways to save the processor time of a simulated branch. They change no day.
+
+The branch's own periodic work costs far more than the workers do. Errors are always compared each
+second, because each look can be a false alarm.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from typing import Any
 from unittest.mock import patch
 
-#: The tasks of a release are still compared each second, because each look can be a false alarm.
-COARSE_S = {
+from cyme.features.diagnosis.rules.findings import Diagnosis
+from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.releases.trial_tasks import TrialTasks
+from cyme.models.records import Release
+
+_COARSE: dict[str, object] = {
     "cyme.features.releases.duty.DRIVE_PERIOD_S": 1.0,
     "cyme.features.releases.inquiries.INQUIRY_PERIOD_S": 20.0,
-    "cyme.features.diagnosis.duty.DIAGNOSIS_PERIOD_S": 300.0,
-    "cyme.features.alerts.duty.ALERT_CHECK_PERIOD_S": 300.0,
-    "cyme.monitoring.collector.JUDGE_PERIOD_S": 60.0,
-    "cyme.monitoring.queues.JUDGE_PERIOD_S": 60.0,
-    "cyme.monitoring.queue_poller.BUSY_PERIOD_S": 30.0,
+    "cyme.features.diagnosis.duty.DIAGNOSIS_PERIOD_S": 900.0,
+    "cyme.features.alerts.duty.ALERT_CHECK_PERIOD_S": 900.0,
+    "cyme.monitoring.collector.JUDGE_PERIOD_S": 300.0,
+    "cyme.monitoring.queues.JUDGE_PERIOD_S": 300.0,
+    "cyme.monitoring.queue_poller.WANTED_PERIOD_S": 60.0,
+    "cyme.monitoring.queue_poller.BUSY_PERIOD_S": 60.0,
+    "cyme.monitoring.queue_poller.IDLE_PERIOD_S": 60.0,
     "cyme.monitoring.lost_task_finder.LOST_TASK_SEARCH_PERIOD_S": 20.0,
     "cyme.monitoring.history.history.WRITE_PERIOD_S": 10.0,
+    # Only the reports on performance read these runs.
+    "cyme.monitoring.history.history.TaskHistory.note_run": lambda *_: None,
+    "cyme.testing.playing.branch.AT_A_TIME": "25%",
 }
+
+#: A release reads its lists of tasks this often, in seconds. They show hangs and the pace.
+LISTS_S = 12.0
 
 
 @contextmanager
 def coarse() -> Iterator[None]:
     with ExitStack() as stack:
-        for name, period_s in COARSE_S.items():
-            stack.enter_context(patch(name, period_s))
-        stack.enter_context(patch("cyme.testing.playing.branch.AT_A_TIME", "25%"))
+        for name, value in _COARSE.items():
+            stack.enter_context(patch(name, value))
+        compare = _seldom(vars(TrialTasks)["_compare"])
+        stack.enter_context(patch.object(TrialTasks, "_compare", compare))
         yield
+
+
+@contextmanager
+def without_diagnosis() -> Iterator[None]:
+    """Give releases no findings, so that only their tasks and their workers decide."""
+    with patch.object(Diagnoses, "of_app", lambda *_: Diagnosis()):
+        yield
+
+
+def _seldom(compare: Callable[..., Any]) -> Callable[..., Any]:
+    kept: dict[int, tuple[float, Any]] = {}
+
+    def compare_if_due(tasks: TrialTasks, release: Release, *others: object) -> Any:
+        now = time.monotonic()
+        if release.number not in kept or now >= kept[release.number][0]:
+            kept[release.number] = now + LISTS_S, compare(tasks, release, *others)
+        return kept[release.number][1]
+
+    return compare_if_due

@@ -10,12 +10,24 @@ from typing import NamedTuple, TypeVar
 from benchmarks.verdicts.plans import Change, Turn
 from cyme.models.records import ReleaseState
 from cyme.models.releases import OPEN
-from cyme.testing.playing.defects import Defect
+from cyme.testing.playing.defects import Defect, Planted
 
 T = TypeVar("T")
 
 #: A release must go back once its broken task has run so often.
 RUNS_DUE = 40
+#: A failing task must be named within so many runs or seconds, whichever is later.
+NAMING_RUNS, NAMING_S = 5, 120.0
+#: The event of a run has so many seconds to arrive.
+ARRIVAL_S = 1.0
+
+
+def is_finding_due(planted: Planted, now_s: float) -> bool:
+    defect, runs = planted.defect, planted.runs
+    if defect.share < 1:
+        return len(runs) >= RUNS_DUE
+    runs_due = NAMING_RUNS if defect.error else 1  # One task that hangs may block all others.
+    return len(runs) >= runs_due and now_s + ARRIVAL_S >= runs[0].at_s + NAMING_S
 
 
 def names(text: str, defect: Defect) -> bool:

@@ -10,7 +10,7 @@ import gevent
 
 from benchmarks.verdicts import plans
 from benchmarks.verdicts.plans import Change, Size, Turn
-from benchmarks.verdicts.results import RUNS_DUE, Deploy, Health, Naming, names
+from benchmarks.verdicts.results import ARRIVAL_S, Deploy, Health, Naming, is_finding_due, names
 from cyme.events.event import Event
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.records import ReleaseState
@@ -28,10 +28,6 @@ from cyme.testing.playing.virtual_time import virtual_time
 ROOM_S = 600.0
 #: The longest wait for a finding about a defect, in seconds.
 FOLLOW_S = 1800.0
-#: A failing task must be named within so many runs or seconds, whichever is later.
-NAMING_RUNS, NAMING_S = 5, 120.0
-#: The event of a run has so many seconds to arrive.
-ARRIVAL_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +52,7 @@ class Trial:
                 self._note(player.clock.now_s, f"TRUTH {workdir}: {defect or change}")
                 deploy = self._deploy(branch, workdir, change, planted)
                 if planted and deploy.state == ReleaseState.DONE:
-                    deploy = replace(deploy, is_named_later=_follow(player, branch, planted))
+                    deploy = replace(deploy, is_named_later=_await_name(player, branch, planted))
                 yield deploy
                 if deploy.state in OPEN:
                     return
@@ -110,7 +106,7 @@ class Trial:
                 gevent.sleep(1)
             self._note(player.clock.now_s, f"TRUTH {defect}, after {len(before.runs)} runs")
             planted = player.plant(workdir_of(0), defect)
-            is_named = _await_name(player, branch, planted, NAMING_RUNS, NAMING_S)
+            is_named = _await_name(player, branch, planted)
             took_s = player.clock.now_s - planted.runs[0].at_s if planted.runs else 0.0
             return Naming(self._label, turn, defect, is_named, len(planted.runs), took_s)
 
@@ -146,18 +142,7 @@ class Trial:
             yield player, branch
 
 
-def _follow(player: Player, branch: Branch, planted: Planted) -> bool | None:
-    """Return whether a finding names the defect of a release that was kept."""
-    if planted.defect.share < 1:
-        return _await_name(player, branch, planted, RUNS_DUE, 0.0)
-    return _await_name(
-        player, branch, planted, NAMING_RUNS if planted.defect.error else 1, NAMING_S
-    )
-
-
-def _await_name(
-    player: Player, branch: Branch, planted: Planted, runs_due: int, due_s: float
-) -> bool | None:
+def _await_name(player: Player, branch: Branch, planted: Planted) -> bool | None:
     """Return whether a finding names a defect in time; None if its task ran too seldom.
 
     The branch diagnoses at its own pace. Only when the time is up does somebody ask ``cyme why``.
@@ -165,8 +150,7 @@ def _await_name(
     clock, runs, diagnoses = player.clock, planted.runs, branch.service.diagnoses
     deadline_s = clock.now_s + FOLLOW_S
     while clock.now_s < deadline_s:
-        is_due = len(runs) >= runs_due and clock.now_s + ARRIVAL_S >= runs[0].at_s + due_s
-        is_due = is_due and bool(player.broker.up)
+        is_due = is_finding_due(planted, clock.now_s) and player.broker.up
         gevent.sleep(ARRIVAL_S)
         findings = diagnoses.why(APP).findings if is_due else diagnoses.open_findings()
         about_tasks = (each for each in findings if each.cause is not Cause.RELEASE_FAILED)

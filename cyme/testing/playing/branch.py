@@ -75,13 +75,13 @@ class Branch:
         for instance in scene.wanted:
             self.service.instances.put(APP, instance, {}, **_AS_ADMIN)
 
-    def deploy(self, workdir: str, *waived: str) -> Release:
+    def deploy(self, workdir: str, *waived: str, timeout_s: float = RELEASE_S_MAX) -> Release:
         """Deploy with the defaults of ``cyme deploy``, and return the release when it has ended."""
         releases, clock = self.service.releases, self._scene.clock
         watch_s = releases.default_watch_s(APP)
         options = RolloutOptions(at_a_time=AT_A_TIME, watch_s=watch_s, waived=waived)
         release = releases.deploy(APP, {"workdir": workdir}, options, **_AS_ADMIN)
-        while release.state in OPEN and clock.wall() < release.created_at + RELEASE_S_MAX:
+        while release.state in OPEN and clock.wall() < release.created_at + timeout_s:
             gevent.sleep(0.25)
             release = self._records.release(APP) or release
         return release

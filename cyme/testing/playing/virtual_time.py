@@ -104,7 +104,14 @@ class _Loop:
     def __init__(self, clock: VirtualClock) -> None:
         self._clock = clock
         self.now = self.update_now = clock.monotonic
-        self.run = clock.run
+
+    def run(self) -> None:
+        while True:
+            try:
+                return self._clock.run()
+            except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
+                # The main greenlet gets the error, and still needs the hub to stop the others.
+                self.error_handler.parent.throw(error)
 
     def timer(self, after: float, **_: object) -> _Watcher:
         return _Watcher(self._clock, after)
