@@ -88,6 +88,7 @@ from cyme.features.shipping.use_cases import Bundles
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.use_cases import WatchedWorkers
+from cyme.features.workflows.chords import Chords
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.listing import WorkflowLists
 from cyme.features.workflows.use_cases import Workflows
@@ -273,12 +274,11 @@ class Service:
             context, applications, reports, parts.brokers, parts.surveys, cancelled, new_run
         )
         retry_facts = RetryFacts(context, reports, telemetry, cancelled, parts.watched_app)
-        self.task_retries = TaskRetries(context, retry_facts, telemetry, gateway)
         self._workflow_facts = facts = WorkflowFacts(context, reports, telemetry)
+        self._chords = Chords(context, facts, applications, gateway)
+        self.task_retries = TaskRetries(context, self._chords, retry_facts, telemetry, gateway)
         self.workflow_lists = WorkflowLists(context, facts, reports, telemetry)
-        self.workflows = Workflows(
-            context, facts, self.task_retries, applications, gateway, cancelled
-        )
+        self.workflows = Workflows(context, facts, self.task_retries, self._chords, cancelled)
         self.retries_by_id = RetriesById(
             context, self.task_retries, retry_facts, self.workflows, reports, cancelled
         )
@@ -503,7 +503,7 @@ class Service:
             *(self.diagnoses, self._backend_facts, self._server_facts),
             *(self.contacts, self.partitions),
             *(self.schedules, self.application_runs, self.beat_schedules),
-            *(self.workflows, self.workflow_lists, self._workflow_facts),
+            *(self.workflows, self.workflow_lists, self._workflow_facts, self._chords),
             *(self.task_retries, self.task_cancelling),
             *(self.limits, self.task_limits),
             *(self.tasks, self.task_sending),

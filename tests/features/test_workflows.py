@@ -20,6 +20,7 @@ from tests.controller.town import running_application
 from tests.monitoring.collecting import collector
 from tests.monitoring.history.tasks import writer
 from tests.rules.workflows.tasks import IN_CHORD, plan
+from tests.waiting import eventually
 
 
 @pytest.fixture
@@ -162,3 +163,18 @@ def test_tasks_are_sent_only_after_their_chord_was_reopened(town):
     assert (retry.sent, retry.in_chord, reopened()) == (1, 0, [("m1",)])
     with pytest.raises(Conflict, match="nothing to continue"):
         resume()
+
+
+@pytest.mark.parametrize("refusal", [None, ChordRefusal(group="G", why="so", may_pass=False)])
+def test_a_retry_by_filter_reopens_the_chords_that_it_can(town, refusal):
+    leader, other = collector(town)
+    chord(leader, 2)
+    kept = FakeFailedTasks("m0")
+    kept.described["m0"] = KeptDetails(is_in_chord=True, chords=(KeptChord(group="G"),))
+    for house in town:
+        house.tasks.failed[BROKER.url], house.tasks.chord_refusal = kept, refusal
+    retries = other.service.task_retries
+    retries.retry_all(TaskFilter(), rate=50, dry_run=False, caller=OPERATOR, timeout_s=5)
+    eventually(lambda: retries.retries()[0].ended_at)
+    assert (kept.sent, retries.retries()[0].in_chord) == ({"m0"}, bool(refusal))
+    assert any(house.tasks.reopened for house in town) is (refusal is None)

@@ -59,7 +59,6 @@ class RetryRun:
         has_succeeded: Returns whether a task outside ``selected`` has succeeded since it failed.
         rate: Tasks per second; 0 only counts them.
         on_sent: Called before a task is sent, and again with False if no queue accepted it.
-        are_chords_open: Whether the chords of the tasks wait for them again.
     """
 
     tasks: TaskGateway
@@ -72,7 +71,6 @@ class RetryRun:
     has_succeeded: Callable[[str], bool]
     rate: float
     on_sent: Callable[[str, bool], None]
-    are_chords_open: bool = False
 
     def __post_init__(self) -> None:
         self._due_at = self.clock.monotonic()
@@ -88,6 +86,7 @@ class RetryRun:
         self.refused: set[str] = set()
         self.unsure: set[str] = set()
         self.in_chord: set[str] = set()
+        self._awaited: set[str] = set()
         self.in_doubt: set[str] = set()
         self._vanished: set[str] = set()
         self.gave_way = 0
@@ -104,6 +103,10 @@ class RetryRun:
     def select(self, uuids: Iterable[str]) -> None:
         """Replace the ids of the tasks to run again. Call this before ``run``."""
         self.selected = set(uuids)
+
+    def note_awaited(self, uuids: Iterable[str]) -> None:
+        """Note the tasks whose chords wait for them again."""
+        self._awaited.update(uuids)
 
     def run(self) -> None:
         """Process all kept messages, and return when that is done.
@@ -207,7 +210,7 @@ class RetryRun:
             self._meet_again(task, kept)
         elif task.id in self.selected and task.failed_at >= self.since:
             self._seen[task.id] = task.failed_at
-            if not self.are_chords_open and kept.details(task).is_in_chord:
+            if task.id not in self._awaited and kept.details(task).is_in_chord:
                 self.in_chord.add(task.id)
             if self.rate:
                 self._send(task, kept)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, Protocol
 from uuid import uuid4
 
 import gevent
@@ -56,7 +56,15 @@ Choice = Callable[[Mapping[str, KeptDetails]], Collection[str]]
 CHOICE_PART: Final = 0.8
 
 
+class FailedChords(Protocol):
+    """What a retry by filter needs of ``features.workflows``."""
+
+    def reopen_for(self, kept: Mapping[str, KeptDetails], *, is_dry_run: bool) -> set[str]:
+        """Reopen the chords that wait only for some kept tasks, and return their tasks' ids."""
+
+
 class TaskRetries(UseCases):
+    _chords: FailedChords
     _facts: RetryFacts
     _telemetry: TaskMonitor
     _gateway: TaskGateway
@@ -314,7 +322,6 @@ class TaskRetries(UseCases):
             selected=set() if uuid is None else {uuid},
             since=(task_filter.since or 0.0) if is_by_id else 0.0,
             unreported=partial(facts.unreported, retry.began_at) if is_by_filter else None,
-            are_chords_open=is_chosen,
         )
 
     def _run(
@@ -329,11 +336,14 @@ class TaskRetries(UseCases):
         try:
             if select is not None:
                 select(run)
+                run.note_awaited(run.selected)
             elif not run.selected:
                 selection = self._facts.select(task_filter)
                 run.select(selection.uuids)
                 reason = selection.note
                 self._retries[retry.id] = replace(retry, cancelled=selection.cancelled)
+                # Afterwards no message would be left that has the callback of a chord.
+                run.note_awaited(self._chords.reopen_for(run.details(), is_dry_run=retry.dry_run))
             run.run()
             in_doubt = rules.note_on_doubt(sorted(run.in_doubt - run.selected))
             state, reason = RetryState.DONE, f"{reason} {in_doubt}".strip()

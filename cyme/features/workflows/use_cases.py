@@ -12,23 +12,22 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from cyme.brokers.task_interfaces import TaskGateway
-from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CannotContinue, NotFound, NotSupported
+from cyme.errors import CannotContinue, NotFound
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying.rules import TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
+from cyme.features.workflows.chords import CONTINUE_TIMEOUT_S, WORKFLOW_TIMEOUT_S, Chords
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.rules import continuing
 from cyme.features.workflows.rules.drawing import Row, period_of, rows_of
 from cyme.features.workflows.rules.relatives import Relatives, relatives_of
 from cyme.features.workflows.rules.shape import Progress, Shape, progress_of, shape_of
 from cyme.models.access import Caller, Role, require
-from cyme.models.records import App, Broker
-from cyme.models.tasks import KeptChord, KeptDetails
+from cyme.models.records import Broker
+from cyme.models.tasks import KeptDetails
 from cyme.monitoring.vitals import TaskSighting
-from cyme.monitoring.workflows import WorkflowTask, workflow_task
+from cyme.monitoring.workflows import workflow_task
 from cyme.peers.remote import remote
 from cyme.reports.tasks import SELECTED_MAX
 
@@ -37,11 +36,6 @@ RELATIVES_MAX: Final = 1_000
 
 #: The timeout for gathering those, in seconds.
 RELATIVES_S: Final = 2.0
-
-#: The timeouts for gathering a workflow, and for a continue, in seconds. A database needs a query
-#: for each result of a chord.
-WORKFLOW_TIMEOUT_S: Final = 10.0
-CONTINUE_TIMEOUT_S: Final = 90.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,8 +73,7 @@ class Continued:
 class Workflows(UseCases):
     _facts: WorkflowFacts
     _retries: TaskRetries
-    _applications: Applications
-    _gateway: TaskGateway
+    _chords: Chords
     _cancelled: CancelledTasks
 
     def show(self, uuid: str, *, members: int) -> Workflow:
@@ -140,16 +133,11 @@ class Workflows(UseCases):
     ) -> Continued:
         task = continuing.candidates(shape)[0]
         instance = self._records.instance(task.instance)
-        broker = self._find.broker_of(instance or self._app_of(task))
+        broker = self._find.broker_of(instance or self._chords.app_of(task))
         call, ask = self.continue_workflow_here, self._leaders.ask
         return ask(
             broker, call, broker=broker, uuid=uuid, rate=rate, caller=caller, timeout_s=timeout_s
         )
-
-    def _app_of(self, task: WorkflowTask) -> App:
-        if (app := self._records.app(task.app)) is None:
-            raise continuing.final(f"its task {task.uuid} belongs to no app of this cluster")
-        return app
 
     @remote(writes=True)
     def continue_workflow_here(
@@ -169,7 +157,7 @@ class Workflows(UseCases):
         def choose(kept: Mapping[str, KeptDetails]) -> Collection[str]:
             decided.append(plan := continuing.continuation(shape, kept, cancelled))
             if plan.chords:
-                self._reopen(self._app_of(tasks[0]), plan, not rate, deadline)
+                self._chords.reopen(self._chords.app_of(tasks[0]), plan, not rate, deadline)
             return plan.uuids
 
         retry = self._retries.retry_chosen(
@@ -188,37 +176,3 @@ class Workflows(UseCases):
             left_out=plan.left_out,
             retry=retry,
         )
-
-    def _reopen(
-        self, app: App, plan: continuing.Continuation, is_dry_run: bool, deadline: float
-    ) -> None:
-        if self._applications.source_of(app) is None:
-            raise continuing.final(f"the app {app.name!r} has no application to read results with")
-        try:
-            self._applications.at(
-                app,
-                self.reopen_chords_here,
-                chords=tuple(plan.chords),
-                again=tuple(plan.again),
-                is_dry_run=is_dry_run,
-                timeout_s=self._deadlines.left_s(deadline),
-            )
-        except NotSupported as exc:
-            raise continuing.final("the branch of its application has an earlier Cyme") from exc
-
-    @remote(writes=True)
-    def reopen_chords_here(
-        self,
-        app: App,
-        chords: tuple[KeptChord, ...],
-        again: tuple[str, ...],
-        is_dry_run: bool,
-        *,
-        timeout_s: float,
-    ) -> None:
-        source = self._applications.sender_of(app, timeout_s)
-        refusal = self._gateway.reopen_chords(
-            source, chords, again, is_dry_run=is_dry_run, timeout_s=timeout_s
-        )
-        if refusal is not None:
-            raise continuing.refusal(refusal.group, refusal.why, may_pass=refusal.may_pass)

@@ -254,12 +254,10 @@ def test_a_chord_continues_in_stages_while_it_runs_and_after_retries(post):
     eventually(filtered.is_given_up, WAIT_S)
     filtered.mend()
     post.cyme("retry -a post --name post.step --yes")
-    filtered.comes_to(succeeded=3)
     if post.is_polled:
+        filtered.comes_to(succeeded=3)
         assert filtered.ask().json["chords"] == 1
-        assert filtered.value() == twice.value()
-    else:
-        assert "send the chord again" in filtered.ask().json["detail"]
+    assert filtered.value() == twice.value()
     assert (twice.runs(), singly.runs(), early.runs()["end"]) == (once, once, 1)
 
 

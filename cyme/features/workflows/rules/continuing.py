@@ -133,8 +133,8 @@ def _nothing_failed(shape: Shape) -> Conflict:
     reason = "The workflow has no failed task, so there is nothing to continue."
     if _awaited(shape):
         reason += (
-            " A chord's callback is still to come, unless a retry by filter has run the chord's "
-            "failed tasks. Then send the chord again."
+            " A chord's callback is still to come. If 'cyme why' reports the chord as stuck, "
+            "send the chord again: no message with its callback is left."
         )
     return Conflict(reason)
 
