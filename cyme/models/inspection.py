@@ -108,6 +108,7 @@ class StrayQueue:
         task: The name of its next task, where the broker shows it.
         has_workers: Whether other workers seem to consume there.
         is_priority: Whether ``location`` is a list for a priority that the workers do not have.
+        idle_s: For how many seconds at least nobody has sent to it; None if that is not known.
     """
 
     name: str
@@ -116,6 +117,7 @@ class StrayQueue:
     task: str = ""
     has_workers: bool = False
     is_priority: bool = False
+    idle_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,6 +21,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, Final
 
+from cyme.latest import Latest
 from cyme.models.task_events import (
     CONCLUDED,
     STATES,
@@ -39,6 +40,9 @@ ENDED_MAX: Final = 5_000
 
 #: A task remembers its first try and its latest ones, this many in all.
 TRIES_MAX: Final = 10
+
+#: The workers of a broadcast queue receive their copies of a task within this many seconds.
+BROADCAST_S: Final = 5.0
 
 #: If two events have the same timestamp, the later kind in this order sets the state.
 _RANKS: Final = {kind: rank for rank, kind in enumerate(TaskEventKind)}
@@ -78,6 +82,8 @@ class SeenTask:
         heard_at: When its last event from a worker arrived, by this branch's clock.
         deliveries: How often workers received it, not counting its own retries, nor a worker that
             died before it started the task.
+        starts: How many of those deliveries began to run, and ``successes`` how many succeeded.
+        earlier_receipt: The worker and the time of the delivery before the latest, if there is one.
         resent_at: When it was sent again after it had failed; None if it was not.
         waits_again: Whether no worker has reported it since.
         active_on: The worker whose count of active tasks includes it; empty for none.
@@ -105,6 +111,9 @@ class SeenTask:
     retries: int = 0
     received_retries: int = 0
     deliveries: int = 0
+    starts: int = 0
+    successes: int = 0
+    earlier_receipt: tuple[str, float] | None = None
     runtime_s: float | None = None
     sent_at: float | None = None
     received_at: float | None = None
@@ -160,12 +169,14 @@ class SeenTask:
         return is_same_try and self.exception.startswith("TimeLimitExceeded(")
 
     def take(self, event: TaskEvent) -> None:
-        for field in _TEXTS:
-            if value := getattr(event, field):
-                setattr(self, field, value)
         kind, retries = event.kind, event.retries or 0
         if kind is TaskEventKind.RECEIVED:
             self._take_receipt(event, retries)
+        for field in _TEXTS:
+            if value := getattr(event, field):
+                setattr(self, field, value)
+        self.starts += kind is TaskEventKind.STARTED
+        self.successes += kind is TaskEventKind.SUCCEEDED
         self.deliveries -= kind is TaskEventKind.PARKED  # its next receipt is no redelivery
         self.followers = event.followers or self.followers
         self.retries = max(self.retries, retries)
@@ -198,10 +209,27 @@ class SeenTask:
     def note_return(self, event: TaskEvent) -> None:
         self.returned, self.deaths = event.returned, event.deaths
         self.deliveries = min(self.deliveries, event.deaths)
+        self.starts = event.deaths
+
+    def _is_sent_anew(self, receipt: TaskEvent) -> bool:
+        """Return whether another message has this id: a retry, a replacement or a second use."""
+        # Not ``self.retries``, which the ``sent`` event of a retry has raised already.
+        if (receipt.retries or 0) > self.received_retries or self.waits_again or self.is_ignored:
+            return True
+        if not self.deliveries:
+            return False
+        is_other_call = (receipt.name or self.name, receipt.call) != (self.name, self.call)
+        return is_other_call or (self.sent_at or 0.0) > (self.ended_at or receipt.at)
 
     def _take_receipt(self, event: TaskEvent, retries: int) -> None:
-        # Not ``self.retries``, which the ``sent`` event of a retry has raised already.
-        self.deliveries = 1 if retries > self.received_retries else self.deliveries + 1
+        if self._is_sent_anew(event):
+            self.deliveries = self.starts = self.successes = 0
+            self.earlier_receipt = None
+        elif self.received_at is not None:
+            is_beside = event.node != self.worker and event.queue in {"", self.queue}
+            if not is_beside or event.at - self.received_at > BROADCAST_S:
+                self.earlier_receipt = self.worker, self.received_at
+        self.deliveries += 1
         self.received_retries = max(self.received_retries, retries)
         self.has_eta = event.has_eta
         self.plan, self.outer_group, self.call = event.plan, event.outer_group, event.call
@@ -255,12 +283,17 @@ class SeenTask:
 
 
 class RecentTasks:
-    """The tasks with the most recent events."""
+    """The tasks with the most recent events.
+
+    Attributes:
+        awaited: The ids of the tasks that have had no event since ``expect`` named them.
+    """
 
     def __init__(self) -> None:
         self._open: OrderedDict[str, SeenTask] = OrderedDict()
         self._ended: OrderedDict[str, SeenTask] = OrderedDict()
         self._heard = 0
+        self.awaited: Latest[str, None] = Latest(OPEN_MAX)
 
     def __len__(self) -> int:
         return len(self._open) + len(self._ended)
@@ -272,10 +305,14 @@ class RecentTasks:
         is_news = existing is None or not existing.knows(event)
         if is_news:
             task.take(event)
+            self.awaited.pop(task.uuid, None)
         if event.returned:
             task.note_return(event)
         self._keep(task)
         return task if is_news else None
+
+    def expect(self, uuid: str) -> None:
+        self.awaited[uuid] = None
 
     def set_resent(self, uuid: str, at: float | None) -> None:
         """Record that a failed task was sent again at ``at``. None undoes that."""

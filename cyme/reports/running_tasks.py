@@ -18,6 +18,7 @@ from cyme.models.inspection import HeldTask
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, Instance
 from cyme.models.stacks import Thread
+from cyme.models.tasks import TaskState
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.worker_tasks import WorkerTasks, worker_tasks
@@ -194,5 +195,10 @@ class RunningTasks(UseCases):
             sighting = None
         if sighting is not None and sighting.instance:
             return sighting.instance
+        if sighting is not None and sighting.state == TaskState.STARTED:
+            raise Conflict(
+                f"The task runs on {sighting.worker}, which Cyme did not start, so Cyme cannot "
+                "read its stack. Run 'py-spy dump' on that machine."
+            )
         running = (each for each in self.running() if uuid in {task.uuid for task in each.tasks})
         return next((each.instance for each in running), "")

@@ -54,7 +54,16 @@ class Shop:
         self._ledger, self._history, self._backlog = TaskLedger(), QueueHistory(), Backlog()
         self._ledger.missed_at = BEGIN
         self._open, self._ids, self._taken = OpenFindings(), count(), 0
-        self.schedules = {}
+        self.schedules, self._other_queues = {}, ()
+
+    def ran_in(self, queue, name, run_s, times):
+        """Report tasks that the worker of another queue has run."""
+        self._other_queues = (QueueFacts(name=queue, depth=0),)
+        for _ in range(times):
+            task = Task(f"t{next(self._ids)}", name, run_s, self.now)
+            for kind in ("received", "succeeded"):
+                self._report(Worker("other", 1), task, kind, queue=queue, runtime_s=run_s)
+        return self
 
     def send(self, name, run_s, times=1, **more):
         for _ in range(times):
@@ -160,7 +169,7 @@ class Shop:
         facts = Facts(
             now=self.now,
             kind=REDIS,
-            queues=(queue,),
+            queues=(queue, *self._other_queues),
             workers=tuple(self._facts_of(each, by_node) for each in self.workers),
             names=names,
             usual_s={

@@ -279,7 +279,7 @@ STUCK = {
         Cause.PREFETCH_FULL, "The rate limit of mail", "cyme scale shop 4 --like w1",
     ),
     "a task crashes each worker that runs it": (
-        facts(down(InstanceState.BACKOFF, failures=2), tasks=(troubled(deliveries=3),)),
+        facts(down(InstanceState.BACKOFF, failures=2), tasks=(troubled(deliveries=3, starts=3),)),
         Cause.TASK_ENDS_WORKERS, "The task mail crashes each worker", "cyme cancel t9",
     ),
     "a worker was killed, and Redis keeps its tasks": (
@@ -292,7 +292,7 @@ STUCK = {
         "cyme logs w1",
     ),
     "a task ends the processes of a pool": (
-        facts(worker(losses=3), depth=0, tasks=(troubled(deliveries=4),)),
+        facts(worker(losses=3), depth=0, tasks=(troubled(deliveries=4, starts=4),)),
         Cause.TASK_ENDS_WORKERS, "The task mail crashes each worker", "cyme cancel t9",
     ),
     "tasks went to the broker of the app, and its workers have another": (
@@ -403,10 +403,10 @@ WELL = {
         worker("w1", active(2 * HOUR_S, is_acknowledged=True)), depth=0, kind=REDIS
     ),
     "tasks of another queue came back": facts(
-        worker(), depth=0, tasks=(troubled(deliveries=9, queue="mails"),)
+        worker(), depth=0, tasks=(troubled(deliveries=9, starts=9, queue="mails"),)
     ),
     "a task came back whenever its worker was restarted": facts(
-        worker(), tasks=(troubled(deliveries=4),), depth=0
+        worker(), tasks=(troubled(deliveries=4, starts=4),), depth=0
     ),
     "a task that waited at a killed worker runs at another one": facts(
         worker("w1", active(60.0), answers=False), worker("w2", active(9.0)),

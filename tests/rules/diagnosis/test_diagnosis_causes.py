@@ -115,7 +115,7 @@ STUCK = {
         Cause.PREFETCH_FULL, "The rate limit of mail (1/h) slows down w1.",
     ),
     "a task rejects itself for ever": (
-        idle(tasks=(TroubledTask(uuid="t9", name="mail", instance="w1", deliveries=40),)),
+        idle(tasks=(TroubledTask(uuid="t9", name="mail", instance="w1", starts=40),)),
         Cause.TASK_LOOPS, "is requeued repeatedly",
     ),
     "the serializer is not accepted": (

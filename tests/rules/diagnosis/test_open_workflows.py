@@ -7,11 +7,14 @@ import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.inputs import NameFacts, PutOff
+from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
 from cyme.features.diagnosis.rules.workflows import due_steps
+from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.outcomes import NameOutcomes
+from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.workflows import WorkflowTask
 from cyme.worker_protocol.workflows import UNLOCK_TASK
-from tests.rules.diagnosis.builders import NOW, facts, worker
+from tests.rules.diagnosis.builders import NOW, facts, unrun, worker
 
 IN_CHORD = json.dumps([["", "", -1, 1, 0], ["g", "", -1, -1, 2], ["cb", "total", 1, -1, 0]])
 IN_CHAIN = json.dumps([["", "", -1, -1, 0], ["next", "total", 0, -1, 0]])
@@ -79,3 +82,31 @@ def test_a_workflow_that_may_go_on_is_no_finding(name):
 )
 def test_a_callback_may_wait_in_a_queue_or_have_run_unseen(known):
     assert reason(part("a"), part("b"), known=known) == ""
+
+
+def failed(*, is_callback):
+    return {"not_run": (unrun("KeyError()", followers=(Follower("cb", "total", is_callback),)),)}
+
+
+@pytest.mark.parametrize(
+    ("signs", "awaited"),
+    [
+        (failed(is_callback=True), "cb"),
+        (failed(is_callback=False), "t9"),
+        ({"due_steps": tuple(due_steps((part("a"), part("b")), NOW))}, "cb"),
+        ({"due_steps": tuple(due_steps((part("a"), part("b", "LOST")), NOW))}, "cb"),
+    ],
+)
+def test_a_finding_outlasts_its_signs_until_the_workflow_goes_on(signs, awaited):
+    workflows, recents = OpenWorkflows(), RecentTasks()
+
+    def reasons(later_s, name="w1", queues=None, **more):
+        known = replace(facts(worker(name), depth=0, **more), now=NOW + later_s)
+        return [it.reason for it in diagnose(workflows.added(known, recents, queues)).findings]
+
+    (first,) = reasons(0, **signs)
+    assert reasons(1, **signs) == reasons(7200, "successor") == [first]
+    assert reasons(7200, queues={"mails"}) == []
+    recents.take(TaskEvent(TaskEventKind.RECEIVED, awaited, "w1@b1", NOW))
+    assert reasons(7200) == []
+    assert (reasons(7200, **signs), reasons(100_000)) == ([first], [])

@@ -8,9 +8,10 @@ import pytest
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import QueueProgress
-from cyme.features.diagnosis.rules.watched import leaving, watched_workers
+from cyme.features.diagnosis.rules.seen import stranded
+from cyme.features.diagnosis.rules.watched import leaving, left_behind, watched_workers
 from cyme.models.broker import REDIS
-from cyme.models.inspection import WorkerAnswer
+from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.monitoring.roster import Roster
@@ -156,7 +157,7 @@ def test_the_end_of_the_last_worker_is_explained():
 def test_a_worker_has_time_to_return_its_tasks_after_its_shutdown():
     watch = Watch().start("c@a").start("c@b").wait(10).end("c@a")
     pasts = watch.roster.pasts(watch.heard())
-    assert [list(leaving(pasts, {}, watch.now + each)) for each in (30, 90)] == [["c@a"], []]
+    assert [list(leaving(pasts, {}, watch.now + each, {})) for each in (30, 90)] == [["c@a"], []]
 
 
 def test_a_worker_that_has_left_no_queue_behind_is_forgotten():
@@ -226,3 +227,40 @@ def test_one_death_is_named_and_fails_nothing():
     watch = Watch().start("c@a").wait(100).end("c@a", is_killed=True).start("c@b").wait(15)
     assert is_well(watch.why())
     assert verdict(watch).startswith("Nothing is stuck, but 1 worker ended without a shutdown")
+
+
+def with_task():
+    watch = Watch().start("c@a").start("c@b").wait(10)
+    for kind, uuid in (("succeeded", "t0"), ("started", "t1")):
+        watch.ledger.take(TaskEvent(TaskEventKind(kind), uuid, "c@a", watch.now, "mail"), watch.now)
+    return watch.wait(5)
+
+
+def account(watch, *, acks_late=True, task="", **longest_s):
+    pasts, tasks, now = watch.roster.pasts(watch.heard()), watch.ledger.recents, watch.now
+    kept = (DeliveredTask(uuid="t1", name="mail", queue="orders", delivered_at=NOW),) * acks_late
+    left = tuple(left_behind(pasts, tasks, Inspection(unacknowledged=kept), now))
+    waits = stranded(kept, tasks, now, str, {each.uuid for each in left})
+    may_return = any(leaving(pasts, workers_seen(tasks, now), now, longest_s))
+    return watch.why(
+        left=left, stranded=() if may_return else waits, longest_s=longest_s, task=task
+    )
+
+
+def test_the_task_of_a_worker_that_has_shut_down_is_accounted_for():
+    assert account(with_task()).notes == ()
+    watch = with_task().end("c@a")
+    assert is_well(account(watch.wait(30)))
+    assert cannot_tell(account(watch.wait(60)))
+    assert "c@a began to shut down 90 s ago" in account(watch, task="t1").state
+    assert "not reported the end of mail" in account(watch, mail=600.0).verdict(has_muted=False)
+    for (found,) in (account(watch, mail=2.0).findings, account(watch.wait(300)).findings):
+        assert (found.cause, found.is_certain) == (Cause.TASKS_STRANDED, False)
+
+
+@pytest.mark.parametrize("successor", ["c@a", "c@c"])
+def test_the_task_of_a_killed_worker_is_stranded_or_noted(successor):
+    watch = with_task().end("c@a", is_killed=True).start(successor).wait(70)
+    (found,) = account(watch).findings
+    assert (found.cause, found.is_certain) == (Cause.TASKS_STRANDED, True)
+    assert account(watch, acks_late=False).notes[0].startswith("c@a ended 70 s ago")

@@ -31,6 +31,7 @@ from cyme.features.diagnosis.facts.queues import QUEUES_MAX, QueueFactFinder
 from cyme.features.diagnosis.facts.servers import ServerFactFinder
 from cyme.features.diagnosis.facts.stacks import StackFactFinder
 from cyme.features.diagnosis.rules import seen
+from cyme.features.diagnosis.rules.doubled_runs import succeeded_again
 from cyme.features.diagnosis.rules.drops import Drops
 from cyme.features.diagnosis.rules.inputs import (
     Facts,
@@ -38,7 +39,7 @@ from cyme.features.diagnosis.rules.inputs import (
     TroubledTask,
     WorkerFacts,
 )
-from cyme.features.diagnosis.rules.watched import leaving, watched_workers
+from cyme.features.diagnosis.rules.watched import leaving, left_behind, watched_workers
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.latest import Latest
 from cyme.models.alerts import Alert
@@ -158,7 +159,7 @@ class BrokerFactFinder(UseCases):
         sources.join(timeout=max(0.0, deadline - time.monotonic()))
 
         # A source that has not ended has no value.
-        strays = tuple(searching.value or ())
+        strays, abandoned = searching.value or ((), ())
         stacks: Mapping[str, Sequence[Thread]] = reading.value or {}
         queues = self._queue_facts.with_strays(
             asked, facts.queues, strays, facts.known_tasks, ledger
@@ -170,6 +171,7 @@ class BrokerFactFinder(UseCases):
             workers=tuple(workers),
             queues=tuple(queues),
             strays=strays,
+            abandoned=abandoned,
             server=inspection.server,
             servers=locating.value or {},
             backends=checking.value or (),
@@ -211,8 +213,10 @@ class BrokerFactFinder(UseCases):
         workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
         apps, name_of = asked.apps, asked.name_of
-        stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of)
-        returning = set(leaving(pasts, by_node, now))
+        left = {each.uuid: each for each in left_behind(pasts, tasks, inspection, now)}
+        stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of, left)
+        longest_s = seen.longest_runtimes(tasks)
+        returning = set(leaving(pasts, by_node, now, longest_s))
         known_tasks = self._known_tasks(asked, workers)
         others = self._unmanaged_workers.known_here(asked.broker)
         unmanaged = [
@@ -232,6 +236,8 @@ class BrokerFactFinder(UseCases):
             tasks=self._not_cancelled(seen.troubled(tasks, now, name_of)),
             lost=tuple(seen.lost(tasks, now, name_of)),
             stranded=self._not_cancelled(it for it in stranded if it.instance not in returning),
+            left=tuple(each for each in left.values() if asked.concerns(each.instance)),
+            doubled_tasks=tuple(succeeded_again(tasks, ledger.workers(now), now)),
             unreceived=tuple(
                 each
                 for each in seen.unreceived(tasks, now, ledger.missed_at)
@@ -241,7 +247,7 @@ class BrokerFactFinder(UseCases):
             usual_s=self._task_reports.usual_s(
                 {task.name for each in workers for task in each.tasks}
             ),
-            longest_s=seen.longest_runtimes(tasks),
+            longest_s=longest_s,
             parents=seen.parents(tasks),
             known_tasks=known_tasks,
             unmanaged=tuple(unmanaged),

@@ -15,8 +15,10 @@ from cyme.features.diagnosis.rules.backlog import Backlog
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.holding import limited
 from cyme.features.diagnosis.rules.inputs import DueStep, Facts
+from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
 from cyme.features.diagnosis.rules.workflows import due_steps
 from cyme.latest import Latest
+from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
@@ -38,6 +40,7 @@ class ProgressFactFinder(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._backlogs: Latest[tuple[object, str], Backlog] = Latest(BACKLOGS_MAX)
+        self._workflows: Latest[object, OpenWorkflows] = Latest(LISTENERS_MAX)
 
     def added(self, asked: Asked, facts: Facts) -> Facts:
         """Return the facts of a broker with those of its progress."""
@@ -55,7 +58,7 @@ class ProgressFactFinder(UseCases):
                 backlog=self._backlog(asked, case),
                 next_names=self._next_names(asked, case, self._deadlines.left_s(deadline)),
             )
-        return replace(
+        facts = replace(
             facts,
             progress=progress,
             piles=dict(piles.of_names(facts, tasks, complete_s)),
@@ -66,6 +69,8 @@ class ProgressFactFinder(UseCases):
             # The next step of a workflow may wait in any queue.
             due_steps=self._due_steps(tasks, facts.now) if asked.is_about_all else (),
         )
+        workflows = self._workflows[asked.place] = self._workflows.get(asked.place, OpenWorkflows())
+        return workflows.added(facts, ledger.recents, None if asked.is_about_all else asked.queues)
 
     def _backlog(self, asked: Asked, case: Case) -> Backlog:
         key = asked.place, case.queue.name

@@ -16,6 +16,7 @@ from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.rules.abandoned import REMEMBERED_MAX, StrayPasts, Strays
 from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
 from cyme.features.diagnosis.rules.inputs import QueueFacts
 from cyme.latest import Latest
@@ -25,6 +26,7 @@ from cyme.models.records import App, Broker
 from cyme.models.releases import OPEN
 from cyme.models.scaling import Scaling
 from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
@@ -46,9 +48,6 @@ _LATE: Final = "the broker did not answer in time"
 #: A queue that a worker has sent to is tried for this many seconds.
 SENT_S: Final = 600.0
 
-#: Maximum number of stray queues that are remembered.
-REMEMBERED_MAX: Final = 200
-
 
 class QueueFactFinder(UseCases):
     """Remembers each stray queue until it is empty.
@@ -63,6 +62,7 @@ class QueueFactFinder(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._remembered: Latest[tuple[str, str], None] = Latest(REMEMBERED_MAX)
+        self._pasts: Latest[object, StrayPasts] = Latest(LISTENERS_MAX)
 
     def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
         """Return the facts of the queues, by default with the direct queues of ``stopped``.
@@ -116,8 +116,8 @@ class QueueFactFinder(UseCases):
                 later[each.name] = replace(self._facts(asked, row), depth_before=each.depth)
         return [later.get(each.name, each) for each in queues]
 
-    def strays(self, asked: Asked, ledger: TaskLedger) -> Sequence[StrayQueue]:
-        """Search for stray queues; the ledger may name queues that tasks were sent to."""
+    def strays(self, asked: Asked, ledger: TaskLedger) -> tuple[Strays, Strays]:
+        """Search for stray queues, and return those in use and the abandoned ones."""
         declared = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
         remembered = [name for key, name in self._remembered if key == asked.key]
         queues = _to_seek_elsewhere(asked, remembered)
@@ -136,7 +136,9 @@ class QueueFactFinder(UseCases):
         for each in strays:
             if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
                 self._remember(asked, each.name)
-        return strays
+        pasts = self._pasts[asked.place] = self._pasts.get(asked.place) or StrayPasts()
+        now = self._clock.wall()
+        return pasts.split(strays, now, now - ledger.missed_at)
 
     def _guesses(self, queues: Sequence[str], ledger: TaskLedger) -> list[str]:
         """Return the names where tasks for some queues may have gone, the likeliest first."""

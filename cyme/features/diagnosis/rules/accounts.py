@@ -71,9 +71,56 @@ def by_queue(
             if _is_polled(grouped[it.name])
             else _slot_use(Case.of(facts, it), runs, known_s),
             removals=tuple(_removals(facts, grouped[it.name], polled(it.name), known_s)),
+            shares=_shares(grouped[it.name], facts.now) if it.depth else {},
+            moved_from=_moved_from(it.name, grouped, facts.now) if it.depth else {},
+            batch_s=_batch_s(grouped[it.name], polled(it.name), facts.now),
         )
         for it in facts.queues
     }
+
+
+def _shares(tasks: Iterable[SeenTask], now: float) -> Mapping[str, float]:
+    by_name: defaultdict[str, float] = defaultdict(float)
+    for task in (each for each in tasks if each.name and not each.is_ignored):
+        for _, began, ended, _ in task.tries_with_last(now):
+            by_name[task.name] += max(0.0, ended - max(began, now - MINUTE_S))
+    total_s = sum(by_name.values())
+    return {name: run_s / total_s for name, run_s in by_name.items() if run_s}
+
+
+def _moved_from(
+    queue: str, grouped: Mapping[str, Sequence[SeenTask]], now: float
+) -> Mapping[str, str]:
+    first_at: dict[str, float] = {}
+    for task in grouped[queue]:
+        first_at[task.name] = min(task.received_at or task.at, first_at.get(task.name, now))
+    earlier = Counter(
+        (task.name, other)
+        for other, tasks in grouped.items()
+        for task in tasks
+        if max(task.at, now - LATELY_S) < first_at.get(task.name, 0.0)
+    )
+    return {name: other for (name, other), count in earlier.items() if count >= SAMPLES_MIN}
+
+
+def _batch_s(
+    tasks: Sequence[SeenTask], polled: Sequence[tuple[float, int]], now: float
+) -> float | None:
+    filled = list(takewhile(lambda it: it[1], polled[::-1]))
+    if not 1 < len(filled) < len(polled):
+        return None
+    (last_s, depth), (burst_s, size), (empty_s, _) = filled[0], filled[-1], polled[-len(filled) - 1]
+    # The other tasks pile up behind a burst, but far more slowly than it came.
+    if size < LOST_MIN or size * (burst_s - last_s) < 2 * (depth - size) * (empty_s - burst_s):
+        return None
+    at = now - burst_s
+    size += sum(
+        (it.received_at or now) < at < (it.ended_at or now) for it in tasks if not it.has_eta
+    )
+    ends = [each.ended_at for each in tasks if each.ended_at and each.ended_at > at]
+    # The figures of the queue need a moment to show that it drains afterwards.
+    is_over = sum(each < now - STANDSTILL_S for each in ends) >= size
+    return None if is_over or not ends else burst_s * size / len(ends)
 
 
 def _runs_by_worker(tasks: Iterable[SeenTask], now: float) -> Mapping[str, Sequence[_Run]]:

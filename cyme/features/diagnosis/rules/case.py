@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf
@@ -32,8 +33,11 @@ LASTING_S: Final = timer_s(10.0)
 STANDSTILL_S: Final = 20.0
 
 #: A queue whose oldest message has waited this many seconds does not count as about to drain.
-_WAITS_S: Final = 120.0
+OLD_S: Final = 120.0
 MINUTE_S: Final = 60.0
+
+#: A backlog may grow for this many seconds and still be a passing one. Then it gets an answer.
+PASSING_S: Final = 150.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,16 +139,42 @@ class Case:
         It ignores the two samples that are a second apart, so that repeated diagnoses agree.
         """
         queue = self.queue
-        if (queue.oldest_s or 0.0) >= _WAITS_S and not self.drains:
+        if self.is_passing:
+            return False
+        if (queue.oldest_s or 0.0) >= OLD_S and not self.drains:
             return queue.out_rate is not None or queue.is_growing
         return queue.is_growing and self.waiting > self.per_minute
+
+    @property
+    def _has_short_batch(self) -> bool:
+        return (self.progress.batch_s or inf) <= PASSING_S
+
+    @property
+    def is_passing(self) -> bool:
+        """Whether the waiting tasks are a few that start next, or are behind a short batch."""
+        are_next = self.waiting <= min(self.slots, SAMPLES_MIN - 1)
+        return are_next or self._has_short_batch
+
+    @property
+    def is_felt(self) -> bool:
+        """Whether a backlog delays its tasks by more than a few seconds."""
+        least = max(SAMPLES_MIN, self.per_minute * STANDSTILL_S / MINUTE_S)
+        return self.waiting > least and not self.is_passing
+
+    @property
+    def largest_share(self) -> tuple[str, ...]:
+        """The evidence of which name takes the slots; empty if no event shows that."""
+        shares = Counter(self.progress.shares).most_common(1)
+        return tuple(f"{name} took {it:.0%} of the last minute's run time" for name, it in shares)
 
     @property
     def drains(self) -> bool:
         """Whether tasks wait, and fewer arrive than leave. Long ones do not leave every minute."""
         arriving = self.queue.in_rate
         return bool(self.waiting) and (
-            arriving == 0 or (self.queue.out_rate or 0.0) > (arriving or 0.0)
+            self._has_short_batch
+            or arriving == 0
+            or (self.queue.out_rate or 0.0) > (arriving or 0.0)
         )
 
     @property
@@ -182,7 +212,7 @@ class Case:
         if queue.depth_before is not None and queue.depth < queue.depth_before:
             return False
         drains = queue.done_lately > 0 or not any(each.is_heard for each in self.workers)
-        if queue.depth <= self.per_minute and (queue.oldest_s or 0.0) < _WAITS_S:
+        if queue.depth <= self.per_minute and (queue.oldest_s or 0.0) < OLD_S:
             return False
         return not (drains and (queue.out_rate or 0.0) > (queue.in_rate or 0.0))
 

@@ -236,6 +236,8 @@ def _takes_the_slots(case: Case, name: NameFacts) -> bool:
 
     The most frequent name may be a quick one that only waits behind a slow one.
     """
+    if shares := case.progress.shares:
+        return shares.get(name.name) == max(shares.values())
     of_queue = (each for each in case.facts.names if each.queue == name.queue)
     return _slot_s(case, name) > sum(_slot_s(case, each) for each in of_queue if each is not name)
 
@@ -275,11 +277,18 @@ def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     others = [each for each in facts.names if each.queue == name.queue and each is not name]
     stats = name.outcomes
     usual = [each for each in others if each.outcomes.arrivals >= SAMPLES_MIN]
-    if not (usual and _fills(facts, name) and _takes_the_slots(case, name)):
-        return None
+    earlier_queue = case.progress.moved_from.get(name.name)
     is_new = facts.age(stats.first_at) <= (case.queue.oldest_s or 0.0) + LASTS_S
+    if not (
+        usual and _takes_the_slots(case, name) and (is_new or earlier_queue or stats.pace.deviates)
+    ):
+        return None
     is_long = case.waiting > FLOOD_MINUTES * case.per_minute and case.others_wait(name.name)
-    if not ((is_new or stats.pace.deviates) and (case.is_overloaded or is_long)):
+    # A batch ends by itself, and a changed route does not. So a smaller backlog is enough.
+    is_rerouted = (
+        earlier_queue and case.progress.pile and case.waited_s >= LASTING_S and not case.may_grow
+    )
+    if not (is_rerouted or (_fills(facts, name) and (case.is_overloaded or is_long))):
         return None
     half = max(1, case.slots // 2)
     limit = Remedy(RemedyAction.LIMIT_AT_ONCE, name.app, name=name.name, size=half)
@@ -288,6 +297,8 @@ def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
         Cause.TASK_FLOODS,
         f"{name.name} floods {name.queue}, and other tasks wait behind it.",
         evidence=case.evidence(
+            *([f"it used to arrive in {earlier_queue}: check its route"] if earlier_queue else []),
+            *case.largest_share,
             f"it is {name.received} of the tasks that workers took last",
             f"the queue also has {listed([each.name for each in usual])}",
         ),

@@ -17,6 +17,7 @@ from typing import Final
 
 from cyme.errors import FailureKind
 from cyme.features.diagnosis.rules import (
+    abandoned,
     additions,
     brokers,
     consuming,
@@ -35,6 +36,7 @@ from cyme.features.diagnosis.rules import (
     timed,
     unmanaged,
     unreported,
+    watched,
     workflows,
 )
 from cyme.features.diagnosis.rules.case import Case, cases_of
@@ -45,6 +47,7 @@ from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Find
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.rule import (
     Doubt,
+    Note,
     Question,
     Rule,
     RuledOut,
@@ -98,6 +101,7 @@ RULES: Final[tuple[Rule, ...]] = (
     progress.faulty_limits,
     progress.stalled_limits,
     unreported.unknown_outcomes,
+    abandoned.abandoned_queues,
     # Servers
     brokers.broker_drops,
     brokers.broker_moved,
@@ -115,6 +119,8 @@ RULES: Final[tuple[Rule, ...]] = (
     not_run.not_run,
     losses.unrouted,
     doubled_runs.doubled_schedules,
+    doubled_runs.doubled_tasks,
+    watched.tasks_left_behind,
     _of_names,
     workflows.stalled_workflows,
     workflows.pausing_workflows,
@@ -164,6 +170,7 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
         unknown=(*facts.gaps, *filter(None, doubts), *asked, *consuming.unread(facts.queues)),
         state=" ".join((*states, *additions.additions_disabled(facts))),
         is_whole=not doubts,
+        notes=tuple(each.text for each in made if isinstance(each, Note)),
         basis=sum((each.counts for each in questions), _basis(facts)),
     )
 
@@ -226,6 +233,9 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
         facts: ``facts.task`` is the task's id.
         queues: The diagnosis of its queue, or of all queues if its queue is not known.
     """
+    for left in (each for each in facts.left if each.uuid == facts.task):
+        about = tuple(each for each in queues.findings if left.uuid in each.tasks)
+        return replace(queues, findings=about, state=f"{watched.last_seen(left)}.")
     for worker in facts.workers:
         for task in worker.tasks:
             if task.uuid == facts.task:

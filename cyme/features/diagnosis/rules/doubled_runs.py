@@ -1,4 +1,4 @@
-"""Rule: does a periodic task have more than one sender?
+"""Rules: does work run twice, because a task has two senders or two deliveries?
 
 No event identifies a beat. Each beat shows as a series of tasks without a known sender that arrive
 at the period of the schedule.
@@ -10,10 +10,14 @@ from collections.abc import Iterable, Iterator
 from operator import sub
 from typing import Final
 
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import DoubledSchedule, Facts
+from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import DoubledSchedule, DoubledTask, Facts
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Note
+from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.text.words import duration, listed
+from cyme.monitoring.task_stats import HeardWorker
+from cyme.text.words import counted, duration, listed
 
 #: This many consecutive intervals must equal the period. Short periods need more, because they
 #: match by chance more easily.
@@ -79,3 +83,55 @@ def _doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
         advice="Stop the extra beat, or the worker that was started with -B. It may be on any "
         "machine that reaches the broker.",
     )
+
+
+def succeeded_again(
+    tasks: Iterable[SeenTask], workers: Iterable[HeardWorker], now: float
+) -> Iterator[DoubledTask]:
+    """Yield the tasks that have succeeded again lately.
+
+    Only random ids count. An application that derives its ids may use one again on purpose.
+    """
+    by_node = {each.node: each for each in workers}
+    for task in (each for each in tasks if each.successes > 1 and each.uuid[_VERSION] == "4"):
+        if task.earlier_receipt and now - task.heard_at < LATELY_S:
+            node, received_at = task.earlier_receipt
+            worker = by_node.get(node)
+            has_stayed = (
+                worker is not None
+                and worker.left_at is None
+                and worker.began_at <= received_at + ORDER_MARGIN_S
+                and worker.seen_at >= task.heard_at
+            )
+            yield DoubledTask(
+                uuid=task.uuid,
+                name=task.name,
+                at_s=max(0.0, now - task.heard_at),
+                is_explained=bool(task.returned) or not has_stayed,
+            )
+
+
+def doubled_tasks(facts: Facts) -> Iterator[Finding | Note]:
+    """Yield the names whose tasks succeed twice. The end of a worker may cause that at any time."""
+    by_name: dict[str, list[DoubledTask]] = {}
+    for task in sorted(facts.doubled_tasks, key=lambda each: (each.is_explained, each.at_s)):
+        by_name.setdefault(task.name, []).append(task)
+    for name in (each for each in facts.names if each.name in by_name):
+        tasks = by_name[name.name]
+        twice = f"{counted(len(tasks), 'task')} of {name.name} succeeded twice or more"
+        if tasks[0].is_explained:
+            yield Note(f"{twice}, probably because a worker ended or reconnected")
+            continue
+        yield Finding(
+            cause=Cause.TASKS_DOUBLED,
+            app=name.app,
+            queue=name.queue,
+            name=name.name,
+            reason=f"{twice}: the same id was delivered again.",
+            evidence=(Evidence(f"the last is {tasks[0].uuid}", tasks[0].at_s),),
+            remedy=Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=tasks[0].uuid),
+            advice="Check that its route leads to one queue only, and that its sender publishes it "
+            "once. On Redis, the shortest visibility_timeout of all applications in the database "
+            "must exceed its countdown and its run time.",
+            tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
+        )

@@ -76,6 +76,7 @@ class Cause(StrEnum):
     WORKFLOW_BROKEN = "workflow-broken"
     WORKFLOW_STALLED = "workflow-stalled"
     TASKS_FAILING = "tasks-failing"
+    TASKS_DOUBLED = "tasks-doubled"
     TASKS_STOPPED = "tasks-stopped"
     SCHEDULE_NOT_SENT = "schedule-not-sent"
     BEAT_DOUBLED = "beat-doubled"
@@ -216,6 +217,7 @@ class Diagnosis:
         depth: The messages in the queues that it is about.
         reserved: The tasks of these queues that workers have taken and not begun.
         has_basis: Marks a diagnosis between branches; see ``compatibility``.
+        notes: Clauses about what is no finding, and is still worth knowing.
     """
 
     findings: tuple[Finding, ...] = ()
@@ -227,6 +229,7 @@ class Diagnosis:
     reserved: int = 0
     basis: Basis = Basis()
     has_basis: bool = False
+    notes: tuple[str, ...] = ()
 
     @property
     def waiting(self) -> int:
@@ -260,7 +263,7 @@ class Diagnosis:
 
     def _reservations(self, *, has_muted: bool) -> list[str]:
         """Return what is no finding, and still forbids the words "All is well"."""
-        basis, buts = self.basis, []
+        basis, buts = self.basis, list(self.notes[:SHOWN_MAX])
         if basis.failed >= MANY_FAILURES and not has_muted:
             lately = f"in the last {duration(LATELY_S)}"
             buts.append(f"{basis.failed} tasks have failed {lately}, as often as usual")
@@ -307,4 +310,5 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         depth=sum(part.depth for part in every),
         reserved=sum(part.reserved for part in every),
         basis=sum((part.basis for part in every), Basis()),
+        notes=tuple(dict.fromkeys(text for part in every for text in part.notes)),
     )

@@ -202,6 +202,7 @@ class TroubledTask:
     Attributes:
         queue: Empty where the sender named only an exchange.
         deliveries: How often workers received it, not counting its own retries.
+        starts: How many of those deliveries began to run. A restart hands the others on.
         at_s: The age of its latest event, in seconds.
         deaths: How many workers have died while they ran it, as far as that is counted.
     """
@@ -211,8 +212,33 @@ class TroubledTask:
     instance: str = ""
     queue: str = ""
     deliveries: int = 1
+    starts: int = 0
     at_s: float = 0.0
     deaths: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DoubledTask(TroubledTask):
+    """A task that has succeeded more than once.
+
+    Attributes:
+        is_explained: Whether the worker of an earlier delivery has ended or lost its connection.
+    """
+
+    is_explained: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeftTask(TroubledTask):
+    """A task without an outcome, whose watched worker has been gone for ``at_s``.
+
+    Attributes:
+        may_run: Whether that worker has announced its shutdown, and so may still finish it.
+        is_unacknowledged: Whether the broker shows that it still has the message.
+    """
+
+    may_run: bool = False
+    is_unacknowledged: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -222,6 +248,7 @@ class UnrunTask(TroubledTask):
     Attributes:
         succeeded_since: How many tasks of its name have succeeded since.
         is_usual: Whether tasks of its name fail now and then anyway.
+        is_open: Whether it has been a finding, and its workflow has not gone on since.
     """
 
     exception: str = ""
@@ -229,6 +256,7 @@ class UnrunTask(TroubledTask):
     is_revoked: bool = False
     succeeded_since: int = 0
     is_usual: bool = False
+    is_open: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -341,6 +369,9 @@ class QueueProgress:
         unreported: Its tasks that were sent, and that no worker has reported; the newest first.
         use: That of its workers while its tasks have waited; None if events do not show it.
         removals: The times at which most of its messages were removed lately, the latest last.
+        shares: By name, the part of the last minute's run time that its tasks took.
+        moved_from: The earlier queue of each name that has lately begun to arrive in this one.
+        batch_s: How long the burst that began its backlog takes in all; None if none still waits.
     """
 
     backlog: Backlog = field(default_factory=Backlog)
@@ -356,6 +387,9 @@ class QueueProgress:
     unreported: tuple[TroubledTask, ...] = ()
     use: SlotUse | None = None
     removals: tuple[Removal, ...] = ()
+    shares: Mapping[str, float] = field(default_factory=dict)
+    moved_from: Mapping[str, str] = field(default_factory=dict)
+    batch_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -392,6 +426,8 @@ class DueStep:
         after: The id of the last task before it, whose name is ``after_name``.
         is_lost: Whether that task was lost with its worker. Otherwise, all of a chord succeeded.
         is_polled: Whether Celery still polls the results of the chord.
+        uuid: Its id; empty for a group, and if Celery has not chosen one yet.
+        is_open: Whether it has been a finding, and has not come since.
     """
 
     name: str
@@ -401,6 +437,8 @@ class DueStep:
     due_s: float
     is_lost: bool = False
     is_polled: bool = False
+    uuid: str = ""
+    is_open: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -428,6 +466,7 @@ class Facts:
         receiving: The same for those that wait for the network.
         missed_at: The last time that task events may have been missed.
         strays: Queues with messages where the workers do not look.
+        abandoned: The old ones that nobody sends to. They are not among ``strays``.
         known_tasks: The names of the tasks of the apps on this broker.
         unmanaged: The workers that Cyme neither manages nor watches.
         watched_app: The app of the watched workers; empty unless they use this broker.
@@ -463,6 +502,8 @@ class Facts:
     tasks: tuple[TroubledTask, ...] = ()
     lost: tuple[TroubledTask, ...] = ()
     stranded: tuple[TroubledTask, ...] = ()
+    left: tuple[LeftTask, ...] = ()
+    doubled_tasks: tuple[DoubledTask, ...] = ()
     sizes: Mapping[str, int] = field(default_factory=dict)
     usual_s: Mapping[str, float] = field(default_factory=dict)
     longest_s: Mapping[str, float] = field(default_factory=dict)
@@ -477,6 +518,7 @@ class Facts:
     limits: tuple[LimitFacts, ...] = ()
     backends: tuple[BackendFault, ...] = ()
     strays: tuple[StrayQueue, ...] = ()
+    abandoned: tuple[StrayQueue, ...] = ()
     known_tasks: frozenset[str] = frozenset()
     unmanaged: tuple[UnmanagedWorker, ...] = ()
     watched_app: str = ""

@@ -37,14 +37,29 @@ def not_run(facts: Facts) -> Iterator[Finding]:
     workers = {name: each for each in facts.workers for name in each.names}
     alike: dict[tuple[str, str, str], list[UnrunTask]] = {}
     for task in facts.not_run:
-        if task.at_s < LATELY_S and task.instance in workers:
-            kind = exception_class(task.exception)
-            kind = EXPIRED if task.exception == EXPIRED else kind if kind in REFUSALS else ""
-            alike.setdefault((workers[task.instance].app, task.name, kind), []).append(task)
+        if task.is_open:  # its worker may be gone by now
+            app = next((each.app for each in facts.names if each.name == task.name), "")
+            workers.setdefault(task.instance, WorkerFacts(instance=task.instance, app=app))
+        if (task.is_open or task.at_s < LATELY_S) and task.instance in workers:
+            alike.setdefault((workers[task.instance].app, task.name, _refusal(task)), []).append(
+                task
+            )
     for (_, _, kind), tasks in alike.items():
         rule = {"NotRegistered": _unknown, EXPIRED: _expired, "": _broken}.get(kind, _refused)
         if finding := rule(facts, workers[tasks[0].instance], tasks):
             yield finding
+
+
+def _refusal(task: UnrunTask) -> str:
+    """Return why a worker has discarded a task; empty if the task has run."""
+    kind = exception_class(task.exception)
+    return EXPIRED if task.exception == EXPIRED else kind if kind in REFUSALS else ""
+
+
+def breaks_workflow(task: UnrunTask) -> bool:
+    """Return whether an unusual failure has lately stopped a chain or a chord."""
+    is_meant = task.is_usual or task.is_revoked
+    return bool(task.followers) and task.at_s < LATELY_S and not (is_meant or _refusal(task))
 
 
 def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
@@ -134,11 +149,12 @@ def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
 
 def _broken(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
     """Return the finding of a failed chain or chord, unless failures of its task are usual."""
-    task = tasks[0]
-    if task.is_usual or task.is_revoked:
+    tasks = [each for each in tasks if each.is_open or breaks_workflow(each)]
+    if not tasks:
         return None
+    task = tasks[0]
     # The failed members of one chord have the same followers, and need one continue.
-    workflows = {each.followers: each.uuid for each in reversed(tasks) if not each.is_revoked}
+    workflows = {each.followers: each.uuid for each in reversed(tasks)}
     uuids = tuple(workflows.values())[-CONTINUED_MAX:]
     return _about(
         Cause.WORKFLOW_BROKEN,
@@ -150,7 +166,7 @@ def _broken(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
             *([_count(tasks, "failed in this way")] if len(tasks) > 1 else []),
         ),
         remedy=Remedy(RemedyAction.CONTINUE, app=worker.app, task=task.uuid, tasks=uuids),
-        advice="Correct the cause first.",
+        advice="Correct the cause first. If the rest is not needed, mute this finding.",
     )
 
 

@@ -20,11 +20,11 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import STALLED_AFTER_S, STANDSTILL_S, Case
+from cyme.features.diagnosis.rules.case import PASSING_S, STALLED_AFTER_S, STANDSTILL_S, Case
 from cyme.features.diagnosis.rules.findings import ASK_AGAIN, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.holding import hangs
 from cyme.features.diagnosis.rules.inputs import Facts, Pile
-from cyme.features.diagnosis.rules.rule import Doubt
+from cyme.features.diagnosis.rules.rule import Doubt, Note
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.recent_tasks import ENDED_MAX, SeenTask
 from cyme.text.words import duration
@@ -120,14 +120,16 @@ def _pile(count_at: Callable[[int], int | None], known_s: float) -> Pile | None:
     return None
 
 
-def piling_queue(case: Case) -> str:
-    """Return the doubt about a queue whose backlog rises; empty if it does not."""
+def piling_queue(case: Case) -> Doubt | Note | None:
+    """Return the doubt about a backlog that rises. One that has stayed small is only a note."""
     pile, queue = case.progress.pile, case.queue
     is_backlog = case.waiting > case.slots and (queue.depth or case.waited_s >= STALLED_AFTER_S)
     # The scaler answers a rise with more workers, and a deploy judges it by itself.
-    if pile is None or not is_backlog or case.may_grow or queue.release:
-        return ""
-    return f"whether the workers of {queue.name} keep up ({_rise(pile, 'tasks wait')})"
+    if pile is None or not is_backlog or case.is_passing or case.may_grow or queue.release:
+        return None
+    if (age_s := case.facts.age(case.progress.backlog.since)) >= PASSING_S:
+        return Note(f"{queue.name} has had a backlog for {duration(age_s)} ({case.waiting} wait)")
+    return Doubt(f"whether the workers of {queue.name} keep up ({_rise(pile, 'tasks wait')})")
 
 
 def piling_names(facts: Facts) -> Iterator[Doubt]:

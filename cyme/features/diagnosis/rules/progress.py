@@ -13,18 +13,21 @@ Laws:
 * so is a queue whose tasks all end without success;
 * without the evidence for either answer, the result is a ``Doubt``. So it is for work that has
   stood still for ``STANDSTILL_S``, and not yet for ``STOPPED_AFTER_S``, and for a backlog that
-  rises.
+  rises, until it has lasted for ``PASSING_S``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from math import inf
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import (
     LASTING_S,
     MINUTE_S,
+    OLD_S,
+    PASSING_S,
     STALLED_AFTER_S,
     STANDSTILL_S,
     Case,
@@ -50,19 +53,22 @@ from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, WorkerFact
 from cyme.features.diagnosis.rules.limits import LimitFacts, findings_of_limits
 from cyme.features.diagnosis.rules.piles import piling_queue
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Doubt, Fallback, in_queue, unless_named
+from cyme.features.diagnosis.rules.rule import (
+    Doubt,
+    Fallback,
+    Note,
+    Statement,
+    in_queue,
+    unless_named,
+)
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.models.inspection import HeldTask
 from cyme.models.limits import read_rate
-from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.reserved import queue_of
 from cyme.text.words import counted, duration
 
 #: Work has stopped if it has waited for this many seconds, and none has ended meanwhile.
 STOPPED_AFTER_S: Final = 60.0
-
-#: A backlog that does not shrink counts once its oldest task has waited for this many seconds.
-OLD_S: Final = 120.0
 
 #: The figures of a queue are no evidence after this many seconds.
 STALE_S: Final = 90.0
@@ -86,7 +92,7 @@ def progress_of_queues(facts: Facts) -> Iterator[Fallback]:
             )
 
 
-def _progress_of(case: Case) -> Finding | Doubt | None:
+def _progress_of(case: Case) -> Statement | None:
     """Return what is wrong with a queue's progress; None if the evidence shows that it is fine."""
     queue = case.queue
     # Some brokers never count their messages, so finished tasks are all the evidence there is.
@@ -218,19 +224,24 @@ def _rate_limited_s(case: Case) -> float:
 # --- work that piles up --------------------------------------------------------------------------
 
 
-def _piling(case: Case) -> Doubt | None:
-    text = piling_queue(case)
-    return Doubt(text) if text and not any(map(_is_starting, case.workers)) else None
+def _piling(case: Case) -> Doubt | Note | None:
+    return None if any(map(_is_starting, case.workers)) else piling_queue(case)
 
 
 def _falling_behind(case: Case) -> Finding | None:
     backlog, name = case.progress.backlog, case.queue.name
     counts = backlog.steps(MINUTE_S, 2)
-    if not counts or backlog.is_shrinking or case.may_grow:
+    if not counts or backlog.is_shrinking or case.may_grow or case.is_passing:
         return None
-    if backlog.rises(MINUTE_S) and case.waiting > max(SAMPLES_MIN, case.per_minute):
+    has_lasted = case.facts.age(backlog.since) >= PASSING_S
+    if backlog.rises(MINUTE_S) and case.is_felt and (has_lasted or case.waiting > case.per_minute):
         reason = f"More tasks arrive in {name} than end: {case.waiting} wait"
-        return _about(case, Cause.FALLING_BEHIND, f"{reason}, after {counts[0]} two minutes ago.")
+        finding = _about(
+            case, Cause.FALLING_BEHIND, f"{reason}, after {counts[0]} two minutes ago."
+        )
+        if case.consuming and all(each.is_busy for each in case.consuming):
+            return replace(finding, remedy=case.one_more(case.consuming[0]), command="", advice="")
+        return finding
     is_standing = (
         counts[-1] >= counts[0] and case.waited_s >= OLD_S and case.idle_s < STOPPED_AFTER_S
     )
@@ -289,6 +300,7 @@ def _about(case: Case, cause: Cause, reason: str, tasks: Sequence[TroubledTask] 
     if queue.in_rate is not None:
         arrived = round(MINUTE_S * queue.in_rate)
         seen.append(f"in the last minute, {arrived} arrived and {queue.done_lately} ended")
+    seen += case.largest_share
     seen += [_state_of(case.facts, each) for each in case.workers[:SHOWN_MAX]]
     return Finding(
         cause=cause,

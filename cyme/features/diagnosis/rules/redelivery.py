@@ -7,7 +7,7 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.brokers import with_address
 from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
-from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
@@ -27,14 +27,11 @@ _QUORUM_TIMEOUT_ONLY: Final = (4, 3)
 #: Celery's default ``visibility_timeout`` on Redis, in seconds.
 VISIBILITY_TIMEOUT_S: Final = 3600.0
 
-#: This many deliveries of an unfinished task are not a coincidence.
-DELIVERIES_MIN: Final = 3
+#: This many starts of an unfinished task are not a coincidence.
+STARTS_MIN: Final = 3
 
-#: A task that was delivered this many times is in a loop.
+#: A task that has started this many times is in a loop.
 LOOPS_MIN: Final = 10
-
-#: Maximum number of tasks that the evidence lists.
-_SHOWN_MAX: Final = 5
 
 
 def consumer_timeout(case: Case) -> Verdict:
@@ -165,11 +162,11 @@ def task_ends_workers(case: Case) -> Verdict:
     workers = {name: each for each in case.workers for name in each.names}
     for task in case.facts.tasks:
         worker = workers.get(task.instance)
-        if worker is None or task.deliveries < DELIVERIES_MIN or not case.came_by(task):
+        if worker is None or task.starts < STARTS_MIN or not case.came_by(task):
             continue
         if worker.failures or worker.losses:
             return _ends(task, worker)
-        if task.deliveries >= LOOPS_MIN and task.at_s < MINUTE_S:
+        if task.starts >= LOOPS_MIN and task.at_s < MINUTE_S:
             return _loops(task, worker)
     return "no task was redelivered after it crashed its worker"
 
@@ -264,7 +261,7 @@ def tasks_stranded(case: Case) -> Verdict:
         ),
         evidence=tuple(
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
-            for each in tasks[:_SHOWN_MAX]
+            for each in tasks[:SHOWN_MAX]
         ),
         remedy=logs,
         advice=(
@@ -273,4 +270,5 @@ def tasks_stranded(case: Case) -> Verdict:
         ),
         instances=(instance,),
         tasks=tuple(each.uuid for each in tasks),
+        is_certain=not any(it.may_run and it.instance == instance for it in case.facts.left),
     )

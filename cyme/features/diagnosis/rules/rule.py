@@ -26,6 +26,13 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
+class Note:
+    """A clause about something that needs no action now. It takes the place of "All is well"."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class RuledOut:
     text: str
 
@@ -34,11 +41,11 @@ class RuledOut:
 class Fallback:
     """A statement that counts ``unless`` the finding of an earlier rule explains it."""
 
-    statement: Finding | Doubt
+    statement: Statement
     unless: Callable[[Finding], bool]
 
 
-Statement = Finding | Doubt | Question | RuledOut
+Statement = Finding | Doubt | Question | Note | RuledOut
 Rule = Callable[[Facts], Iterable[Statement | Fallback]]
 
 
@@ -55,7 +62,7 @@ def statements(rules: Iterable[Rule], facts: Facts) -> list[Statement]:
     return made
 
 
-def unless_named(statement: Finding | Doubt, *subjects: str) -> Fallback:
+def unless_named(statement: Statement, *subjects: str) -> Fallback:
     """Return a statement that gives way to a finding about one of some queues or task names."""
     named = set(subjects) - {""}
     return Fallback(statement, lambda it: not named.isdisjoint({it.queue, it.name}))

@@ -58,6 +58,7 @@ def in_trouble(task: SeenTask, now: float, name_of: NameOf = instance_of) -> Tro
         instance=name_of(task.worker),
         queue=task.queue,
         deliveries=task.deliveries,
+        starts=task.starts,
         at_s=max(0.0, now - task.at),
         deaths=task.deaths,
     )
@@ -79,9 +80,14 @@ def stranded(
     tasks: Iterable[SeenTask],
     now: float,
     name_of: NameOf = instance_of,
+    left_ids: Collection[str] = (),
 ) -> list[TroubledTask]:
     """Return the tasks that a worker had when it ended, and that no other worker can take yet."""
-    left = {task.uuid: task for task in tasks if task.kind is TaskEventKind.REQUEUED}
+    left = {
+        task.uuid: task
+        for task in tasks
+        if task.kind is TaskEventKind.REQUEUED or task.uuid in left_ids
+    }
     delivered_by_id = {
         each.uuid: TroubledTask(
             uuid=each.uuid,

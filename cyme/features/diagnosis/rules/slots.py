@@ -143,7 +143,7 @@ def _all_busy(case: Case) -> Verdict:
         cause=Cause.SLOTS_BUSY,
         name=mode(task.name for _, task in running) if running else "",
         reason=reason,
-        evidence=_evidence(case, running),
+        evidence=_evidence(case, running, *case.largest_share),
         remedy=Remedy(RemedyAction.STACK, task=odd.uuid)
         if odd
         else case.one_more(case.consuming[0]),
@@ -184,7 +184,7 @@ def _is_held_up(case: Case, running: Sequence[HeldTask], same_s: float) -> bool:
     )
     # The rate covers a minute, so until then it includes the batch itself.
     arrives = queue.is_growing or (same_s > MINUTE_S + LASTING_S and bool(queue.in_rate))
-    delays = arrives or case.others_wait(*(task.name for task in running))
+    delays = not case.is_passing and (arrives or case.others_wait(*(it.name for it in running)))
     is_unknown = same_s >= UNKNOWN_S and any(task.name not in facts.usual_s for task in running)
     return not is_short and (delays or is_unknown or any(_is_odd(facts, each) for each in running))
 

@@ -14,20 +14,27 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from math import inf
 from typing import Final
 
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.findings import LATELY_S
-from cyme.features.diagnosis.rules.inputs import UNREPORTED, WorkerFacts
+from cyme.features.diagnosis.rules.holding import LONGER_THAN_ALL
+from cyme.features.diagnosis.rules.inputs import UNREPORTED, Facts, LeftTask, WorkerFacts
 from cyme.features.diagnosis.rules.restarts import has_just_died, keeps_dying
-from cyme.models.inspection import HeldTask, WorkerAnswer
+from cyme.features.diagnosis.rules.rule import Doubt, Note
+from cyme.features.diagnosis.rules.slots import UNKNOWN_S
+from cyme.models.inspection import HeldTask, Inspection, WorkerAnswer
 from cyme.models.status import InstanceState
+from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, WorkerProfile
+from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen
+from cyme.text.words import duration
 
 #: The successor of a worker may take this many seconds more than ``SETTLED_S`` to appear.
 SUCCESSOR_DELAY_S: Final = 10.0
@@ -80,13 +87,71 @@ def watched_workers(
 
 
 def leaving(
-    pasts: Sequence[WorkerPast], by_node: Mapping[str, WorkerSeen], now: float
+    pasts: Sequence[WorkerPast],
+    by_node: Mapping[str, WorkerSeen],
+    now: float,
+    longest_s: Mapping[str, float],
 ) -> Iterator[str]:
-    """Yield the workers whose shutdown may still last. They return their tasks at its end."""
+    """Yield the workers whose shutdown may still last. They return their tasks at its end.
+
+    Such a worker is silent, so only the run times of its tasks show that it was killed.
+    """
+
+    def may_run(task: HeldTask) -> bool:
+        limit_s = LONGER_THAN_ALL * longest_s[task.name] if task.name in longest_s else UNKNOWN_S
+        return task.began_at is not None and now - task.began_at < limit_s
+
     for past in pasts:
-        runs = any(each.began_at for each in by_node.get(past.node, WorkerSeen()).tasks)
+        runs = any(map(may_run, by_node.get(past.node, WorkerSeen()).tasks))
         if past.left_at is not None and (runs or now - past.seen_at < USUAL_SHUTDOWN_S_MAX):
             yield past.node
+
+
+def left_behind(
+    pasts: Sequence[WorkerPast], tasks: Iterable[SeenTask], inspection: Inspection, now: float
+) -> Iterator[LeftTask]:
+    """Yield the tasks that began in a process which is gone, and that have no outcome."""
+    by_node = {each.node: each for each in pasts}
+    unacknowledged = {each.uuid for each in inspection.unacknowledged}
+    for task in tasks:
+        past = by_node.get(task.worker)
+        if past is None or task.kind not in {TaskEventKind.STARTED, TaskEventKind.LOST}:
+            continue
+        # A container returns with the same name and pid. Only its uptime shows that.
+        ends = [
+            it.began_at for it in past.processes if it.began_at > task.heard_at + ORDER_MARGIN_S
+        ]
+        ends += [task.at] if task.kind is TaskEventKind.LOST else []
+        if ends or past.presence(now) is Presence.GONE:
+            yield LeftTask(
+                uuid=task.uuid,
+                name=task.name,
+                instance=task.worker,
+                at_s=max(0.0, now - min(ends, default=past.seen_at)),
+                may_run=not (ends or past.is_lost),
+                is_unacknowledged=task.uuid in unacknowledged,
+            )
+
+
+def tasks_left_behind(facts: Facts) -> Iterator[Doubt | Note]:
+    """Account for those of them that are not known to be stranded."""
+    stranded = {each.uuid for each in facts.stranded}
+    for task in (it for it in facts.left if it.uuid not in stranded and it.at_s < LATELY_S):
+        if task.may_run and task.at_s < USUAL_SHUTDOWN_S_MAX:
+            continue
+        if task.is_unacknowledged and task.name not in facts.longest_s:
+            waits = "if the worker was killed, the task waits for the visibility_timeout"
+            yield Doubt(f"whether {task.uuid} still runs ({last_seen(task)}; {waits})")
+        else:
+            yield Note(last_seen(task))
+
+
+def last_seen(task: LeftTask) -> str:
+    how = "began to shut down" if task.may_run else "ended"
+    return (
+        f"{task.instance} {how} {duration(task.at_s)} ago, and has not reported the end of "
+        f"{task.name or 'a task'}"
+    )
 
 
 def _families(pasts: Sequence[WorkerPast]) -> list[list[WorkerPast]]:

@@ -67,6 +67,7 @@ def _due(shape: Shape, step: Step, before: Step, now: float) -> DueStep | None:
         due_s=max(0.0, now - last.at),
         is_lost=bool(lost),
         is_polled=unlock is not None and not unlock.ended_at,
+        uuid="" if step.is_group or " " in step.uuid else step.uuid,
     )
 
 
@@ -74,7 +75,7 @@ def stalled_workflows(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each name of steps that are overdue."""
     alike: dict[tuple[str, str, bool], list[DueStep]] = {}
     for step in sorted(facts.due_steps, key=lambda each: each.due_s):
-        if _is_overdue(facts, step):
+        if step.is_open or is_overdue(facts, step):
             alike.setdefault((step.app, step.name, step.is_lost), []).append(step)
     yield from map(_stalled, alike.values())
 
@@ -89,7 +90,7 @@ def pausing_workflows(facts: Facts) -> Iterator[Doubt]:
         yield Doubt(f"whether a workflow goes on ({due}; {ASK_AGAIN})")
 
 
-def _is_overdue(facts: Facts, step: DueStep) -> bool:
+def is_overdue(facts: Facts, step: DueStep) -> bool:
     if step.due_s < OVERDUE_S or (step.due_s >= LATELY_S and not step.is_polled):
         return False
     return step.is_lost or step.is_polled or not _may_be_under_way(facts, step)
@@ -114,7 +115,7 @@ def _stalled(steps: Sequence[DueStep]) -> Finding:
     name = step.name or "a group"
     if step.is_lost:
         reason = f"A workflow is stuck: {name} waits for {step.after_name}, which was lost."
-        advice = "Send the workflow again. With task_acks_late, such a task returns to its queue."
+        advice = "With task_acks_late, such a task returns to its queue."
     else:
         reason = f"A chord is stuck: all its tasks have succeeded, but {name} does not follow."
         advice = (
@@ -131,7 +132,7 @@ def _stalled(steps: Sequence[DueStep]) -> Finding:
         reason=reason,
         evidence=tuple(map(Evidence, seen)),
         remedy=Remedy(RemedyAction.DESCRIBE_TASK, step.app, task=step.after),
-        advice=advice,
+        advice=f"{advice} Send the workflow again, and then mute this finding.",
         tasks=tuple(each.after for each in steps[:TASKS_MAX]),
         is_certain=step.is_lost or step.is_polled,
     )
