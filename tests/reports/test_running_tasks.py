@@ -5,7 +5,9 @@ import pytest
 from cyme.errors import Conflict, NotFound
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
+from cyme.monitoring.vitals import TaskSighting
 from cyme.reports import running_tasks
+from cyme.reports.tasks import TaskReports
 from tests.controller.town import put
 
 PIDS = (70, 71, 72)
@@ -79,3 +81,10 @@ def test_an_instance_may_be_named_in_place_of_what_it_runs(town):
     runs(town)
     with pytest.raises(Conflict, match="at this moment"):
         stack(town, uuid="w1")
+
+
+def test_a_task_of_a_worker_that_cyme_did_not_start_exists_and_has_no_stack(town, monkeypatch):
+    seen = TaskSighting(uuid="b", name="mail", worker="celery@pod", state="STARTED", at=1.0)
+    monkeypatch.setattr(TaskReports, "find", lambda *_: seen)
+    with pytest.raises(Conflict, match="celery@pod, which Cyme did not start"):
+        stack(town, uuid="b")

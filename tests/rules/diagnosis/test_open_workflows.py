@@ -110,3 +110,14 @@ def test_a_finding_outlasts_its_signs_until_the_workflow_goes_on(signs, awaited)
     recents.take(TaskEvent(TaskEventKind.RECEIVED, awaited, "w1@b1", NOW))
     assert reasons(7200) == []
     assert (reasons(7200, **signs), reasons(100_000)) == ([first], [])
+
+
+def test_one_failed_chain_among_many_is_a_note_and_a_failed_chord_is_a_finding():
+    known = facts(
+        worker(), depth=0, names=(NameFacts(name="mail", outcomes=NameOutcomes(succeeded=50)),)
+    )
+    chain = diagnose(replace(known, **failed(is_callback=False)))
+    assert "but a failure of mail has stopped a chain ('cyme continue t9'" in chain.verdict(
+        has_muted=False
+    )
+    assert diagnose(replace(known, **failed(is_callback=True))).stuck

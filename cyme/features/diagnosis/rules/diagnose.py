@@ -117,6 +117,7 @@ RULES: Final[tuple[Rule, ...]] = (
     slots.hanging_tasks,
     slots.possible_hangs,
     not_run.not_run,
+    not_run.stopped_chains,
     losses.unrouted,
     doubled_runs.doubled_schedules,
     doubled_runs.doubled_tasks,

@@ -10,7 +10,9 @@ from cyme.features.diagnosis.rules.deviations import in_short
 from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, UnrunTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Fallback, Note, unless_named
 from cyme.models.task_events import EXPIRED, REFUSALS, exception_class
+from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.text.words import counted, listed
 
 #: Expired tasks are a finding if they are at least this fraction of the tasks of their name.
@@ -56,10 +58,28 @@ def _refusal(task: UnrunTask) -> str:
     return EXPIRED if task.exception == EXPIRED else kind if kind in REFUSALS else ""
 
 
-def breaks_workflow(task: UnrunTask) -> bool:
-    """Return whether an unusual failure has lately stopped a chain or a chord."""
+def breaks_workflow(facts: Facts, task: UnrunTask) -> bool:
+    """Return whether an unusual failure has lately stopped a chord, or a chain that seldom runs.
+
+    Among many chains, the first bad input cannot be told from a task that fails now and then.
+    """
+    if not _is_unusual(task):
+        return False
+    successes = (each.outcomes.succeeded for each in facts.names if each.name == task.name)
+    return task.followers[0].is_callback or sum(successes) < SAMPLES_MIN
+
+
+def _is_unusual(task: UnrunTask) -> bool:
     is_meant = task.is_usual or task.is_revoked
     return bool(task.followers) and task.at_s < LATELY_S and not (is_meant or _refusal(task))
+
+
+def stopped_chains(facts: Facts) -> Iterator[Fallback]:
+    """Yield a note about the latest chain of each name that has stopped and is no finding."""
+    for task in {it.name: it for it in reversed(facts.not_run) if _is_unusual(it)}.values():
+        command = Remedy(RemedyAction.CONTINUE, tasks=(task.uuid,)).command
+        note = Note(f"a failure of {task.name} has stopped a chain ('{command}' runs the rest)")
+        yield unless_named(note, task.name)
 
 
 def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
@@ -147,9 +167,9 @@ def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
     )
 
 
-def _broken(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
+def _broken(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
     """Return the finding of a failed chain or chord, unless failures of its task are usual."""
-    tasks = [each for each in tasks if each.is_open or breaks_workflow(each)]
+    tasks = [each for each in tasks if each.is_open or breaks_workflow(facts, each)]
     if not tasks:
         return None
     task = tasks[0]

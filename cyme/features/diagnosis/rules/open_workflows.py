@@ -54,7 +54,7 @@ class OpenWorkflows:
 
 
 def _stops(facts: Facts) -> Iterator[tuple[str, _Stop]]:
-    for task in filter(breaks_workflow, facts.not_run):
+    for task in (each for each in facts.not_run if breaks_workflow(facts, each)):
         first = task.followers[0]
         yield (first.is_callback and first.uuid) or task.uuid, _Stop(task, facts.now - task.at_s)
     for step in (each for each in facts.due_steps if each.uuid and is_overdue(facts, each)):
