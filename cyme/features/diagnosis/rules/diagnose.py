@@ -17,6 +17,7 @@ from typing import Final
 
 from cyme.errors import FailureKind
 from cyme.features.diagnosis.rules import (
+    abandoned,
     additions,
     brokers,
     consuming,
@@ -36,6 +37,7 @@ from cyme.features.diagnosis.rules import (
     timed,
     unmanaged,
     unreported,
+    watched,
     workflows,
 )
 from cyme.features.diagnosis.rules.case import Case, cases_of
@@ -45,6 +47,7 @@ from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Find
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.rule import (
     Doubt,
+    Note,
     Question,
     Rule,
     RuledOut,
@@ -90,6 +93,7 @@ RULES: Final[tuple[Rule, ...]] = (
     progress.faulty_limits,
     progress.stalled_limits,
     unreported.unknown_outcomes,
+    abandoned.abandoned_queues,
     # Servers
     brokers.broker_drops,
     brokers.broker_moved,
@@ -105,10 +109,13 @@ RULES: Final[tuple[Rule, ...]] = (
     slots.hanging_tasks,
     slots.possible_hangs,
     not_run.not_run,
+    not_run.stopped_chains,
     losses.unrouted,
     doubled_runs.doubled_schedules,
     failures.failing_tasks,
     deviations,
+    doubled_runs.doubled_tasks,
+    watched.tasks_left_behind,
     workflows.stalled_workflows,
     workflows.pausing_workflows,
     piles.piling_names,
@@ -157,6 +164,7 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
         unknown=(*facts.gaps, *filter(None, doubts), *asked, *consuming.unread(facts.queues)),
         state=" ".join((*states, *additions.additions_disabled(facts))),
         is_whole=not doubts,
+        notes=tuple(each.text for each in made if isinstance(each, Note)),
         basis=sum((each.counts for each in questions), _basis(facts)),
     )
 
@@ -219,6 +227,9 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
         facts: ``facts.task`` is the task's id.
         queues: The diagnosis of its queue, or of all queues if its queue is not known.
     """
+    for left in (each for each in facts.left if each.uuid == facts.task):
+        about = tuple(each for each in queues.findings if left.uuid in each.tasks)
+        return replace(queues, findings=about, state=f"{watched.last_seen(left)}.")
     for worker in facts.workers:
         for task in worker.tasks:
             if task.uuid == facts.task:
