@@ -123,10 +123,8 @@ def fail(shop):
     """Return a function that fails a task every ten seconds on a new worker of an instance."""
     clock, supervisor, ids = shop.branch.clock, shop.branch.supervisor, count()
     progress = supervisor.progress
-    shop.started_at, shop.ran_s = clock.wall(), 5.0
-    supervisor.progress = lambda name: replace(
-        progress(name), started_at=shop.started_at, up_s=shop.ran_s
-    )
+    shop.started_at = clock.wall()
+    supervisor.progress = lambda name: replace(progress(name), started_at=shop.started_at, up_s=5.0)
     shop.branch.service.telemetry.collecting.judge()
 
     def fail(instance, exception="KeyError()", times=9):
@@ -162,7 +160,7 @@ def test_failures_of_a_rejected_release_do_not_excuse_the_next(shop, fail):
 def test_one_bad_input_is_a_doubt_without_a_secret(shop, fail, strict, state):
     begin(shop, strict=strict, env={"API_TOKEN": "hush-hush-hush"})
     fail("w1", "KeyError('hush-hush-hush')", times=1)
-    shop.ran_s = 200.0
+    shop.branch.clock.advance(120.0)
     assert shop.steps()[-1] == state
     assert shop.get("/shop/releases/1/")["doubts"] == [
         "pay raised KeyError('********') in 1 of 1 run of release 1 (before: none ran)"
@@ -171,9 +169,10 @@ def test_one_bad_input_is_a_doubt_without_a_secret(shop, fail, strict, state):
 
 def test_an_outage_just_before_is_not_blamed_on_the_release(shop, fail):
     fail("w1", "OperationalError('no database')")
-    begin(shop)
+    begin(shop, watch=60)
     fail("w1", "OperationalError('still none')")
-    assert shop.steps() == ["first"]
+    assert shop.steps() == ["running", "done"]
+    assert "raised OperationalError at the same time" in shop.get("/shop/releases/1/")["reason"]
 
 
 def test_failures_while_the_broker_was_down_do_not_count(shop, fail):
@@ -186,7 +185,7 @@ def test_failures_while_the_broker_was_down_do_not_count(shop, fail):
 def test_a_deploy_can_skip_the_comparison(shop, fail):
     begin(shop, skip_comparison=True)
     fail("w1")
-    assert shop.steps() == ["first"]
+    assert shop.steps() == ["running", "done"]
 
 
 def test_a_bare_rollback_after_a_failed_release_undoes_nothing(shop, fail):
