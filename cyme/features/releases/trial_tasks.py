@@ -47,6 +47,7 @@ from cyme.models.records import (
 from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
 from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.kinds import EPISODE_S
 from cyme.monitoring.performance import worker_releases
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
@@ -140,7 +141,8 @@ class TrialTasks(UseCases):
         return memory.comparison
 
     def _errors(self, release: Release, fleet: Fleet) -> errors.ErrorVerdict:
-        records = self._error_reports.of_app(release.app, since=release.created_at)
+        since = release.created_at - max(EPISODE_S.values())
+        records = self._error_reports.of_app(release.app, since=since)
         if records is None:
             return errors.UNKNOWN
         now = self._clock.wall()

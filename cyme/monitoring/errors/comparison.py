@@ -248,7 +248,8 @@ def _without_outages(
         is_outage = ODDS_FACTOR * beside.rate >= own.rate
         # The only worker has no earlier code beside it, and a rare task may have none.
         witnesses = () if _within(old, spell[0].first_at, last).runs else (old, *elsewhere)
-        if not (is_outage or any(_was_failing(each, clean_at, last) for each in witnesses)):
+        is_under_way = any(_was_failing(each, clean_at, last, own.rate) for each in witnesses)
+        if not (is_outage or is_under_way):
             yield from spell
 
 
@@ -256,15 +257,14 @@ def _within(samples: Iterable[Sample], first: float, last: float) -> Count:
     return total(each for each in samples if each.last_at >= first and each.first_at <= last)
 
 
-def _was_failing(old: Sequence[Sample], since: float, until: float) -> bool:
-    """Return whether the last runs before a time had errors, and more than chance explains."""
+def _was_failing(old: Sequence[Sample], since: float, until: float, rate: float) -> bool:
+    """Return whether the last runs before a time had a similar rate, and not by chance."""
     before = [each for each in old if each.first_at <= until and each.runs]
-    spell = list(takewhile(lambda each: each.errors, reversed(before)))
+    spell = list(takewhile(lambda it: ODDS_FACTOR * it.errors >= rate * it.runs, reversed(before)))
     if not spell or spell[0].last_at < since - SAME_SECONDS_S:
         return False
     failing, usual = total(spell), presumed(total(before[: -len(spell)]))
-    is_total = spell[0].errors == spell[0].runs or not usual.errors
-    return is_total and evidence(failing, usual) >= (STRONG if usual.errors else SUGGESTIVE)
+    return evidence(failing, usual) >= (STRONG if usual.errors else SUGGESTIVE)
 
 
 # --- the weight ----------------------------------------------------------------------------------
@@ -295,7 +295,9 @@ def _weight(suspect: Suspect, usual: Count, threshold: float, now: float) -> Wei
         if not has_had_time:
             return Weight.PENDING
 
-    is_unusual = count.errors > 1 and evidence(spread, usual) >= SUGGESTIVE
+    is_unusual = (
+        count.errors > max(1, RATE_MIN * count.runs) and evidence(spread, usual) >= SUGGESTIVE
+    )
     if not (suspect.is_new or is_unusual):
         return Weight.USUAL
     since = total(each for each in suspect.new if each.first_at > errors[-1].last_at)

@@ -50,7 +50,7 @@ _PATTERNS: Final = {
     Nature.OUTAGE: (
         r"(?i:[\w.]*(connect|time_?out|timedout|timelimit|unavailable|unreachable|network|socket))",
         r"(?i:[\w.]*(http|smtp|ssl|gateway|server|throttl|ratelimit|toomany|maxretr))",
-        r"(OS|URL|API|Operational|Interface|BrokenPipe)Error\b|gaierror",
+        r"(OS|URL|API|Operational|Interface|BrokenPipe|WorkerLost)Error\b|gaierror",
     ),
 }
 

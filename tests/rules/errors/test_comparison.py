@@ -92,6 +92,11 @@ def test_a_flaky_task_whose_last_run_failed_is_no_outage():
     assert Story().old(".........V" * 30).wait(9).new("V" * 40).weight() == "FAULT"
 
 
+def test_a_busy_task_with_an_error_in_each_second_is_no_outage():
+    story = Story().old(("V" + "." * 19) * 60, every_s=0.05).wait(9)
+    assert story.new("V" * 800, every_s=0.05).weight() == "FAULT"
+
+
 def test_a_clump_among_successes_is_no_fault():
     story = healthy().both("...", "...").new("K" * 50, every_s=0.01).both("...", "." * 40)
     assert story.weight() == "DOUBT"
