@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass, replace
 from functools import partial
+from math import inf
 from typing import Any, cast
 
 import gevent
@@ -55,6 +56,7 @@ YIELD_S = 0.001
 #: The connection to a broker is closed after this many seconds without use.
 IDLE_CLOSE_S = 60.0
 #: The same for a failing login that a working one has replaced, which would raise a false alert.
+#: Also for a kept broker beside the same URL with an application's options, to save a connection.
 REPLACED_CLOSE_S = 5.0
 
 
@@ -123,6 +125,10 @@ class BrokerMonitor:
     @property
     def measures(self) -> BrokerMeasures:
         return BrokerMeasures(is_up=self.view.up, polls=self._polls, failures=self._failures)
+
+    @property
+    def is_in_call(self) -> bool:
+        return bool(self._turn.locked())
 
     def stop(self) -> None:
         """Stop polling at once and close the connection."""
@@ -354,7 +360,7 @@ class Brokers:
         return monitor
 
     def keep(self, broker: Broker) -> BrokerMonitor:
-        """Monitor a broker for as long as this branch runs, even if it is unused."""
+        """Monitor a broker's URL for as long as this branch runs, even if it is unused."""
         monitor = self.monitor_of(broker)
         self._kept.add(broker)
         return monitor
@@ -415,6 +421,7 @@ class Brokers:
         for monitor in self._monitors.values():
             self._leaving.spawn(monitor.stop)
         self._monitors.clear()
+        self._kept.clear()
         self._leaving.join(timeout=timeout_s)
 
     def leave_idle(self) -> None:
@@ -422,9 +429,20 @@ class Brokers:
         now = self._clock.monotonic()
         for broker, monitor in list(self._monitors.items()):
             idle_s = REPLACED_CLOSE_S if self._is_replaced(monitor) else IDLE_CLOSE_S
-            if broker not in self._kept and now - monitor.used_at > idle_s:
+            if broker in self._kept:
+                idle_s = REPLACED_CLOSE_S if self._is_spare(monitor) else inf
+            if now - monitor.used_at > idle_s:
                 del self._monitors[broker]
                 self._leaving.spawn(monitor.stop)
+        for broker in self._kept:
+            if all(each.url != broker.url for each in self._monitors):
+                self.monitor_of(broker)
+
+    def _is_spare(self, monitor: BrokerMonitor) -> bool:
+        return not monitor.is_in_call and any(
+            each is not monitor and each.view.up and each.broker.url == monitor.broker.url
+            for each in self._monitors.values()
+        )
 
     def _is_replaced(self, monitor: BrokerMonitor) -> bool:
         return monitor.view.up is False and any(

@@ -1,5 +1,6 @@
 """The brokers in use: each watched once, as long as it is used, however much is asked of it."""
 
+from dataclasses import replace
 from functools import partial
 
 import gevent
@@ -111,6 +112,18 @@ def test_a_broker_that_nobody_uses_is_left_unless_it_is_kept(brokers, controls, 
     brokers.leave_idle()
     assert urls(brokers) == {BROKER.url}
     eventually(lambda: controls.made[0].closed)
+
+
+def test_a_kept_broker_has_no_second_monitor_beside_that_of_an_application(brokers, clock):
+    with_options = replace(BROKER, options=replace(BROKER.options, transport="{'sep': ':'}"))
+    monitors = [brokers.keep(BROKER), brokers.monitor_of(with_options)]
+    eventually(lambda: all(each.view.up for each in monitors))
+    clock.advance(module.REPLACED_CLOSE_S + 1)
+    brokers.leave_idle()
+    assert [each.broker for each in brokers.monitors()] == [with_options]
+    clock.advance(IDLE_CLOSE_S + 1)
+    brokers.leave_idle()
+    assert [each.broker for each in brokers.monitors()] == [BROKER]
 
 
 def test_a_refused_login_is_left_soon_when_another_one_has_replaced_it(brokers, controls, clock):
