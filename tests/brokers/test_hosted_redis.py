@@ -1,15 +1,18 @@
 """A hosted Redis blocks commands, and charges for connections and for traffic."""
 
 import json
+import os
+import signal
 from contextlib import ExitStack, closing
 
 import gevent
 import pytest
 import redis
 
+from cyme.brokers.connection import connections, redis_pauses
 from cyme.brokers.connection.connections import take_refused_logins
-from cyme.brokers.connection.redis_channels import BLOCKING_READ_TIMEOUT_S
 from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX
+from cyme.brokers.control import inspection
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.interfaces import QueueStatus
@@ -19,6 +22,7 @@ from cyme.errors import BrokerUnavailable
 from cyme.models.inspection import StraySearch
 from cyme.models.records import Broker
 from tests.own_servers import answers, free_port, redis_server
+from tests.proxy import FreezingProxy
 from tests.redis_scripts import recorded_commands, undeclared_keys
 from tests.waiting import eventually
 
@@ -75,9 +79,10 @@ def test_each_part_has_one_named_connection_also_after_a_silent_worker(start):
         closing(KombuProbe(broker, "b1")) as probe,
     ):
         probe.poll(["orders"], timeout_s=T)
-        for _ in range(2):  # the second poll is sent while the first one's read still blocks
+        client.config_set("maxclients", 3)
+        for _ in range(3):  # the next poll is sent while the last one's read still blocks
             assert control.poll(["nobody@nowhere"], with_limits=False, timeout_s=0.05) == {}
-        gevent.sleep(BLOCKING_READ_TIMEOUT_S + 0.2)
+        assert control.server(timeout_s=T)
         control.poll([], with_limits=False, timeout_s=T)
         eventually(lambda: names() == ["cyme-b1", "cyme-b1-queues"], 1)
     eventually(lambda: not names())
@@ -137,3 +142,53 @@ def test_empty_queues_cost_next_to_nothing(start):
     }
     assert len(commands) < 50
     assert not undeclared_keys(broker.url, commands)
+
+
+def test_the_questions_of_a_diagnosis_need_one_connection(start, monkeypatch):
+    monkeypatch.setattr(inspection, "GIVE_WAY_S", T)
+    (broker, client), asks = start(), CeleryInspections("b1")
+    client.config_set("maxclients", 2)
+    questions = [
+        gevent.spawn(asks.strays, broker, SEARCH, timeout_s=T),
+        gevent.spawn(asks.reserved, broker, ["silent"], with_rate_limits=False, timeout_s=0.5),
+        gevent.spawn(asks.inspect, broker, ["silent"], timeout_s=0.5),
+    ]
+    gevent.joinall(questions, timeout=3 * T, raise_error=True)
+    assert not questions[-1].value.failure
+    assert client.info("stats")["rejected_connections"] == 0
+
+
+def test_connections_do_not_pile_up_at_a_redis_that_stands_still(start, monkeypatch):
+    monkeypatch.setattr(connections, "REDIS_TIMEOUT_S", 0.2)
+    broker, client = start()
+    before = client.info()
+    os.kill(before["process_id"], signal.SIGSTOP)
+    try:
+        for timeout_s in (T, 0, T, T):
+            with pytest.raises(BrokerUnavailable):
+                KombuProbe(broker, "b1").poll(["orders"], timeout_s=timeout_s)
+    finally:
+        os.kill(before["process_id"], signal.SIGCONT)
+    monkeypatch.undo()
+    with closing(KombuProbe(broker, "b1")) as probe:
+        assert probe.poll(["orders"], timeout_s=T)
+    # One has timed out, one has waited, and one works.
+    assert client.info()["total_connections_received"] == before["total_connections_received"] + 3
+
+
+def test_a_dead_connection_does_not_hide_the_end_of_a_pause(start, monkeypatch):
+    monkeypatch.setattr(connections, "REDIS_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(redis_pauses, "PAUSE_WAIT_S", 1)
+    proxy = FreezingProxy(start()[0].url)
+
+    def is_reached():
+        return not CeleryInspections("b1").inspect(Broker(proxy.url), [], timeout_s=T).failure
+
+    with ExitStack() as stack:
+        proxy.start()
+        stack.callback(proxy.stop)
+        proxy.freeze()
+        assert not is_reached()
+        proxy.forget()
+        proxy.thaw()
+        eventually(is_reached)

@@ -2,14 +2,13 @@
 
 Laws:
 
-* a channel has one socket, unless it sends a command while another one blocks;
+* a channel has one socket, so a server that refuses new clients still serves it;
 * many messages take no more round trips than one, whether they are sent or read;
 * a server that refuses ``CLIENT`` only leaves the connection without a name.
 """
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from functools import cache, partial
@@ -20,9 +19,11 @@ import redis
 from kombu.utils.json import loads
 
 from cyme.brokers.connection.redis_lists import lists_of
+from cyme.brokers.connection.redis_pauses import PatientConnection
 
-#: A blocking read ends after this many seconds. Whole seconds work with every version of Redis.
+#: A blocking read lasts at most and at least this many seconds. Redis takes 0 for no limit.
 BLOCKING_READ_TIMEOUT_S = 1
+BLOCKING_READ_S_MIN = 0.01
 
 #: One read takes at most this many further messages.
 BATCH_MAX = 200
@@ -69,6 +70,9 @@ class _HostedChannel:
         parameters: dict[str, Any] = super()._connparams(asynchronous)  # type: ignore[misc]
         parameters.pop("client_name", None)  # redis-py fails to connect if the server refuses it
         name = self.connection.client.transport_options.get("client_name", "")
+        if "path" not in parameters:
+            bases = (PatientConnection, parameters["connection_class"])
+            parameters["connection_class"] = type("Connection", bases, {})
         return {**parameters, "redis_connect_func": partial(_log_in, name)}
 
 
@@ -94,19 +98,22 @@ class ListReader:
         self._keys = lists_of(channel, queue)
         self._pool = channel.pool
         self._blocked: Any = None  # the connection that waits for a message
-        self._blocked_at = 0.0
         self._reads_batch = False  # whether the present wait does
-        self._allows_batches = True
+        self._allows_batches = self._allows_fractions = True
 
-    def read(self, timeout: float, *, expects_many: bool = False) -> None:
+    def read(self, timeout: float, left_s: float, *, expects_many: bool = False) -> None:
         """Wait for a message and deliver it; with ``expects_many``, also those behind it.
+
+        Args:
+            left_s: For how long the caller will go on reading. The server waits no longer.
 
         Raises:
             TimeoutError: The server is still waiting for one. The next call continues that wait.
         """
         if self._blocked is None:
-            self._blocked, self._blocked_at = self._pool.get_connection(*_COMMAND), time.monotonic()
-            commands = [("BRPOP", *self._keys, BLOCKING_READ_TIMEOUT_S)]
+            self._blocked = self._pool.get_connection(*_COMMAND)
+            wait_s = max(round(left_s, 3), BLOCKING_READ_S_MIN) if self._allows_fractions else inf
+            commands = [("BRPOP", *self._keys, min(BLOCKING_READ_TIMEOUT_S, wait_s))]
             self._reads_batch = expects_many and self._allows_batches
             if self._reads_batch:
                 commands.append(("RPOP", self._keys[0], BATCH_MAX))
@@ -116,17 +123,12 @@ class ListReader:
         self._finish()
 
     def catch_up(self) -> None:
-        """Free the socket of an earlier wait if that has ended. After a pause, keep only one."""
+        """Await the end of an earlier wait, which frees its socket."""
         try:
-            if self._blocked is not None and self._blocked.can_read(0):
+            if self._blocked is not None:
                 self._finish()
         except redis.ConnectionError:  # servers close idle connections
             self.close()
-        if time.monotonic() - self._blocked_at > BLOCKING_READ_TIMEOUT_S:
-            # Commands that were sent during a wait have opened a second socket.
-            kept = self._pool.get_connection(*_COMMAND)
-            self._pool.disconnect(inuse_connections=False)
-            self._pool.release(kept)
 
     def close(self) -> None:
         """Give up a wait, so that the next command needs no second socket."""
@@ -136,7 +138,12 @@ class ListReader:
             self._pool.release(blocked)
 
     def _finish(self) -> None:
-        popped = self._blocked.read_response()
+        try:
+            popped = self._blocked.read_response()
+        except redis.ResponseError as exc:
+            if "timeout is not an integer" not in str(exc):  # before Redis 6
+                raise
+            popped, self._allows_fractions = None, False
         messages = [popped[1]] if popped else []
         if self._reads_batch:
             try:

@@ -184,9 +184,10 @@ class CeleryControl:
 
     def server(self, *, timeout_s: float) -> str:
         def ask(_deadline: float) -> str:
-            return (
-                "" if self._line is None else server_of(self._line.connection, self._line.channel)
-            )
+            if self._line is None:
+                return ""
+            self._line.catch_up()
+            return server_of(self._line.connection, self._line.channel)
 
         return self._calls.make(ask, timeout_s)
 
@@ -244,6 +245,7 @@ class CeleryControl:
                 connection = connection_to(self._broker, self._name)
                 self._line = Mailbox(connection, self._broker, self._address, serialize, decode)
                 self._line.open()
+            self._line.catch_up()  # this is not the time of the workers either
 
         def ask(deadline: float) -> None:
             assert self._line is not None

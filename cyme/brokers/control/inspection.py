@@ -12,10 +12,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from math import inf
 from typing import Any, TypeVar
+from weakref import WeakValueDictionary
 
 import gevent
 import redis
-from gevent.event import Event
+from gevent.lock import BoundedSemaphore
 from kombu import Connection
 
 from cyme.brokers.answers import QUESTIONS, answer_of
@@ -59,8 +60,8 @@ from cyme.worker_protocol.rabbitmq import version_of
 
 T = TypeVar("T")
 
-#: A diagnosis asks everything at once. To save a connection, its search for strays lets the
-#: inspections begin, and then waits this long for their end. Both in seconds.
+#: A diagnosis asks everything at once. To need only one connection, each question waits this long
+#: for its turn, and the search for strays first lets the others begin. Both in seconds.
 INSPECTIONS_BEGIN_WAIT_S = 0.02
 GIVE_WAY_S = 0.2
 
@@ -80,8 +81,7 @@ class CeleryInspections:
         self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}-why"
         self._reply_names = ReplyNames()
-        self._quiet = Event()  # set while no inspection runs
-        self._quiet.set()
+        self._turns: WeakValueDictionary[str, Any] = WeakValueDictionary()  # by URL
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         asked = questions(QUESTIONS, nodes)
@@ -100,7 +100,7 @@ class CeleryInspections:
     ) -> Mapping[str, WorkerAnswer]:
         asked = questions(("reserved", "registered") if with_rate_limits else ("reserved",), nodes)
         with suppress(CymeError):
-            self._ask(broker, asked, lambda _: None, timeout_s)
+            self._ask(broker, asked, None, timeout_s)
         return _answers(asked)
 
     def stack(
@@ -108,7 +108,7 @@ class CeleryInspections:
     ) -> Sequence[StackFrame]:
         command = PendingCommand(STACK_COMMAND, {"task_id": uuid}, frozenset({node}))
         with suppress(CymeError):
-            self._ask(broker, [command], lambda _: None, timeout_s)
+            self._ask(broker, [command], None, timeout_s)
         frames = command.answers.get(node)
         return [
             StackFrame(function=str(function), file=str(file), line=int(line))
@@ -119,7 +119,7 @@ class CeleryInspections:
         self,
         broker: Broker,
         commands: Sequence[PendingCommand],
-        then: Callable[[Connection], T],
+        then: Callable[[Connection], T] | None,
         timeout_s: float,
     ) -> T | None:
         """Ask workers, all at a time, and then do something with any connection."""
@@ -136,8 +136,8 @@ class CeleryInspections:
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
             connection.transport_options["on_blocked"] = _refuse
-        deadline = time.monotonic() + timeout_s
-        with self._reply_name() as name:
+        with self._in_turn(broker), self._reply_names.lend() as name:
+            deadline = time.monotonic() + timeout_s
             mailbox = Mailbox(connection, broker, name, serialize, decode)
             try:
                 with answering(broker, timeout_s + HANG_S):
@@ -147,30 +147,33 @@ class CeleryInspections:
                 left_s = min(max(0.0, left_s), timeout_s)
                 with answering(broker, left_s + HANG_S):
                     mailbox.ask(commands, left_s, left_s)
+                if then is None:
+                    return None
                 # A silent worker uses up that time, which is not the broker's fault.
                 with answering(broker, timeout_s):
+                    mailbox.catch_up()
                     return then(connection)
             finally:
                 mailbox.close(CLOSE_TIMEOUT_S)
 
     @contextmanager
-    def _reply_name(self) -> Iterator[str]:
-        self._quiet.clear()
+    def _in_turn(self, broker: Broker) -> Iterator[None]:
+        turn = self._turns.setdefault(broker.url, BoundedSemaphore())
+        has_turn = turn.acquire(timeout=GIVE_WAY_S)
         try:
-            with self._reply_names.lend() as name:
-                yield name
+            yield
         finally:
-            if not self._reply_names.are_in_use:
-                self._quiet.set()
+            if has_turn:
+                turn.release()
 
     def strays(
         self, broker: Broker, search: StraySearch, *, timeout_s: float
     ) -> Sequence[StrayQueue]:
         stray_queues: list[StrayQueue] = []
         gevent.sleep(INSPECTIONS_BEGIN_WAIT_S)
-        self._quiet.wait(GIVE_WAY_S)
         # Return a partial result after a timeout, or if the user lacks permission.
         with (
+            self._in_turn(broker),
             suppress(CymeError),
             temporary_connection(broker, self._name) as connection,
             answering(broker, timeout_s),

@@ -109,10 +109,6 @@ class ReplyNames:
         self._id = uuid4().hex
         self._lent: set[int] = set()
 
-    @property
-    def are_in_use(self) -> bool:
-        return bool(self._lent)
-
     @contextmanager
     def lend(self) -> Iterator[str]:
         number = next(each for each in count() if each not in self._lent)
@@ -231,7 +227,7 @@ class Mailbox:
             left_s = (timeout_s if echo.is_answered else wait_s) - waited_s
             began = time.monotonic()
             try:
-                self._receive(commands, max(min(left_s, WAIT_STEP_S), LAST_POLL_S))
+                self._receive(commands, left_s)
             except TimeoutError:
                 # The wait may have ended late, with the reply already there.
                 if left_s <= 0:
@@ -253,13 +249,14 @@ class Mailbox:
             elif pending.nodes or pending.is_for_all:
                 self._broadcast(ticket, pending)
 
-    def _receive(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+    def _receive(self, commands: Sequence[PendingCommand], left_s: float) -> None:
+        timeout_s = max(min(left_s, WAIT_STEP_S), LAST_POLL_S)
         if self._list is None:
             self.connection.drain_events(timeout=timeout_s)
             return
         missing = sum(len(each.nodes) - len(each.answers) for each in commands)
         expects_many = missing > 1 or any(each.collects_all for each in commands)
-        self._list.read(timeout_s, expects_many=expects_many)
+        self._list.read(timeout_s, left_s, expects_many=expects_many)
 
     def _on_blocked(self, _reason: str) -> None:
         self._is_blocked = True

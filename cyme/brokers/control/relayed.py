@@ -101,7 +101,7 @@ class RelayedInspections(CeleryInspections):
         self,
         broker: Broker,
         commands: Sequence[PendingCommand],
-        then: Callable[[Connection], T],
+        then: Callable[[Connection], T] | None,
         timeout_s: float,
     ) -> T | None:
         _ask_by_relay(self._relay, broker, commands, timeout_s)

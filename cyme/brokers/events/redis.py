@@ -60,6 +60,7 @@ class RedisSubscription:
         try:
             # kombu knows where the server is, how to log in, and what workers call their topics.
             channel = open_channel(line)
+            channel.pool.disconnect()  # the server may have room for only one connection
             self._connection = channel.pool.make_connection()
             self._connection.connect()
             self._speak_resp2()

@@ -11,7 +11,7 @@ Laws:
 * the consumer never waits for a turn, because that would slow a pool of greenlets by a quarter. So
   such a pool, or one of threads, opens another connection when it is busy;
 * a reconnect of the consumer replaces the shared connection;
-* tasks send over their own connections, as many as the application's settings allow;
+* tasks send over their own channels, each with one connection;
 * channels with another URL or other options, and the processes of the pool, share nothing.
 """
 
@@ -60,13 +60,14 @@ class _Sharing:
             channel.connection = None
             raise
         consumer = getattr(self._worker, "consumer", None)
-        if consumer is None or consumer.pid != os.getpid():
-            return
+        is_main = consumer is not None and consumer.pid == os.getpid()
         connection = channel.connection.client
         # Kombu has sent one ping over the connection for blocking reads. The consumer will need it,
         # and before version 5.7 its event loop would stop reading if that connection closed.
-        if connection is not consumer.connection:
+        if current_task or (is_main and connection is not self._worker.consumer.connection):
             channel.async_pool.disconnect()
+        if not is_main:
+            return
         channel.cyme_target = connection.as_uri(include_password=True), connection.transport_options
         channel.conn_or_acquire = partial(self._conn_or_acquire, channel)
 

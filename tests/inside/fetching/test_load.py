@@ -143,3 +143,15 @@ def test_reserved_tasks_do_not_wait_for_an_answer_of_redis(url, client, tmp_path
         shop.until(lambda: len(shop.names("end")) == 5)
         shop.proxy.thaw()
         shop.until(lambda: is_settled(client))
+
+
+@pytest.mark.rare
+def test_a_process_of_the_pool_sends_over_one_connection(url, tmp_path):
+    with opened(url, tmp_path) as shop:
+        shop.start("prefork", options=["-c1"])
+        run_one(shop)
+        before = shop.proxy.open_connections
+        link = shop.celery.signature("other", ["linked"], queue=shop.name, immutable=True)
+        run_one(shop, link=link)
+        shop.until(lambda: "linked" in shop.names("other"))
+        shop.until(lambda: shop.proxy.open_connections <= before + 1)

@@ -21,8 +21,8 @@ from cyme.worker_protocol.sessions.store import Observer, SessionStore
 #: The pause after a round, and after one that failed, in seconds.
 KEEPER_ROUND_PERIOD_S = 10.0
 RETRY_S = 2.0
-#: Redis has this long to accept a connection, and for each answer, in seconds.
-KEEPER_REDIS_TIMEOUT_S = 5.0
+#: Redis has this long for each answer, in seconds. The retry must come within ``store.GRACE_MS``.
+KEEPER_REDIS_TIMEOUT_S = 15.0
 
 
 class Keeper:

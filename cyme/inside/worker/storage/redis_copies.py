@@ -21,7 +21,7 @@ WAITING_BYTES_MAX = 16 * 1024 * 1024
 #: A batch ends with the copy that reaches this size.
 BATCH_BYTES = 256 * 1024
 
-REDIS_TIMEOUT_S = 10.0
+REDIS_TIMEOUT_S = 60.0
 #: The thread ends after this many seconds without a copy.
 LINGER_S = 2.0
 #: The pauses before the attempts to write a batch, in seconds.
