@@ -24,7 +24,13 @@ from typing import Any, NamedTuple
 from amqp import Message, spec
 from amqp.exceptions import AccessRefused, ChannelError
 
-from cyme.worker_protocol.limits.amqp import LINE_IDLE_S_MAX, ORIGIN_HEADER, UNUSED_S, AmqpSession
+from cyme.worker_protocol.limits.amqp import (
+    LINE_IDLE_S_MAX,
+    ORIGIN_HEADER,
+    UNUSED_S,
+    AmqpSession,
+    list_of,
+)
 from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest
 from cyme.worker_protocol.limits.session import UNDER_WAY_S_MAX, Call, NotParked, Outcome, Waiter
 
@@ -148,7 +154,7 @@ class AmqpLines(AmqpSession):
 
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
         with self._refusals():
-            lines = self.lines(limit, None) or ()
+            lines = (self.lines(limit, None) if self._may_have_lines(limit) else None) or ()
             for line in (each for each in lines if each.queue in queues):
                 self._due.setdefault(line[:2], {}).setdefault(line, 0.0)
             waiting = [queue for queue in queues if self._due.get((limit.name, queue))]
@@ -158,6 +164,11 @@ class AmqpLines(AmqpSession):
                 else:
                     self._backlog_since.pop(queue, None)
             return [*waiting, *{each.queue for each in lines}.difference(queues)]
+
+    def _may_have_lines(self, limit: Limit) -> bool:
+        """Ask with one command. The list also looks empty while another session reads it."""
+        is_known = self._listed.get(limit.name)
+        return bool(is_known or self._declare(list_of(limit.name)).message_count)
 
     def call(
         self, limit: Limit, queue: str, most: int, ended: Collection[str]

@@ -29,6 +29,9 @@ ROOM_POLL_S = 0.1
 #: The worker looks for new lines this often, in seconds, and for at most this share of the time.
 SURVEY_S = 0.5
 SURVEY_SHARE = 0.05
+#: It looks less often if it has seen no task and no line of a limit for a while. Both in seconds.
+IDLE_SURVEY_PERIOD_S = 3.0
+IDLE_AFTER_S = 10.0
 #: One round of parking takes about this long at most, in seconds.
 ROUND_S = 0.02
 #: The broker confirms this many parked messages at a time.
@@ -56,6 +59,7 @@ class Lines:
         self._ended: deque[tuple[str, str]] = deque()
         self._calls: dict[str, tuple[Limit, Call, float]] = {}
         self._surveyed_until: dict[str, float] = {}
+        self._used_at: dict[str, float] = {}  # by limit
         self._turns: dict[str, Turns] = defaultdict(Turns)  # by limit
         self._stood_back: set[str] = set()  # the limits without a call since then
         self._quiet_until = 0.0
@@ -75,6 +79,7 @@ class Lines:
     def must_yield(self, waiter: Waiter) -> bool:
         """Return whether a task belongs behind others that wait."""
         name = waiter.limit.name
+        self._used_at[name] = time.monotonic()
         if waiter.is_first:
             return False
         if self._turns[name].stands_back(time.monotonic()):
@@ -166,11 +171,15 @@ class Lines:
         """Learn of the tasks that other workers have parked."""
         for name, limit in limits.items():
             began = time.monotonic()
-            if began < self._surveyed_until.get(name, 0.0):
+            is_idle = began - self._used_at.setdefault(name, began) > IDLE_AFTER_S
+            delay_s = IDLE_SURVEY_PERIOD_S - SURVEY_S if is_idle else 0.0
+            if began < self._surveyed_until.get(name, 0.0) + delay_s:
                 continue
             parked_queues: Collection[str] = ()
             with self._session() as session:
                 parked_queues = session.survey(limit, queues)
+            if parked_queues:
+                self._used_at[name] = began
             for queue in (each for each in parked_queues if each in queues):
                 self._waiting.setdefault((name, queue), Outcome.BLOCKED)
             self._turns[name].note_others(
