@@ -51,6 +51,7 @@ from cyme.features.schedules.cluster_lease import ClusterLeases
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.records import Broker
+from cyme.monitoring.queues import QueuePollers
 from cyme.supervisor.celery_multi.machine import LocalMachine
 
 
@@ -61,6 +62,7 @@ class BrokerParts:
     access_to: AccessTo
     gateway: CeleryTaskGateway  # sends tasks and reads their results
     brokers: Brokers  # polls and commands workers
+    pollers: QueuePollers  # the monitor of queues fills it
     relay: BrokerRelay
     leases: ClusterLeases  # those of relayed brokers
 
@@ -106,7 +108,12 @@ def start_brokers(
         stretch=cluster.stretch,
     )
     return BrokerParts(
-        access_to=access_to, gateway=gateway, brokers=brokers, relay=relay, leases=leases
+        access_to=access_to,
+        gateway=gateway,
+        brokers=brokers,
+        pollers=QueuePollers(),
+        relay=relay,
+        leases=leases,
     )
 
 

@@ -38,7 +38,7 @@ from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
 from cyme.models.names import WATCHED_APP
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.monitoring.queues import QueueMonitor, QueuePollers
+from cyme.monitoring.queues import QueueMonitor
 from cyme.service.parts import Parts
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
@@ -79,7 +79,7 @@ def service_parts(
 ) -> Parts:
     """Return the parts of a ``Service``. Nothing is started."""
     settings, access_to = base.settings, broker_parts.access_to
-    inspections, pollers = AnyInspections(access_to), QueuePollers()
+    inspections, pollers = AnyInspections(access_to), broker_parts.pollers
     new_queue_monitor = partial(
         QueueMonitor,
         pollers=pollers,

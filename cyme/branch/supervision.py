@@ -17,6 +17,7 @@ from cyme.application.loader import ApplicationLoader
 from cyme.application.logins import LoginMonitor
 from cyme.branch import logs
 from cyme.branch.base import Base
+from cyme.branch.broker_access import BrokerParts
 from cyme.branch.cluster_setup import ClusterSetup
 from cyme.branch.directory import (
     APPLICATIONS_DIR,
@@ -27,8 +28,6 @@ from cyme.branch.directory import (
 )
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.connection.connections import take_refused_logins
-from cyme.brokers.interfaces import ProbeOf
-from cyme.brokers.monitor import Brokers
 from cyme.cluster.liveness_check import LivenessCheck
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.settings import Settings
@@ -75,13 +74,13 @@ def start_applications(base: Base) -> KnownApplications:
 def start_supervisor(
     base: Base,
     cluster: ClusterSetup,
-    brokers: Brokers,
+    broker_parts: BrokerParts,
     applications: KnownApplications,
-    probe_of: ProbeOf,
     turns: RestartTurns,
 ) -> Supervisor:
     """Start the supervisor, its monitors and the rotation of logs."""
     settings, lifetimes, records = base.settings, base.lifetimes, base.records
+    brokers = broker_parts.brokers
     defaults = WorkerDefaults(
         branch=base.branch_id,
         python=sys.executable,
@@ -162,7 +161,8 @@ def start_supervisor(
         can_start=lambda name: all(
             each.has_fallback for each in applications.failures() if name in each.instances
         ),
-        probe_of=probe_of,
+        probe_of=broker_parts.probe_of,
+        pollers=broker_parts.pollers,
         brokers=brokers,
         records=records,
         journal=base.journal,

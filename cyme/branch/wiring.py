@@ -133,9 +133,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     brokers = broker_parts.brokers
     files = open_feature_files(base)
     turns = RestartTurns(cluster.peers, base.clock)
-    supervisor = start_supervisor(
-        base, cluster, brokers, applications, broker_parts.probe_of, turns
-    )
+    supervisor = start_supervisor(base, cluster, broker_parts, applications, turns)
 
     # The scheduler notes refused runs here, and the use cases clear those that a user has sent.
     unsent_runs = UnsentRuns(base.journal, base.clock)

@@ -29,7 +29,8 @@ IDLE_PERIOD_S: Final = timer_s(30.0)
 #: A request triggers a new poll unless the last one is younger than this many seconds.
 FRESH_S: Final = 1.0
 
-#: A client counts as interested for this many seconds after its request.
+#: A client counts as interested for this many seconds after its request, unless all queues are
+#: empty. RabbitMQ needs a command for each queue, and the periodic diagnosis is such a client.
 INTERESTED_FOR_S: Final = 15.0
 
 #: The timeout of a poll, in seconds.
@@ -125,6 +126,12 @@ class BrokerQueuePoller(PeriodicTask):
             for app in apps:
                 yield replace(row, app=app, age_s=age_s)
 
+    def filled(self, names: Sequence[str], *, timeout_s: float) -> frozenset[str]:
+        """Return the queues that have messages, except those that the last poll found empty."""
+        empty = {name for name, each in self._known.items() if each.row.depth == 0}
+        statuses = self.probe.poll([it for it in names if it not in empty], timeout_s=timeout_s)
+        return frozenset(name for name, each in statuses.items() if each.depth)
+
     def depths(self, queue: str) -> Sequence[tuple[float, int]]:
         polled = self._known.get(queue)
         return () if polled is None else polled.history.depths(self.clock.monotonic())
@@ -165,7 +172,8 @@ class BrokerQueuePoller(PeriodicTask):
     def _due_s(self) -> float:
         now = self.clock.monotonic()
         period_s = BUSY_PERIOD_S if self._is_busy else IDLE_PERIOD_S
-        if now - self._wanted_at < INTERESTED_FOR_S:
+        are_empty = all(each.row.depth == 0 for each in self._known.values())
+        if now - self._wanted_at < INTERESTED_FOR_S and not are_empty:
             period_s = WANTED_PERIOD_S
         return self._observed_at + period_s - now
 

@@ -83,6 +83,9 @@ class QueuePollers:
     def __init__(self) -> None:
         self.by_access: dict[Access, BrokerQueuePoller] = {}
 
+    def of(self, broker: Broker) -> BrokerQueuePoller | None:
+        return self.by_access.get((broker_key(broker), broker.options))
+
     def known(self) -> tuple[QueueVitals, ...]:
         """Return the figures of the last poll."""
         rows: list[QueueVitals] = []
@@ -215,7 +218,7 @@ class QueueMonitor(PeriodicTask):
 
     def polled(self, broker: Broker, queue: str) -> Sequence[tuple[float, int]]:
         """Return the ages in seconds and the depths of a queue's polls, the oldest first."""
-        poller = self._by_access.get((broker_key(broker), broker.options))
+        poller = self.pollers.of(broker)
         return () if poller is None else poller.depths(queue)
 
     def ask(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:

@@ -1,8 +1,8 @@
 """Finds and repairs stalled workers, which answer and list their queues but receive no tasks.
 
 This happens to Celery workers after some reconnects (celery#8030, #8091). The check reads the
-queues first, over its own connection, which it closes at once because hosted brokers allow few. It
-asks the workers of a queue only if messages wait there at two checks in a row.
+queues first. Hosted brokers allow few connections, so it uses the branch's poller of those queues,
+or else connects briefly. It asks the workers only if messages wait at two checks in a row.
 
 Laws:
 
@@ -26,6 +26,7 @@ from cyme.errors import CymeError
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.records import EPOCH_STAMP, AppName, Broker, Queue, QueueName
+from cyme.monitoring.queues import QueuePollers
 from cyme.store.records import RecordStore
 from cyme.supervisor.managed_instance import ManagedInstance
 
@@ -62,6 +63,7 @@ class StallMonitor(PeriodicTask):
         consuming: Callable[[], Iterable[ManagedInstance]],
         restart: Callable[[str], None],
         probe_of: ProbeOf,
+        pollers: QueuePollers,
         brokers: Brokers,
         records: RecordStore,
         journal: Journal,
@@ -72,7 +74,7 @@ class StallMonitor(PeriodicTask):
         )
         self._consuming = consuming
         self._restart, self._can_start = restart, can_start
-        self._probe_of = probe_of
+        self._probe_of, self._pollers = probe_of, pollers
         self._brokers = brokers
         self._records = records
         self._journal = journal
@@ -105,6 +107,8 @@ class StallMonitor(PeriodicTask):
             self._probes[broker] = self._probe_of(broker)
         names = sorted(frozenset().union(*group.values()))[:QUEUES_MAX]
         try:
+            if poller := self._pollers.of(broker):
+                return poller.filled(names, timeout_s=QUEUE_READ_TIMEOUT_S)
             statuses = self._probes[broker].poll(names, timeout_s=QUEUE_READ_TIMEOUT_S)
         except CymeError as exc:
             logger.debug("cannot read the queues of %s: %s", broker.masked_url, exc)

@@ -183,6 +183,7 @@ def test_a_broker_that_instances_use_of_their_own_is_watched_too(house):
 
 def test_a_broker_is_looked_at_more_often_while_somebody_asks(house):
     house.declare("mails")
+    house.has_queue("mails", 4)
     house.poll()
     (watched,) = house.watch._by_access.values()
 
@@ -193,6 +194,15 @@ def test_a_broker_is_looked_at_more_often_while_somebody_asks(house):
     assert watched._due_s() == pytest.approx(5.0)
     house.clock.advance(16.0)
     assert watched._due_s() == pytest.approx(14.0)
+
+
+def test_a_request_does_not_hasten_the_polls_of_empty_queues(house):
+    house.declare("mails")
+    house.has_queue("mails", 0)
+    house.poll()
+    house.watch.rows()
+    (watched,) = house.watch._by_access.values()
+    assert watched._due_s() == pytest.approx(30.0)
 
 
 def test_looks_are_taken_by_themselves(house):

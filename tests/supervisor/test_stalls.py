@@ -3,10 +3,14 @@
 import pytest
 
 from cyme.brokers.interfaces import QueueStatus
+from cyme.brokers.keys import broker_key
 from cyme.errors import BrokerUnavailable, DeadlineExceeded
+from cyme.monitoring.queue_plan import BrokerQueues
+from cyme.monitoring.queue_poller import BrokerQueuePoller
+from cyme.monitoring.queues import QueuePollers
 from cyme.supervisor.stalls import StallMonitor
 from cyme.testing.brokers import FakeControl
-from tests.supervisor.world import running
+from tests.supervisor.world import BROKER, running
 
 
 class Depths:
@@ -38,7 +42,12 @@ def depths():
 
 
 @pytest.fixture
-def watch(world, depths):
+def pollers():
+    return QueuePollers()
+
+
+@pytest.fixture
+def watch(world, depths, pollers):
     running(world, "w1", "w2")
     world.pass_time(20)
     world.controls.calls.clear()
@@ -47,6 +56,7 @@ def watch(world, depths):
         restart=world.supervisor.restart,
         can_start=lambda name: name != "broken",
         probe_of=depths.probe,
+        pollers=pollers,
         brokers=world.brokers,
         records=world.records,
         journal=world.journal,
@@ -146,3 +156,19 @@ def test_a_consumer_is_added_again_though_the_answer_to_its_cancelling_is_late(
         watch.observe()
     assert [call[0] for call in reasons(world)] == list(RENEWED)
     assert "dq.w1" in world.workers.of("w1").queues
+
+
+def test_the_check_uses_the_connection_and_the_figures_of_a_poller(world, watch, depths, pollers):
+    depths.is_away, polled = True, Depths()
+    poller = pollers.by_access[broker_key(BROKER), BROKER.options] = BrokerQueuePoller(
+        BROKER, polled, clock=world.clock, consumption=lambda _: {}, reserved=lambda _: {}
+    )
+    poller.plan(BrokerQueues(queues={"dq.w1": ("shop",)}, consumers={}))
+    poller.poll()
+    polled.depths = {"dq.w1": 1, "dq.w2": 1}
+    for stalled in (["w2"], ["w1", "w2"]):
+        for _ in range(3):
+            watch.observe()
+        assert [it for it in ("w1", "w2") if "instance.stalled" in world.kinds(it)] == stalled
+        poller.poll()
+    assert not polled.closed
