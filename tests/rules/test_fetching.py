@@ -194,3 +194,15 @@ def test_a_busy_worker_takes_at_once_what_the_line_has_left():
     planner = waiting_planner()
     planner.on_wait_ended("a", 1, has_message=True, has_more=True)
     assert planner.decide(BUSY, 1) == [Take(frozenset("a"), 1, 1, ends_turn=True)]
+
+
+@pytest.mark.parametrize("pops_until", [0, 100])
+def test_after_a_reconnect_a_worker_first_takes_only_what_it_can_start(pops_until):
+    idle, busy = (Planner(batch=16, can_block=False, pops_until=pops_until) for _ in range(2))
+    for planner in (idle, busy):
+        planner.on_reconnected(0)
+        planner.on_consuming(KEYS)
+    assert idle.decide(IDLE, 0)
+    assert busy.decide(BUSY, 0) == busy.decide(BUSY, 2 * rules.BUSY_DELAY_S) == []
+    assert busy.due_at == rules.RECONNECTED_S
+    assert busy.decide(BUSY, busy.due_at) or busy.decide(BUSY, busy.due_at)

@@ -109,6 +109,8 @@ class Fetcher:
         self.loop.start(self.ask)
         self.loop.add(self._link.fd, self._read)
         self._waiting.open()
+        if self._consumer.restart_count > 0:
+            self._planner.on_reconnected(time.monotonic())
 
     def finish(self) -> None:
         """Leave all lines for good, and read the last answers."""

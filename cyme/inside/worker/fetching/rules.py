@@ -42,6 +42,10 @@ BUSY_DELAY_S = 0.03
 #: Redis when many idle workers get the same notifications.
 LOST_RACE_DELAY_S = 0.01
 
+#: Workers reconnect at almost the same time, and the first would reserve all tasks that have
+#: arrived meanwhile. So for this many seconds, it takes only tasks that it can start.
+RECONNECTED_S = 0.25
+
 #: With more lists in use than waits, workers stand in different lines, and a busy one could be
 #: alone in one. So for this many seconds after such a message, a busy worker does not wait.
 CROWDED_S = 60.0
@@ -139,7 +143,7 @@ class Planner:
         self._must_take = self._must_probe = self._has_pop = False
         self._probed_at = deque([-inf] * PROBES_MAX, maxlen=PROBES_MAX)
         self._ready_since = self.due_at = inf
-        self._lost_at = self._refused_at = self._crowded_at = -inf
+        self._lost_at = self._refused_at = self._crowded_at = self._reserves_from = -inf
         self.pops_until = pops_until
 
     @property
@@ -160,6 +164,9 @@ class Planner:
         if keys and not self._used_at:
             self._used_at[keys[0]] = -inf
         self.on_untracked()
+
+    def on_reconnected(self, now: float) -> None:
+        self._reserves_from = now + RECONNECTED_S
 
     def on_untracked(self) -> None:
         """Note that any list may have changed without a notification."""
@@ -240,6 +247,8 @@ class Planner:
         self.due_at = inf
         if self._has_pop:
             return []
+        if now < self._reserves_from and capacity.free_slots < capacity.room:
+            capacity, self.due_at = capacity._replace(room=capacity.free_slots), self._reserves_from
         if capacity.room and self._pops(capacity, now) and not self._waits and self._take is None:
             self._stop_waiting()
             self._has_pop = True
