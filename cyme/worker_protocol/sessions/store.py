@@ -9,6 +9,7 @@ import json
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import Any, NamedTuple
 
 from cyme.worker_protocol.sessions import scripts
@@ -31,6 +32,9 @@ _ROUTE = b', "", '
 _PAGE = 50
 #: One step of a scan looks at about this many members.
 _SCAN_COUNT = 5000
+
+#: A dead worker's task goes to the end of its queue if it is not due for this many seconds.
+_FAR_COUNTDOWN_S = 3600
 
 #: A worker extends its records this many times within a visibility timeout. The period stays
 #: between these two, in seconds.
@@ -322,4 +326,13 @@ def _way_back(
         message["properties"][RETURNED] = death._replace(deaths=deaths)
         if has_started and deaths >= DEATHS_MAX:
             return time.time(), json.dumps([message, *route])
+        if _is_far(message["headers"].get("eta")):
+            push = "LPUSH"
     return push, json.dumps(message)
+
+
+def _is_far(eta: Any) -> bool:
+    try:
+        return datetime.fromisoformat(eta).timestamp() > time.time() + _FAR_COUNTDOWN_S
+    except (TypeError, ValueError, OverflowError):
+        return False

@@ -170,3 +170,17 @@ def test_a_solo_worker_goes_on_after_redis_has_closed_its_idle_connections(url, 
         shop.until(lambda: len(shop.names("end")) == 2 and is_settled(client))
         assert shop.names("start") == ["long", "next"]
         assert "broker lost" not in shop.output()
+
+
+@pytest.mark.rare
+def test_the_far_countdowns_of_a_dead_worker_return_behind_due_tasks(url, client, tmp_path):
+    with opened(url, tmp_path) as shop:
+        shop.start("prefork")
+        shop.send("tomorrow", options={"countdown": 86400})
+        shop.send("soon", options={"countdown": 600})
+        shop.until(lambda: client.hlen("unacked") == 2)
+        os.killpg(shop.workers[0].pid, signal.SIGKILL)
+        shop.until(lambda: not shop.proxy.open_connections)
+        shop.send("due")
+        assert store_of(shop).close_dead(*sessions_of(shop), ENDED) == 2
+        assert waiting(shop, client) == [["soon", "due", "tomorrow"], []]
