@@ -80,7 +80,7 @@ class BranchVitalsReply(Figures, frozen=True, kw_only=True):
 
 
 class AlertReply(msgspec.Struct, frozen=True, kw_only=True):
-    """An alert. ``holds`` is false once its condition has cleared."""
+    """An alert. ``holds`` is false once its finding has ended."""
 
     kind: str
     subject: str

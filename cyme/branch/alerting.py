@@ -5,14 +5,11 @@ from __future__ import annotations
 import logging
 import os
 import stat
-from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from cyme.errors import SettingsError
 from cyme.features.alerts.facts import Thresholds
 from cyme.features.alerts.rules.disk import shortage
-from cyme.features.schedules.unsent import UnsentSchedule
-from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.monitoring.deliveries.http_sender import HttpSender
 from cyme.monitoring.deliveries.proxies import proxy_for
 from cyme.settings import Settings, proxy_variables, take_alert_secret
@@ -55,27 +52,19 @@ def thresholds_of(settings: Settings) -> Thresholds:
     return Thresholds(default, {queue: most for queue, most in given.items() if queue is not None})
 
 
-def of_unsent(unsent: Iterable[UnsentSchedule]) -> Iterator[Condition]:
-    """Yield the conditions of unsent schedules; the subject is the app if all are unsent."""
-    for each in unsent:
-        key = AlertKey(AlertKind.SCHEDULE_NOT_SENT, each.schedule or each.app, each.app)
-        yield Condition(key, each.reason, each.since)
-
-
-def of_disk(branch: str, directory: Path) -> Iterator[Condition]:
-    """Yield the condition of the disk with a branch's database and logs, if it is nearly full."""
+def disk_shortage(directory: Path) -> str:
+    """Describe the disk with a branch's database and logs; empty unless it is nearly full."""
     try:
         disk = os.statvfs(directory)
     except OSError:
-        return  # the database reports a directory that is gone
-    if short := shortage(
+        return ""  # the database reports a directory that is gone
+    short = shortage(
         free_bytes=disk.f_bavail * disk.f_frsize,
         all_bytes=disk.f_blocks * disk.f_frsize,
         free_files=disk.f_favail,
         all_files=disk.f_files,
-    ):
-        key = AlertKey(AlertKind.DISK_NEARLY_FULL, branch)
-        yield Condition(key, f"the disk of {directory} {short}")
+    )
+    return short and f"the disk of {directory} {short}"
 
 
 def _read(path: Path) -> bytes:

@@ -5,8 +5,8 @@ The wiring builds every other part after all that it uses. These four circles ar
 * **Serializers.** The adapters of brokers serialize their messages with the application's own
   serializer. The use case that does this finds and asks the application through those adapters.
   ``SerializersCircle`` stands between them.
-* **Alerts.** The vitals and the diagnosis show the open alerts. The monitor of alerts raises them
-  from the findings of that diagnosis. ``AlertsCircle`` stands between them.
+* **Alerts.** The vitals show the open alerts, and the diagnosis the findings behind them. The
+  monitor of alerts also reads that diagnosis. ``AlertsCircle`` stands between them.
 * **Queues.** The task history stores the figures of queues, and the monitor that polls them needs
   the events of tasks. ``QueuePollers`` stands between them: the monitor fills it, and the history
   reads it.
@@ -24,6 +24,7 @@ from __future__ import annotations
 from typing import Generic, Protocol, TypeVar
 
 from cyme.brokers.connection.serializers import Decode, Serialized
+from cyme.features.diagnosis.rules.findings import Finding
 from cyme.models.alerts import Alert
 from cyme.models.records import Broker
 
@@ -42,6 +43,8 @@ class OpenAlerts(Protocol):
     """Knows the alerts of this branch that have fired and are not resolved."""
 
     def firing(self) -> tuple[Alert, ...]: ...
+
+    def lasting_findings(self) -> list[Finding]: ...
 
 
 class _Circle(Generic[T]):
@@ -75,3 +78,6 @@ class AlertsCircle(_Circle[OpenAlerts]):
 
     def firing(self) -> tuple[Alert, ...]:
         return self._part.firing()
+
+    def lasting_findings(self) -> list[Finding]:
+        return self._part.lasting_findings()

@@ -9,13 +9,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 
-from cyme.branch.alerting import of_disk, of_unsent, thresholds_of
+from cyme.branch.alerting import disk_shortage, thresholds_of
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
 from cyme.branch.cluster_setup import ClusterSetup
 from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources
 from cyme.features.diagnosis.duty import DiagnosisMonitor
+from cyme.features.diagnosis.rules.findings import Cause, Finding
+from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.reachability import brokers as reachability
 from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
@@ -23,7 +25,6 @@ from cyme.features.schedules.run_monitor import RunMonitor
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.watching import duty as watching
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.monitoring.broker_budgets import BrokerBudgets
 from cyme.monitoring.namespaces import Namespaces
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
@@ -106,14 +107,9 @@ def make_duties(
         clock=base.clock,
         default_broker=base.default.broker,
         thresholds=thresholds_of(base.settings),
-        schedules=partial(_of_schedules, scheduler, runs),
         is_schedule_known=runs.is_known,
-        scaling=service.scaler.conditions,
-        clock_fault=cluster.driver.clock_fault,
-        machine=partial(_of_machine, base, service),
-        load_failures=parts.known_applications.failures,
-        diagnosed=diagnoses.conditions,
-        findings=diagnoses.findings,
+        of_parts=partial(_findings, base, cluster, service, scheduler, runs),
+        has_checked=service.diagnoses.has_checked,
     )
     alerts = AlertMonitor(
         sources,
@@ -125,17 +121,31 @@ def make_duties(
     return Duties(diagnoses=diagnoses, runs=runs, scheduler=scheduler, alerts=alerts)
 
 
-def _of_schedules(scheduler: Scheduler, runs: RunMonitor) -> list[Condition]:
-    return [*of_unsent(scheduler.unsent()), *runs.troubles()]
-
-
-def _of_machine(base: Base, service: Service) -> Iterator[Condition]:
-    yield from of_disk(base.branch_id, base.directory)
-    yield from service.contacts.conditions()
-    yield from service.partitions.conditions()
-    yield from service.builder.conditions()
-    if reason := service.parts.not_joined():
-        yield Condition(AlertKey(AlertKind.BRANCH_NOT_JOINED, base.branch_id), reason)
+def _findings(
+    base: Base, cluster: ClusterSetup, service: Service, scheduler: Scheduler, runs: RunMonitor
+) -> Iterator[Finding]:
+    """Yield the findings of all parts. A part below the diagnosis only describes its fault."""
+    for cause, fault in (
+        (Cause.DISK_NEARLY_FULL, disk_shortage(base.directory)),
+        (Cause.BRANCH_CUT_OFF, service.contacts.cut()),
+        (Cause.BRANCH_NOT_JOINED, cluster.driver.not_joined()),
+        (Cause.CLOCK_DIFFERS, cluster.driver.clock_fault()),
+    ):
+        if fault:
+            yield observed(cause, base.branch_id, fault)
+    for cause, troubles in (
+        (Cause.SCHEDULE_NOT_SENT, scheduler.unsent()),
+        (Cause.SCHEDULE_LATE, runs.late()),
+        (Cause.SCHEDULE_FAILING, runs.failing()),
+    ):
+        for each in troubles:
+            yield observed(cause, each.schedule or each.app, each.reason, each.app, each.since)
+    yield from (observed(Cause.PARTITION, *it) for it in service.partitions.parted().items())
+    yield from (observed(Cause.APP_NOT_LOADING, *it) for it in service.builder.failed_builds())
+    for failure in service.parts.known_applications.failures():
+        yield observed(Cause.APP_NOT_LOADING, failure.app, failure.summary, since=failure.since)
+    yield from service.scaler.findings()
+    yield from service.diagnoses.open_findings()
 
 
 # --- starting ------------------------------------------------------------------------------------

@@ -139,6 +139,7 @@ def service_parts(
         mutes=_shared_mutes(base, cluster),
         task_history=_task_history(base),
         alerts=open_alerts.firing,
+        lasting_findings=open_alerts.lasting_findings,
         on_run_by_hand=unsent_runs.forget_refusal,
     )
 

@@ -1,4 +1,4 @@
-"""Alerts, and the conditions that raise them: plain values."""
+"""Alerts as plain values. An alert is a finding that has lasted, under its released name."""
 
 from __future__ import annotations
 
@@ -85,22 +85,6 @@ class AlertKey:
     app: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Condition:
-    """A problem that exists at this moment.
-
-    Attributes:
-        reason: Describes the problem to an operator. It never contains a secret.
-        since: When it began, in seconds since 1970 UTC; None if that is not known.
-        occurrence: Identifies this occurrence of a problem that all branches see alike.
-    """
-
-    key: AlertKey
-    reason: str
-    since: float | None = None
-    occurrence: str | None = None
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alert:
     """A problem that needs an operator's attention.
@@ -120,6 +104,10 @@ class Alert:
     since: float
     holds: bool = True
     is_muted: bool = False
+
+    @property
+    def key(self) -> AlertKey:
+        return AlertKey(self.kind, self.subject, self.app)
 
     @property
     def is_shared(self) -> bool:

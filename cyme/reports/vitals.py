@@ -17,7 +17,7 @@ from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotFound
 from cyme.models.access import Caller, Role, require
-from cyme.models.alerts import LATEST_KINDS, NEWER_KINDS, Alert, gravest_first
+from cyme.models.alerts import LATEST_KINDS, NEWER_KINDS, Alert, AlertKey, gravest_first
 from cyme.models.broker import BrokerStorage
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker
@@ -322,7 +322,7 @@ class Vitals(UseCases):
 
 def _each_once(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
     """Return alerts, the gravest first. If two branches report one alert, keep the older."""
-    oldest_by_key: dict[tuple[str, str, str | None], Alert] = {}
+    oldest_by_key: dict[AlertKey, Alert] = {}
     for alert in sorted(alerts, key=lambda alert: (alert.since, alert.id)):
-        oldest_by_key.setdefault((alert.kind, alert.subject, alert.app), alert)
+        oldest_by_key.setdefault(alert.key, alert)
     return gravest_first(oldest_by_key.values())

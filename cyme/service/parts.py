@@ -18,6 +18,7 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.diagnosis.rules.findings import Finding
 from cyme.features.joining.use_cases import Credentials
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.tokens.shared import SharedTokens
@@ -108,5 +109,6 @@ class Parts:
     mutes: SharedMutes
     task_history: HistoryWriter | None  # None if the settings ask for no history
     alerts: Callable[[], tuple[Alert, ...]]
+    lasting_findings: Callable[[], list[Finding]]
     #: Called on every branch when the task of a schedule was sent by request.
     on_run_by_hand: Callable[[tuple[AppName, ScheduleName]], None]

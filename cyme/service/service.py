@@ -410,7 +410,9 @@ class Service:
 
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:
         reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
-        cluster = ClusterFactFinder(context, statuses, self.vitals, self.feed, parts.not_joined)
+        self._cluster_facts = cluster = ClusterFactFinder(
+            context, statuses, self.vitals, self.feed, parts.not_joined, parts.lasting_findings
+        )
         queues = QueueFactFinder(context, self.queue_monitor, parts.inspections)
         outcomes = OutcomeFactFinder(
             context, self.application_runs, self.limits, reports, telemetry
@@ -500,7 +502,7 @@ class Service:
             *(self.scaler, self._scaling_steps),
             *(self.releases, self.release_driver, self.release_checks, self._release_facts),
             *(self.links, self.restarts, self._stand_ins),
-            *(self.diagnoses, self._backend_facts, self._server_facts),
+            *(self.diagnoses, self._cluster_facts, self._backend_facts, self._server_facts),
             *(self.contacts, self.partitions),
             *(self.schedules, self.application_runs, self.beat_schedules),
             *(self.workflows, self.workflow_lists, self._workflow_facts),

@@ -6,6 +6,7 @@ import pytest
 from falcon import testing
 
 from cyme.branch.offline.stand_ins import NoApplications
+from cyme.features.diagnosis.rules.compatibility import findings_behind
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
@@ -35,6 +36,7 @@ class FakeBranch(House):
             default_result_backend=None,
             known_applications=NoApplications(),
             alerts=lambda: self.alerts,
+            lasting_findings=lambda: list(findings_behind(self.alerts)),
         )
 
     @cached_property

@@ -7,12 +7,11 @@ from dataclasses import replace
 import pytest
 
 from cyme.cli.exits import Exit
-from cyme.features.diagnosis.rules.catalogue import OBSERVED
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
+from cyme.features.diagnosis.rules.observations import WORDS, observed
 from cyme.features.diagnosis.rules.workflows import due_steps
-from cyme.models.alerts import Alert
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.limits import TaskLimit
@@ -29,10 +28,7 @@ from tests.rules.diagnosis.test_open_workflows import IN_CHAIN, part
 from tests.rules.diagnosis.test_progress import NAMED, behind
 
 #: The subject of an alert, by the first word of its kind.
-SUBJECTS = {
-    "app": "shop", "release": "shop", "scaling": "shop", "queue": "orders", "schedule": "nightly",
-    "instance": "w1", "beat": "w1", "memory": "w1",
-}  # fmt: skip
+SUBJECTS = {"app": "shop", "queue": "orders", "schedule": "nightly", "instance": "w1"}
 
 
 def of_situations():
@@ -69,10 +65,8 @@ def of_deviations():
 
 
 def of_cluster():
-    subjects = {kind: SUBJECTS.get(kind.partition("-")[0], BRANCH_ID) for kind in OBSERVED}
-    for kind, subject in subjects.items():
-        alert = Alert(id="a", kind=kind, subject=subject, app="shop", reason="so", since=0.0)
-        yield from with_cluster(Diagnosis(), ClusterFacts(now=1.0, alerts=(alert,))).findings
+    for cause, words in WORDS.items():
+        yield observed(cause, SUBJECTS.get(words.about, BRANCH_ID), "so", "shop")
     failed = BranchInfo(id="b1", state=BranchState.FAILED)
     known = ClusterFacts(now=1.0, branches=(failed,), fenced=BRANCH_ID)
     yield from with_cluster(Diagnosis(), known).findings

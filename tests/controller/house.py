@@ -116,6 +116,7 @@ def idle_parts(**given):
         "adoption_file": AdoptionFile(),
         "task_history": None,
         "alerts": tuple,
+        "lasting_findings": list,
         "not_joined": str,
         "unheard": tuple,
         "credentials": None,
@@ -163,6 +164,7 @@ class House:
         self.peers = Peers(self.members, infos[0].id)
         self.load_average = 1.5
         self.alerts = ()
+        self.findings = []
         self.run_by_hand = []
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
@@ -208,6 +210,7 @@ class House:
             browser=self.browser,
             read_stacks=self.stacks.read,
             alerts=lambda: self.alerts,
+            lasting_findings=lambda: self.findings,
             on_run_by_hand=self.run_by_hand.append,
         )
         self.service = Service(replace(parts, **options))

@@ -5,7 +5,7 @@ from itertools import permutations
 
 import pytest
 
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
+from cyme.features.diagnosis.rules.compatibility import findings_behind
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.features.mutes.rules import (
     KEPT_MAX,
@@ -67,10 +67,10 @@ def test_an_alert_and_the_finding_that_comes_from_it_are_muted_together(kind):
     one = alert(kind, "shop" if of_app else "it")
     by_kind = mute(kind, one.subject)
     assert is_muted(one, [], by_kind)
-    for found in with_cluster(Diagnosis(), ClusterFacts(now=0, alerts=(one,))).findings:
+    for found in findings_behind([one]):
         assert subjects_of(found) == (one.subject,)
         assert mutes_of(found, [by_kind]) == (by_kind,)
-        assert is_muted(one, [], mute(found.cause, one.subject))
+        assert is_muted(one, [found], mute(found.cause, one.subject))
         assert mutes_of(found, [mute("queue-stuck")]) == ()
 
 
@@ -78,7 +78,8 @@ def test_the_mute_of_one_instance_does_not_hide_another():
     first, second = mute("instance-not-running", "w1"), mute("instance-disabled", "w2")
     assert (mutes_of(DOWN, [first]), mutes_of(DOWN, [first, second])) == ((), (first, second))
     disabled = [alert("instance-disabled", name) for name in DOWN.instances]
-    assert [each.is_muted for each in marked(disabled, [DOWN], [first])] == [True, False]
+    own = findings_behind(disabled)
+    assert [each.is_muted for each in marked(disabled, own, [first])] == [True, False]
 
 
 def test_the_mute_of_a_cause_covers_its_effect_and_not_the_reverse():
@@ -103,8 +104,8 @@ def test_an_alert_of_two_findings_is_sent_for_the_one_that_is_not_muted():
 
 def test_the_mute_of_an_app_covers_a_broker_only_by_name():
     lost = alert("broker-lost", "redis://h", app=None)
-    assert is_muted(lost, [], mute("broker-away", "redis://h", app="shop"))
-    assert not is_muted(lost, [], mute("broker-away", app="shop"))
+    assert is_muted(lost, findings_behind([lost]), mute("broker-away", "redis://h", app="shop"))
+    assert not is_muted(lost, findings_behind([lost]), mute("broker-away", app="shop"))
 
 
 def test_a_diagnosis_with_only_muted_findings_is_not_stuck_unless_it_was_cut():

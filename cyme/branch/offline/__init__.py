@@ -218,6 +218,7 @@ def _served(
         mutes=unsupported("mutes findings and alerts"),
         task_history=None,
         alerts=tuple,
+        lasting_findings=list,
         on_run_by_hand=lambda *_: None,
     )
     service = OfflineService(parts)

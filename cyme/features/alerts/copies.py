@@ -4,7 +4,7 @@ Laws:
 
 * a branch sends its open alerts to the others when they change, and to each branch that joins;
 * when a branch has been away for ``AWAY_S``, one branch with copies resolves its alerts. If a
-  condition is still true, the branch that now observes it fires a new alert with another id;
+  finding still exists, the branch that now observes it fires a new alert with another id;
 * a branch that returns learns which alerts were resolved, and fires again those that still apply.
 """
 

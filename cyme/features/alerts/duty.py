@@ -1,4 +1,4 @@
-"""Checks this branch's alert conditions every few seconds, and sends the alerts.
+"""Gathers this branch's findings every few seconds, and sends alerts for those that last.
 
 A muted alert fires and is resolved as usual, but is not sent. It is sent if it outlasts its mute.
 A target that got an alert also gets its end, or the incident would stay open there.
@@ -6,7 +6,7 @@ A target that got an alert also gets its end, or the incident would stay open th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
@@ -14,20 +14,22 @@ from typing import Final
 from cyme.events.event import EventFilter
 from cyme.events.log import Journal
 from cyme.features.alerts.copies import AlertCopies
-from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, Observed
+from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, OwnFindings
 from cyme.features.alerts.rules.firing import ALERTS_MAX, AlertBook, AlertState, Notice
 from cyme.features.alerts.targets import AlertTargets
+from cyme.features.diagnosis.rules.findings import Cause, Finding
+from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.mutes.rules import marked
 from cyme.features.mutes.shared import SharedMutes
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.alerts import Alert, AlertKey, AlertKind, Condition
+from cyme.models.alerts import Alert, AlertKind
 from cyme.timers import timer_s
 
 ALERT_CHECK_PERIOD_S: Final = timer_s(5.0)
 
 
 class AlertMonitor(PeriodicTask):
-    """Checks the conditions, and fires and resolves alerts."""
+    """Gathers the findings, and fires and resolves alerts."""
 
     def __init__(
         self,
@@ -38,9 +40,7 @@ class AlertMonitor(PeriodicTask):
         targets: AlertTargets,
         mutes: SharedMutes,
     ) -> None:
-        super().__init__(
-            self.poll, period_s=ALERT_CHECK_PERIOD_S, what="checking the conditions of alerts"
-        )
+        super().__init__(self.poll, period_s=ALERT_CHECK_PERIOD_S, what="checking for alerts")
         self._sources = sources
         self._cluster = cluster
         self._journal = journal
@@ -49,7 +49,7 @@ class AlertMonitor(PeriodicTask):
         self._sent: set[str] = set()  # the ids of the open alerts that the targets have got
         self._kept_back: set[str] = set()  # the ids of those that wait for the end of a mute
         self._me = sources.records.branch_id
-        self._book = AlertBook(cluster, self._me)
+        self._book = AlertBook(cluster, self._me, self._life_of)
         self.copies = AlertCopies(sources.peers, self._resolved)
 
     def start(self) -> None:
@@ -87,8 +87,16 @@ class AlertMonitor(PeriodicTask):
         """Return this branch's open alerts, the most severe first."""
         return self._marked(self._book.firing())
 
-    def _marked(self, alerts: Iterable[Alert]) -> tuple[Alert, ...]:
-        return marked(alerts, self._sources.findings(), self._mutes.lasting())
+    def lasting_findings(self) -> list[Finding]:
+        """Return the findings that have raised an alert, and have not ended."""
+        return self._book.findings(each for each in self._book.firing() if each.holds)
+
+    def _marked(self, alerts: Sequence[Alert]) -> tuple[Alert, ...]:
+        return marked(alerts, self._book.findings(alerts), self._mutes.lasting())
+
+    def _life_of(self, branch: str) -> str:
+        info = self._sources.peers.info(branch)  # a branch that returns has a new incarnation
+        return f"{info.boot}.{info.incarnation}" if info else ""
 
     def _resolved(self) -> set[object]:
         resolved = EventFilter(kinds=(f"alert.{AlertState.RESOLVED}",))
@@ -98,11 +106,10 @@ class AlertMonitor(PeriodicTask):
         self._share()  # first, so that alerts resolved during an absence are not sent again
         self._mutes.share()  # a branch that has just joined must know them before it sends
         clock = self._sources.clock
-        observed = Observed(self._sources, self._book.is_open)
-        conditions = [*observed.conditions(), *self._undelivered()]
-        self._notify(
-            self._book.see(conditions, observed.unseen, now=clock.monotonic(), wall=clock.wall())
-        )
+        own = OwnFindings(self._sources, self._book)
+        undelivered = (observed(Cause.ALERT_UNDELIVERED, *it) for it in self._targets.failures())
+        findings = [*own.all(), *undelivered]
+        self._notify(self._book.see(findings, own.unseen, now=clock.monotonic(), wall=clock.wall()))
         unsent = (each for each in self.firing() if each.holds and each.id in self._kept_back)
         self._notify((AlertState.FIRING, alert) for alert in unsent if not alert.is_muted)
         left = list(self.copies.left_behind())
@@ -112,10 +119,6 @@ class AlertMonitor(PeriodicTask):
         self._sent &= open_ids
         self._kept_back &= open_ids
         self._share()
-
-    def _undelivered(self) -> Iterator[Condition]:
-        for name, reason in self._targets.failures():
-            yield Condition(AlertKey(AlertKind.ALERT_UNDELIVERED, name), reason)
 
     def _share(self) -> None:
         """Copy the open alerts to other branches, and resolve those that they have resolved."""
@@ -127,10 +130,10 @@ class AlertMonitor(PeriodicTask):
 
     def _notify(self, notices: Iterable[Notice]) -> None:
         due = list(notices)
-        for (state, _), alert in zip(due, self._marked(each for _, each in due), strict=True):
+        for (state, _), alert in zip(due, self._marked([each for _, each in due]), strict=True):
             is_firing = state is AlertState.FIRING
             is_sent = not alert.is_muted if is_firing else alert.id in self._sent
-            is_instance = alert.kind in OF_INSTANCES.values()
+            is_instance = alert.kind in OF_INSTANCES
             self._journal.record(
                 f"alert.{state}",
                 alert.reason,

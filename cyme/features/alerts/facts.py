@@ -1,6 +1,6 @@
-"""The alert conditions that are true at one moment, and which branch reports each.
+"""The findings that this branch reports, and why it does not see one any more.
 
-Exactly one branch reports each condition. A branch reports its own instances and its database. The
+Exactly one branch reports each finding. A branch reports its own instances and its database. The
 event leader of a broker reports the broker and its queues. A failed branch is reported by the first
 living branch in a rendezvous hash.
 """
@@ -8,19 +8,19 @@ living branch in a rendezvous hash.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
-from cyme.features.alerts.rules.firing import Unseen
-from cyme.features.diagnosis.rules.catalogue import DIAGNOSED
-from cyme.features.diagnosis.rules.findings import Finding
-from cyme.models.alerts import AlertKey, AlertKind, Condition
+from cyme.features.alerts.rules.firing import AlertBook, Unseen
+from cyme.features.diagnosis.rules.catalogue import CATALOGUE
+from cyme.features.diagnosis.rules.cluster import ClusterFacts, silent_branches
+from cyme.features.diagnosis.rules.findings import Cause, Finding, subjects_of
+from cyme.features.diagnosis.rules.observations import observed
+from cyme.models.alerts import AlertKey, AlertKind
 from cyme.models.application import FindApplication
-from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
-from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, Broker, Instance, Release, Schedule
 from cyme.models.releases import OPEN, needs_attention
 from cyme.models.status import InstanceState, InstanceStatus
@@ -40,14 +40,15 @@ ROLLBACK_S: Final = 30.0
 #: The alert of a failed branch waits this long for the signs that it runs behind a partition.
 SIGNS_S: Final = timer_s(15.0)
 
-
-OF_INSTANCES: Final = {
-    InstanceState.DISABLED: AlertKind.INSTANCE_DISABLED,
-    InstanceState.UNRESPONSIVE: AlertKind.INSTANCE_UNRESPONSIVE,
-}
+OF_INSTANCES: Final = CATALOGUE[Cause.INSTANCE_NOT_RUNNING].observed
 
 #: The owner of an instance raises these.
-_BY_OWNER: Final = {*OF_INSTANCES.values(), AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
+_BY_OWNER: Final = {*OF_INSTANCES, AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
+
+_OF_QUEUES: Final = {AlertKind.QUEUE_DEEP, AlertKind.QUEUE_UNCONSUMED}
+_OF_RUNS: Final = {AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING}
+_NEED_BROKER: Final = {AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCALING_LIMITED}
+_DIAGNOSED: Final = {each.raises for each in CATALOGUE.values()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,17 +69,14 @@ class Thresholds:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AlertSources:
-    """The sources of alert conditions.
+    """The sources of findings.
 
     Attributes:
         trouble_of: Returns why an instance cannot do its work, or an empty string.
-        schedules: Returns the conditions of the schedules that this branch watches.
         is_schedule_known: Returns whether enough is known to rule out that alert for a schedule.
         memory_growth_of: Describes a worker's memory growth; empty unless the growth is steady.
-        clock_fault: Describes how this branch's clock differs from others; empty if it does not.
-        machine: Returns the conditions of this branch's disk, and of what it cannot reach.
-        diagnosed: Returns the conditions of the latest diagnosis; None before the first.
-        findings: Returns the findings of that diagnosis.
+        of_parts: Returns the findings of the other parts of this branch, and of its diagnosis.
+        has_checked: Returns whether the diagnosis has checked an app since this branch started.
     """
 
     records: RecordStore
@@ -92,27 +90,18 @@ class AlertSources:
     clock: Clock
     default_broker: Broker
     thresholds: Thresholds
-    schedules: Callable[[], Iterable[Condition]] = tuple
-    is_schedule_known: Callable[[AlertKind, Schedule], bool] = lambda _kind, _schedule: True
-    memory_growth_of: Callable[[str], str] = lambda _instance: ""
-    scaling: Callable[[], Iterable[Condition]] = tuple
-    clock_fault: Callable[[], str] = str
-    machine: Callable[[], Iterable[Condition]] = tuple
-    load_failures: Callable[[], Iterable[LoadFailure]] = tuple
-    diagnosed: Callable[[], Iterable[Condition] | None] = tuple
-    findings: Callable[[], Iterable[Finding]] = tuple
+    is_schedule_known: Callable[[AlertKind, Schedule], bool]
+    memory_growth_of: Callable[[str], str]
+    of_parts: Callable[[], Iterable[Finding]]
+    has_checked: Callable[[str | None], bool]
 
 
-class Observed:
-    """A snapshot of the alert conditions.
+class OwnFindings:
+    """A snapshot of the findings that this branch must report."""
 
-    Args:
-        is_open: Returns whether an alert has fired and is not resolved.
-    """
-
-    def __init__(self, sources: AlertSources, is_open: Callable[[AlertKey], bool]) -> None:
+    def __init__(self, sources: AlertSources, book: AlertBook) -> None:
         self._sources = sources
-        self._is_open = is_open
+        self._book = book
         self._records = sources.records
         self._me = sources.records.branch_id
         self._rows = {(row.app, row.name): row for row in sources.queues()}
@@ -125,67 +114,64 @@ class Observed:
             for broker, view in sorted(logins.values(), key=lambda each: each[1].up is False)
         }
 
-    def conditions(self) -> Iterator[Condition]:
-        """Yield the true conditions that this branch must report."""
-        yield from self._sources.diagnosed() or ()
-        yield from self._of_applications()
+    def all(self) -> Iterator[Finding]:
+        of_parts = tuple(self._sources.of_parts())
         yield from self._of_releases()
         yield from self._of_instances()
-        machine = list(self._sources.machine())
-        yield from self._of_branches(machine)
+        yield from self._of_branches(of_parts)
         yield from self._of_queues()
         yield from self._of_brokers()
-        yield from self._of_database()
-        yield from self._sources.schedules()
-        yield from self._sources.scaling()
-        yield from self._of_clock()
-        yield from machine
+        if (fault := self._records.storage_fault()) is not None:
+            yield observed(Cause.DATABASE_LOST, self._me, fault)
+        yield from of_parts
 
     def unseen(self, key: AlertKey) -> Unseen:
-        """Return why a key is not among the conditions."""
-        subject, app = key.subject, self._records.app(key.app or "")
-        is_mine = True
-        is_known = key.kind not in DIAGNOSED or self._sources.diagnosed() is not None
-        match key.kind:
-            case kind if kind in _BY_OWNER:
-                instance = self._records.instance(subject)
-                is_mine = instance is None or instance.owner == self._me
-            case AlertKind.BRANCH_FAILED:
-                is_mine = self._is_reporter_of(subject)
-            case AlertKind.BROKER_LOST if subject in self._brokers:
-                broker, view = self._brokers[subject]
-                is_mine, is_known = self._sources.leads(broker), view.up is not None
-            case AlertKind.QUEUE_DEEP | AlertKind.QUEUE_UNCONSUMED:
-                if (row := self._rows.get((key.app or "", subject))) is not None:
-                    is_known = is_known and row.depth is not None
-                elif app is not None:
-                    is_mine = self._leads(app)
-                    is_known = is_known and self._records.queue(app.name, subject) is None
-            case AlertKind.SCHEDULE_LATE | AlertKind.SCHEDULE_FAILING if app is not None:
-                if (schedule := self._records.schedule(app.name, subject)) is not None:
-                    is_mine = self._leads(app)
-                    is_known = self._sources.is_schedule_known(key.kind, schedule)
-        if not is_mine:
+        """Return why no finding raises an alert."""
+        if not self._is_mine(key):
             return Unseen.ELSEWHERE
-        return Unseen.OVER if is_known else Unseen.UNKNOWN
+        # The diagnosis keeps a finding that it cannot check, but a restart forgets those.
+        is_forgotten = key.kind in _DIAGNOSED and self._book.is_resumed(key)
+        if is_forgotten and not self._sources.has_checked(key.app):
+            return Unseen.UNKNOWN
+        return Unseen.OVER if self._can_check(key) else Unseen.UNKNOWN
 
-    def _leads(self, app: App) -> bool:
-        broker = broker_of(None, app, self._sources.default_broker, self._sources.find_application)
-        return self._sources.leads(broker)
+    def _is_mine(self, key: AlertKey) -> bool:
+        if key.kind in _BY_OWNER and (instance := self._records.instance(key.subject)):
+            return instance.owner == self._me
+        if key.kind is AlertKind.BROKER_LOST and key.subject in self._brokers:
+            return self._sources.leads(self._brokers[key.subject][0])
+        if key.kind in _OF_QUEUES | _OF_RUNS and (app := self._records.app(key.app or "")):
+            return (app.name, key.subject) in self._rows or self._sources.leads(
+                self._broker_of(app)
+            )
+        return key.kind is not AlertKind.BRANCH_FAILED or self._is_reporter_of(key.subject)
 
-    def _of_applications(self) -> Iterator[Condition]:
-        for each in self._sources.load_failures():
-            key = AlertKey(AlertKind.APP_NOT_LOADING, each.app, each.app)
-            yield Condition(key, each.summary, each.since)
+    def _can_check(self, key: AlertKey) -> bool:
+        kind, subject, app = key.kind, key.subject, self._records.app(key.app or "")
+        if app is None:
+            return subject not in self._brokers or self._brokers[subject][1].up is not None
+        if kind in OF_INSTANCES and self._records.instance(subject):
+            return self._sources.status_of(subject).state is not InstanceState.UNKNOWN
+        if kind in _OF_QUEUES:
+            row = self._rows.get((app.name, subject))
+            return row.depth is not None if row else not self._records.queue(app.name, subject)
+        if kind in _OF_RUNS and (schedule := self._records.schedule(app.name, subject)):
+            return self._sources.is_schedule_known(kind, schedule)
+        used = self._brokers.get(self._broker_of(app).masked_url)
+        return not (kind in _NEED_BROKER and used and used[1].up is False)
 
-    def _of_releases(self) -> Iterator[Condition]:
+    def _broker_of(self, app: App) -> Broker:
+        return broker_of(None, app, self._sources.default_broker, self._sources.find_application)
+
+    def _of_releases(self) -> Iterator[Finding]:
         now = self._sources.clock.wall()
         for release in self._records.latest_releases():
             # The first message can then report that the earlier code runs again.
             is_going_back = release.state in OPEN and now - release.updated_at < ROLLBACK_S
             if needs_attention(release, now) and not is_going_back and self._reports(release):
-                key = AlertKey(AlertKind.RELEASE_FAILED, release.app, release.app)
-                yield Condition(key, release.reason, release.updated_at)
+                yield observed(
+                    Cause.RELEASE_FAILED, release.app, release.reason, since=release.updated_at
+                )
 
     def _reports(self, release: Release) -> bool:
         """Return whether this branch wrote a release last, or stands in for the one that did."""
@@ -194,19 +180,21 @@ class Observed:
             return writer.id == self._me
         return self._sources.peers.is_first(f"releases of {release.app}")
 
-    def _of_instances(self) -> Iterator[Condition]:
+    def _of_instances(self) -> Iterator[Finding]:
         for instance in self._records.instances_owned():
             name, app = instance.name, instance.app
             status = self._sources.status_of(name)
-            if kind := OF_INSTANCES.get(status.state):
-                yield Condition(AlertKey(kind, name, app), status.reason, status.since or None)
+            if status.state in {InstanceState.DISABLED, InstanceState.UNRESPONSIVE}:
+                since = status.since or None
+                down = observed(Cause.INSTANCE_NOT_RUNNING, name, status.reason, app, since)
+                # A worker that does not answer may only be busy.
+                yield replace(down, is_certain=status.state is InstanceState.DISABLED)
             elif trouble := self._sources.trouble_of(name):
-                # Use the key of a disabled instance, because this problem may lead to that.
-                yield Condition(AlertKey(AlertKind.INSTANCE_DISABLED, name, app), trouble)
+                yield observed(Cause.INSTANCE_NOT_RUNNING, name, trouble, app)
             if reason := self._why_beat_doubled(instance):
-                yield Condition(AlertKey(AlertKind.BEAT_DOUBLED, name, app), reason)
+                yield observed(Cause.BEAT_DOUBLED, name, reason, app)
             if reason := self._sources.memory_growth_of(name):
-                yield Condition(AlertKey(AlertKind.MEMORY_GROWING, name, app), reason)
+                yield observed(Cause.MEMORY_GROWING, name, reason, app)
 
     def _why_beat_doubled(self, instance: Instance) -> str:
         """Return why an instance's beat is a duplicate, or an empty string."""
@@ -223,20 +211,14 @@ class Observed:
             else f"its worker runs beat (-B), and so does the worker of {other!r}"
         )
 
-    def _of_branches(self, machine: Iterable[Condition]) -> Iterator[Condition]:
-        parted = {it.key.subject for it in machine if it.key.kind is AlertKind.PARTITION}
-        for info in (each for each in self._sources.peers.infos() if each.id not in parted):
-            key = AlertKey(AlertKind.BRANCH_FAILED, info.id)
-            is_early = 0 <= self._sources.clock.wall() - info.since < SIGNS_S
-            is_due = info.state is BranchState.FAILED and (self._is_open(key) or not is_early)
-            if is_due and self._is_reporter_of(info.id):
-                yield Condition(
-                    key,
-                    f"branch {info.id} has been silent for {info.heard_s:.0f} s",
-                    info.since or None,
-                    # A branch that returns has a new incarnation, so this value is unique.
-                    occurrence=f"{info.boot}.{info.incarnation}",
-                )
+    def _of_branches(self, of_parts: tuple[Finding, ...]) -> Iterator[Finding]:
+        now, branches = self._sources.clock.wall(), tuple(self._sources.peers.infos())
+        for finding in silent_branches(ClusterFacts(now=now, branches=branches, observed=of_parts)):
+            [branch] = subjects_of(finding)
+            is_early = 0 <= now - (finding.since or 0.0) < SIGNS_S
+            is_due = not is_early or self._book.is_open(AlertKey(AlertKind.BRANCH_FAILED, branch))
+            if finding.is_certain and is_due and self._is_reporter_of(branch):
+                yield finding
 
     def _is_reporter_of(self, branch: str) -> bool:
         """Return whether this branch reports the failure and the return of another branch.
@@ -245,14 +227,14 @@ class Observed:
         """
         return self._sources.peers.is_first(f"branch {branch}", lambda info: info.id != branch)
 
-    def _of_queues(self) -> Iterator[Condition]:
+    def _of_queues(self) -> Iterator[Finding]:
         for row in self._rows.values():
             if not row.depth:
                 continue
             waiting = "1 message waits" if row.depth == 1 else f"{row.depth} messages wait"
             threshold = self._sources.thresholds.of(row.name)
             deep = AlertKey(AlertKind.QUEUE_DEEP, row.name, row.app)
-            most = threshold * (SHALLOW_PART if self._is_open(deep) else 1)
+            most = threshold * (SHALLOW_PART if self._book.is_open(deep) else 1)
             if threshold and row.depth > most:
                 reason = f"{waiting}, more than the threshold of {threshold}"
                 if row.depth <= threshold:
@@ -260,23 +242,14 @@ class Observed:
                         f"{waiting}; the queue exceeded {threshold}, and the alert is resolved at "
                         f"{most:.0f}"
                     )
-                yield Condition(deep, reason)
+                yield observed(Cause.QUEUE_DEEP, row.name, reason, row.app)
 
-    def _of_brokers(self) -> Iterator[Condition]:
+    def _of_brokers(self) -> Iterator[Finding]:
         now, wall = self._sources.clock.monotonic(), self._sources.clock.wall()
         for url, (broker, view) in self._brokers.items():
             if view.up is False and self._sources.leads(broker):
-                key = AlertKey(AlertKind.BROKER_LOST, url)
-                yield Condition(key, view.reason or "it does not answer", wall - (now - view.since))
-
-    def _of_database(self) -> Iterator[Condition]:
-        fault = self._records.storage_fault()
-        if fault is not None:
-            yield Condition(AlertKey(AlertKind.DATABASE_LOST, self._me), fault)
-
-    def _of_clock(self) -> Iterator[Condition]:
-        if reason := self._sources.clock_fault():
-            yield Condition(AlertKey(AlertKind.CLOCK_DIFFERS, self._me), reason)
+                reason = view.reason or "it does not answer"
+                yield observed(Cause.BROKER_AWAY, url, reason, since=wall - (now - view.since))
 
 
 def _runs_beat(instance: Instance, app: App | None) -> bool:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from cyme.features.diagnosis.rules.alerting import conditions_of
-from cyme.features.diagnosis.rules.findings import Finding
+from cyme.features.diagnosis.rules.catalogue import by_alert
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.alerts import Condition
 from cyme.models.clock import Clock
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.queues import QueueMonitor
@@ -36,32 +34,24 @@ class DiagnosisMonitor(PeriodicTask):
         self._queue_monitor = queue_monitor
         self._collecting = collecting
         self._clock = clock
-        self._has_looked = False
-        self._thorough_at = 0.0
-
-    def conditions(self) -> list[Condition] | None:
-        """Return the active conditions; None before the first diagnosis."""
-        return conditions_of(self.findings()) if self._has_looked else None
-
-    def findings(self) -> list[Finding]:
-        """Return the findings behind the conditions. Their mutes cover the alerts."""
-        return self._diagnoses.open_findings()
+        self._thorough_at = float("-inf")
 
     def look(self) -> None:
         """Diagnose the brokers if it is time."""
         now = self._clock.monotonic()
-        is_thorough = not self._has_looked or now - self._thorough_at >= IDLE_PERIOD_S
+        is_thorough = now - self._thorough_at >= IDLE_PERIOD_S
         if is_thorough:
             self._thorough_at = now
-        elif not self.conditions() and self._is_idle():
+        elif self._is_idle():
             return
         self._diagnoses.diagnose_led(is_thorough=is_thorough)
-        self._has_looked = True
 
     def _is_idle(self) -> bool:
         now = self._clock.wall()
         ledgers = self._collecting.ledgers().values()
         return not (
-            any(row.waiting for row in self._queue_monitor.known())
+            by_alert(self._diagnoses.open_findings())
+            or not self._diagnoses.has_checked(None)
+            or any(row.waiting for row in self._queue_monitor.known())
             or any(ledger.is_busy(now) for ledger in ledgers)
         )

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from math import inf
 from typing import Final
 
 import gevent
@@ -28,7 +29,7 @@ from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.rules.cluster import with_cluster
 from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.diagnose import diagnose, over
-from cyme.features.diagnosis.rules.findings import Diagnosis, Finding, together
+from cyme.features.diagnosis.rules.findings import LATELY_S, Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
 from cyme.features.diagnosis.rules.open_findings import OpenFindings
 from cyme.features.limits.use_cases import AppLimits
@@ -77,6 +78,7 @@ class Diagnoses(UseCases):
         super().__post_init__()
         self._open: dict[object, OpenFindings] = {}  # of the brokers that this branch leads
         self._named_queues: set[str] = set()
+        self._checked_at: dict[object, float] = {}  # see ``has_checked``; monotonic seconds
 
     def why(self, subject: str = "", app: str | None = None) -> Diagnosis:
         """Return why a subject is stuck, if it is; without a subject, diagnose everything.
@@ -284,12 +286,24 @@ class Diagnoses(UseCases):
         ]
         for place in self._open.keys() - {each.place for each in led}:
             del self._open[place]
+            self._checked_at.pop(place, None)
         timeout_s = DIAGNOSIS_TIMEOUT_S + self._broker_facts.allowance_s(led)
         self._diagnose([replace(each, is_thorough=is_thorough) for each in led], "", timeout_s)
 
     def open_findings(self) -> list[Finding]:
         """Return the open findings of those brokers, without a new diagnosis."""
         return [finding for each in self._open.values() for finding in each.all()]
+
+    def has_checked(self, app: str | None) -> bool:
+        """Return whether the open findings of an app, or of all apps, are complete after a start.
+
+        That takes a diagnosis without gaps, or as long as the rules need to see a fault again.
+        """
+        return all(
+            self._checked_at.get(each.place, inf) <= self._clock.monotonic()
+            for each in self._subjects.questions(None)
+            if each.may_concern(app) and self._leaders.is_here(each.broker)
+        )
 
     def _diagnose(self, asked: Iterable[Asked], task: str, timeout_s: float) -> Diagnosis:
         """Diagnose on this branch; apps that share queues are diagnosed together."""
@@ -305,7 +319,11 @@ class Diagnoses(UseCases):
             facts = replace(self._progress_facts.added(question, facts), task=task)
             if task:  # its diagnosis leaves out what does not concern the task
                 return diagnose(facts)
-            return self._open_of(question).after(diagnose(facts), facts, question.queues)
+            fresh = diagnose(facts)
+            if question.queues is None and not facts.failure:
+                at = self._clock.monotonic() + (0.0 if fresh.is_whole else LATELY_S)
+                self._checked_at[place] = min(at, self._checked_at.get(place, at))
+            return self._open_of(question).after(fresh, facts, question.queues)
 
         def late(question: Asked) -> Diagnosis:
             kept = self._open_of(question).unchecked(question.queues, self._clock.wall())

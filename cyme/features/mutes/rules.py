@@ -17,8 +17,12 @@ from dataclasses import astuple, dataclass, replace
 from hashlib import sha256
 from typing import Final
 
-from cyme.features.diagnosis.rules.alerting import alert_of
-from cyme.features.diagnosis.rules.catalogue import CATALOGUE, OBSERVED
+from cyme.features.diagnosis.rules.catalogue import (
+    CATALOGUE,
+    alert_of,
+    alert_reason,
+    by_alert,
+)
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.models.alerts import Alert, AlertKind
 from cyme.text.words import counted
@@ -93,11 +97,7 @@ def mutes_of(finding: Finding, mutes: Sequence[Mute]) -> tuple[Mute, ...]:
     """Return the mutes that cover a finding; none unless they cover all its subjects."""
     matching: list[Mute] = []
     for subject in subjects_of(finding) if mutes else ():
-        names = {(str(finding.cause), subject), *_observed(finding, subject)}
-        # A queue without a consumer is only an effect of an instance that is down.
-        if finding.cause is not Cause.INSTANCE_NOT_RUNNING:
-            names |= _raised(finding)
-        if not (covering := _covering(mutes, names, finding.app)):
+        if not (covering := _covering(mutes, _names(finding, subject), finding.app)):
             return ()
         matching += covering
     return tuple(dict.fromkeys(matching))
@@ -122,23 +122,15 @@ def without_muted(
 def marked(
     alerts: Iterable[Alert], findings: Iterable[Finding], mutes: Sequence[Mute]
 ) -> tuple[Alert, ...]:
-    """Return alerts with ``is_muted``. ``findings`` are those of the brokers that raised them."""
+    """Return alerts with ``is_muted``. ``findings`` are those that raised them."""
     if not mutes:
         return tuple(alerts)
-    behind: dict[_Name, list[Finding]] = {}
-    for each in findings:
-        names = {name for subject in subjects_of(each) for name in _observed(each, subject)}
-        for name in names | _raised(each):
-            behind.setdefault(name, []).append(each)
-    return tuple(_marked(each, behind.get((each.kind, each.subject), ()), mutes) for each in alerts)
+    behind = by_alert(findings)
+    return tuple(_marked(each, behind.get(each.key, ()), mutes) for each in alerts)
 
 
-def _marked(alert: Alert, behind: Sequence[Finding], mutes: Sequence[Mute]) -> Alert:
-    own = [each for each in behind if alert.app in {None, each.app}]
-    causes: set[str] = {alert.kind}
-    if alert.kind in OBSERVED and (not own or OBSERVED[alert.kind] in {it.cause for it in own}):
-        causes.add(OBSERVED[alert.kind])
-    if _covering(mutes, {(cause, alert.subject) for cause in causes}, alert.app):
+def _marked(alert: Alert, own: Sequence[Finding], mutes: Sequence[Mute]) -> Alert:
+    if _covering(mutes, {(alert.kind, alert.subject)}, alert.app):
         return replace(alert, is_muted=True)
     loud = [each for each in own if not mutes_of(each, mutes)]
     if len(loud) == len(own):
@@ -146,16 +138,19 @@ def _marked(alert: Alert, behind: Sequence[Finding], mutes: Sequence[Mute]) -> A
     if not loud:
         return replace(alert, is_muted=True)
     # The reason of an alert is that of its first finding, which may be the muted one.
-    return replace(alert, reason=loud[0].reason.removesuffix("."))
+    return replace(alert, reason=alert_reason(loud[0]))
 
 
-def _observed(finding: Finding, subject: str) -> set[_Name]:
-    return {(kind, subject) for kind in CATALOGUE[finding.cause].observed}
-
-
-def _raised(finding: Finding) -> set[_Name]:
-    key = alert_of(finding)
-    return set() if key is None else {(key.kind, key.subject)}
+def _names(finding: Finding, subject: str) -> set[_Name]:
+    """Return the names under which a mute covers one subject of a finding."""
+    names: set[_Name] = {(finding.cause, subject)}
+    if finding.observation is None:  # it is shown in place of a branch's own finding
+        names |= {(kind, subject) for kind in CATALOGUE[finding.cause].observed}
+    # A queue without a consumer is only an effect of an instance that is down.
+    is_effect = finding.cause is Cause.INSTANCE_NOT_RUNNING and finding.queue
+    if not is_effect and (key := alert_of(finding)):
+        names.add((key.kind, key.subject))
+    return names
 
 
 def _covering(mutes: Sequence[Mute], names: set[_Name], app: str | None) -> list[Mute]:

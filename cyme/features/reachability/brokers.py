@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from cyme.brokers.interfaces import Inspections
@@ -12,7 +12,6 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import NotSupported
 from cyme.features.reachability.rules import Contact, is_shared
 from cyme.greenlets.gather import for_all
-from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.records import BranchId, Broker
 from cyme.monitoring.collector import Collecting
 from cyme.peers.remote import remote
@@ -112,13 +111,12 @@ class BrokerContacts(UseCases):
         """Note all brokers that a branch is cut off from. ``unaware`` are too old to follow it."""
         self._collecting.note_cut(branch, keys, unaware, for_s=LEAD_AGAIN_AFTER_S)
 
-    def conditions(self) -> Iterator[Condition]:
+    def cut(self) -> str:
+        """Describe the brokers that only this branch cannot reach; empty if there is none."""
         here = self._peers.here
         cuts = [
             f"{broker.masked_url} ({contact.fault}), which answers {listed(contact.witnesses)}"
             for broker, contact in self.contacts.items()
             if contact.witnesses
         ]
-        if cuts:
-            reason = f"branch {here} cannot reach the broker {', nor '.join(cuts)}"
-            yield Condition(AlertKey(AlertKind.BRANCH_CUT_OFF, here), reason)
+        return f"branch {here} cannot reach the broker {', nor '.join(cuts)}" if cuts else ""

@@ -6,7 +6,7 @@ leaves signs only while it misses others, so a healthy cluster pays nothing for 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from hashlib import sha256
 from typing import Final
 
@@ -16,7 +16,6 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import OwnerUnreachable
 from cyme.features.reachability.brokers import REACH_TIMEOUT_S, WITNESSES_MAX
 from cyme.greenlets.gather import for_all
-from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.peers.remote import remote
@@ -38,10 +37,9 @@ class Partitions(UseCases):
         super().__post_init__()
         self._reasons: Mapping[BranchId, str] = {}
 
-    def conditions(self) -> Iterator[Condition]:
-        for branch, reason in self._reasons.items():
-            if reason:
-                yield Condition(AlertKey(AlertKind.PARTITION, branch), reason)
+    def parted(self) -> dict[BranchId, str]:
+        """Return the branches that run behind a partition, each with the evidence."""
+        return {branch: reason for branch, reason in self._reasons.items() if reason}
 
     def check(self) -> None:
         doubted = self._doubted()

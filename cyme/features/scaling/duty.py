@@ -19,6 +19,8 @@ from cyme.brokers.interfaces import LoadProbe
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, DeadlineExceeded, Unavailable
+from cyme.features.diagnosis.rules.findings import Cause, Finding
+from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.scaling.expiry import Expiry
 from cyme.features.scaling.facts import ScalingFacts
 from cyme.features.scaling.question import Question
@@ -26,7 +28,6 @@ from cyme.features.scaling.rules.inputs import Group, GroupReport, ScalingAction
 from cyme.features.scaling.rules.plan import Memory, ScalingPlan, plan, retirements
 from cyme.features.scaling.steps import WRITE_TIMEOUT_S, ScalingSteps
 from cyme.features.scaling.use_cases import Scalings
-from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.records import App, BranchId, Broker, Policy, Record
 from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds
 from cyme.peers.duty import Duty
@@ -280,8 +281,8 @@ class Scaler(UseCases):
         """Yield the status of each app that this branch measures."""
         return ((name, each.status) for name, each in self._apps.items() if each.status)
 
-    def conditions(self) -> Iterator[Condition]:
-        """Yield a condition for each app whose waiting time this branch cannot keep."""
+    def findings(self) -> Iterator[Finding]:
+        """Yield a finding for each app whose waiting time this branch cannot keep."""
         for app, status in self.statuses_here():
             question = self._question(app, self._apps[app])
             if question is None:
@@ -290,8 +291,7 @@ class Scaler(UseCases):
             obstacles = [*filter(None, [status.obstacle, *(each.obstacle for each in scaled)])]
             has_policy = bool(question.policies) or not question.is_advice
             if obstacles and has_policy:
-                key = AlertKey(AlertKind.SCALING_LIMITED, app, app)
-                yield Condition(key, "; ".join(obstacles))
+                yield observed(Cause.SCALING_LIMITED, app, "; ".join(obstacles))
 
     # --- one look -------------------------------------------------------------------------------
 

@@ -30,7 +30,7 @@ from cyme.errors import BrokerRefused, CymeError
 from cyme.events.log import Journal
 from cyme.features.schedules.rules.timetable import LATE_S_MAX
 from cyme.features.schedules.run_sender import YIELD_S, RunSender, ScheduledApp, SenderParts
-from cyme.features.schedules.unsent import UnsentSchedule
+from cyme.features.schedules.unsent import ScheduleTrouble
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.moments import MOMENTS_MAX
 from cyme.models.records import AppName, Broker, Schedule
@@ -150,7 +150,7 @@ class BrokerSchedules:
         """Start the next step at once."""
         self._woken.set()
 
-    def blocked(self, *, is_alone: bool, misses_others: bool) -> Iterator[UnsentSchedule]:
+    def blocked(self, *, is_alone: bool, misses_others: bool) -> Iterator[ScheduleTrouble]:
         """Return the apps whose runs no branch can send.
 
         ``is_alone`` means that no other branch is present, and ``misses_others`` that one counts as
@@ -163,7 +163,7 @@ class BrokerSchedules:
             return
         if obstacle.stops_all or (is_alone and self._clock.wall() > obstacle.since + LATE_S_MAX):
             for app in self.apps:
-                yield UnsentSchedule(
+                yield ScheduleTrouble(
                     app=app, schedule="", reason=obstacle.reason, since=obstacle.since
                 )
 

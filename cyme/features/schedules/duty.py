@@ -23,7 +23,7 @@ from cyme.features.schedules.application_sender import Applications, Application
 from cyme.features.schedules.broker_schedules import BrokerSchedules
 from cyme.features.schedules.rules.timetable import LATE_S_MAX, Run
 from cyme.features.schedules.run_sender import ScheduledApp, SenderParts
-from cyme.features.schedules.unsent import UnsentRuns, UnsentSchedule
+from cyme.features.schedules.unsent import ScheduleTrouble, UnsentRuns
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import FindApplication
 from cyme.models.branches import BranchState
@@ -92,7 +92,7 @@ class Scheduler(PeriodicTask):
         self._apps: Mapping[AppName, Access] = {}
         self._moved_at: dict[AppName, float] = {}
         self._accompanied_at = float("-inf")
-        self._without_lease: Sequence[UnsentSchedule] = ()
+        self._without_lease: Sequence[ScheduleTrouble] = ()
 
     def start(self) -> None:
         self.records.listen(self._on_records)
@@ -108,7 +108,7 @@ class Scheduler(PeriodicTask):
         """Return the brokers whose lease this branch has."""
         return [each.broker for each in self._brokers.values() if each.is_held]
 
-    def unsent(self) -> Sequence[UnsentSchedule]:
+    def unsent(self) -> Sequence[ScheduleTrouble]:
         """Return the schedules that this branch knows are not being sent; never waits."""
         # The lease of a branch that has just failed or left is free only a moment later.
         is_alone = self._alone_s() > LATE_S_MAX
@@ -162,7 +162,7 @@ class Scheduler(PeriodicTask):
                 self._candidate(access, brokers[access]).carry(own_apps)
             except NotSupported as exc:  # the app got this broker after its schedules
                 without_lease += [
-                    UnsentSchedule(app=name, schedule="", reason=exc.detail, since=app.updated_at)
+                    ScheduleTrouble(app=name, schedule="", reason=exc.detail, since=app.updated_at)
                     for name, app in own_apps.items()
                 ]
         self._without_lease = without_lease

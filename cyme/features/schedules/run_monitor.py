@@ -22,8 +22,9 @@ from cyme.features.schedules.rules.timetable import (
     last_due,
     recurrence,
 )
+from cyme.features.schedules.unsent import ScheduleTrouble
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.alerts import AlertKey, AlertKind, Condition
+from cyme.models.alerts import AlertKind
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import countdown_of
 from cyme.models.records import App, Record, Schedule
@@ -196,7 +197,7 @@ class RunMonitor(PeriodicTask):
         ]
 
     def is_known(self, kind: AlertKind, schedule: Schedule) -> bool:
-        """Return whether a schedule's absence from ``troubles`` means that it has no such problem.
+        """Return whether enough runs of a schedule were seen to rule out an alert.
 
         After a restart, that takes one or a few runs. Schedules that run rarely are not waited for.
         """
@@ -208,19 +209,23 @@ class RunMonitor(PeriodicTask):
         next_at = recurrence(schedule).after(self._began_at) if schedule.is_enabled else None
         return next_at is None or next_at > self._began_at + UNSEEN_S
 
-    def troubles(self) -> Iterator[Condition]:
+    def late(self) -> Iterator[ScheduleTrouble]:
         now = self.clock.wall()
         queues = {(row.app, row.name): row for row in self.queues()} if self._judged else {}
         for (app, name), runs in self._judged.items():
+            last = runs[-1]
+            last.look(self._find)
+            if why := _why_declined(runs) or _why_late(last, queues.get((app, last.queue)), now):
+                yield ScheduleTrouble(app=app, schedule=name, reason=why, since=last.run.due)
+
+    def failing(self) -> Iterator[ScheduleTrouble]:
+        for (app, name), runs in self._judged.items():
             for each in runs:
                 each.look(self._find)
-            last = runs[-1]
-            if why := _why_declined(runs) or _why_late(last, queues.get((app, last.queue)), now):
-                yield Condition(AlertKey(AlertKind.SCHEDULE_LATE, name, app), why, last.run.due)
             states = [each.task.state for each in runs if each.task is not None]
             if len(states) >= FAILURES_MIN and set(states) == {TaskState.FAILURE}:
                 why = f"its last {len(states)} runs failed"
-                yield Condition(AlertKey(AlertKind.SCHEDULE_FAILING, name, app), why, last.run.due)
+                yield ScheduleTrouble(app=app, schedule=name, reason=why, since=runs[-1].run.due)
 
 
 def _was_running(task: SeenTask | None, moment: float) -> bool:

@@ -14,7 +14,7 @@ import gevent
 from cyme.brokers.schedules.interfaces import Lease, Outgoing
 from cyme.features.schedules.application_sender import ApplicationSender, HandedRun
 from cyme.features.schedules.rules.timetable import LATE_S_MAX, Run, Timetable
-from cyme.features.schedules.unsent import UnsentRuns, UnsentSchedule
+from cyme.features.schedules.unsent import ScheduleTrouble, UnsentRuns
 from cyme.models.clock import Clock
 from cyme.models.moments import Moments, schedule_key
 from cyme.models.prepared_tasks import PreparedTask, prepared_task_of
@@ -99,13 +99,13 @@ class RunSender:
         """When the next run is due; None if there is none."""
         return self._timetable.next_at
 
-    def paused(self) -> list[UnsentSchedule]:
+    def paused(self) -> list[ScheduleTrouble]:
         """Return the apps whose runs pause, because a clock that was ahead has sent them early."""
         now = self._parts.clock.wall()
         until = {name: self._moments.of(app.key) for name, app in self._apps.items()}
         ahead = {name for name, moment in until.items() if moment > now + LATE_S_MAX}
         return [
-            UnsentSchedule(
+            ScheduleTrouble(
                 app=name,
                 schedule="",
                 reason=(

@@ -24,12 +24,12 @@ REFUSAL_REPORTED_FOR_S: Final = 3 * 86_400.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnsentSchedule:
-    """A schedule whose latest run was not sent."""
+class ScheduleTrouble:
+    """A schedule whose runs are not sent, are late, or fail."""
 
     app: str
     schedule: str  # empty for all schedules of the app
-    reason: str  # a clause that reads after "is not sent: "
+    reason: str  # a clause
     since: float  # when the first such run was due, seconds since 1970 UTC
 
 
@@ -40,10 +40,10 @@ class UnsentRuns:
         self._journal = journal
         self._clock = clock
         self._rate_limit = RateLimit(EVENTS_AT_ONCE, EVENTS_PER_S)
-        self._unsent: dict[Key, UnsentSchedule] = {}
+        self._unsent: dict[Key, ScheduleTrouble] = {}
         self._refused_at: dict[Key, float] = {}
 
-    def schedules(self) -> Sequence[UnsentSchedule]:
+    def schedules(self) -> Sequence[ScheduleTrouble]:
         oldest = self._clock.monotonic() - REFUSAL_REPORTED_FOR_S
         for key, at in list(self._refused_at.items()):
             if at < oldest or key not in self._unsent:
@@ -87,7 +87,7 @@ class UnsentRuns:
     def _remember(self, schedule: Schedule, reason: str, since: float) -> None:
         earlier = self._unsent.get(key_of(schedule))
         if earlier is not None or len(self._unsent) < UNSENT_MAX:
-            self._unsent[key_of(schedule)] = UnsentSchedule(
+            self._unsent[key_of(schedule)] = ScheduleTrouble(
                 app=schedule.app,
                 schedule=schedule.name,
                 reason=reason,

@@ -23,7 +23,6 @@ from cyme.features.shipping.tools import Lock
 from cyme.features.shipping.transfer import Transfers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models import bundles
-from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.bundles import Build, StepState
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec, env_map
 from cyme.peers.remote import remote
@@ -116,8 +115,8 @@ class Builder(UseCases):
             except OSError as exc:
                 logger.warning("old bundles stay for now: %s", exc)
 
-    def conditions(self) -> Iterator[Condition]:
-        """Yield the failed builds that would stop a takeover. An instance here reports its own."""
+    def failed_builds(self) -> Iterator[tuple[str, str]]:
+        """Yield the apps that cannot be taken over, and why. An instance here reports its own."""
         here = self._peers.info(self._peers.here)
         for app in self._records.apps():
             if here is None or not (fault := self._known.builds.fault(app.spec.bundle or "")):
@@ -126,8 +125,7 @@ class Builder(UseCases):
             has_instance = any(each.owner == here.id for each in instances)
             if not has_instance and keeping.could_run(here, app.spec, instances):
                 reason = f"branch {here.id} cannot build the code, so no worker can start there"
-                key = AlertKey(AlertKind.APP_NOT_LOADING, app.name, app.name)
-                yield Condition(key, f"{reason}: {fault}")
+                yield app.name, f"{reason}: {fault}"
 
     def _releases(self, app: App) -> list[Release]:
         releases = self._records.releases_of(app.name)

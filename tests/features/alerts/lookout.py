@@ -39,13 +39,9 @@ class Lookout:
             self.put("w1")
         self.views = []
         self.rows = []
-        self.schedules = []
-        self.load_failures = []
-        self.diagnosed = []
         self.findings = []
-        self.machine = []
+        self.has_checked = True
         self.is_schedule_known = True
-        self.clock_fault = ""
         self.growth = ""
         self.target = Target()
         self.watch = self.of(Thresholds(100, {"big": 1_000, "any": 0}))
@@ -66,13 +62,9 @@ class Lookout:
             clock=house.clock,
             default_broker=BROKER,
             thresholds=thresholds,
-            schedules=lambda: self.schedules,
-            load_failures=lambda: self.load_failures,
-            diagnosed=lambda: self.diagnosed,
-            machine=lambda: self.machine,
-            findings=lambda: self.findings,
+            of_parts=lambda: self.findings,
+            has_checked=lambda _app: self.has_checked,
             is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
-            clock_fault=lambda: self.clock_fault,
             memory_growth_of=lambda _instance: self.growth,
         )
         self.targets = AlertTargets(

@@ -6,9 +6,10 @@ from cyme.brokers.interfaces import BrokerView
 from cyme.errors import ProtocolError, StorageUnavailable
 from cyme.features.alerts import duty as monitor
 from cyme.features.alerts.facts import Thresholds
-from cyme.models.alerts import AlertKey, AlertKind, Condition
+from cyme.features.diagnosis.rules.findings import Cause, Finding
+from cyme.features.diagnosis.rules.observations import observed
+from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
-from cyme.models.load_failures import LoadFailure
 from cyme.models.records import BranchId, Broker, ReleaseState, Stamp
 from cyme.models.status import InstanceState
 from cyme.monitoring.leader import leader_of
@@ -19,7 +20,8 @@ from tests.rules.releases.samples import deploy
 from tests.waiting import eventually
 
 URL = "redis://:********@127.0.0.1:7000/0"
-LATE = AlertKey(AlertKind.SCHEDULE_LATE, "nightly", "shop")
+LATE = observed(Cause.SCHEDULE_LATE, "nightly", "it was not sent", "shop", 5.0)
+BUSY = Finding(cause=Cause.SLOTS_BUSY, app="shop", queue="tasks", reason="Busy.")
 
 
 @pytest.fixture
@@ -46,8 +48,8 @@ TROUBLE = {
         ("instance-unresponsive", "w1", "it is silent"),
     ),
     "a schedule is late": (
-        lambda it: it.schedules.append(Condition(LATE, "it was not sent", 5.0)),
-        lambda it: it.schedules.clear(),
+        lambda it: it.findings.append(LATE),
+        lambda it: it.findings.clear(),
         ("schedule-late", "nightly", "it was not sent"),
     ),
     "the memory of a worker grows": (
@@ -56,8 +58,10 @@ TROUBLE = {
         ("memory-growing", "w1", "it grew by 1G"),
     ),
     "its clock is off": (
-        lambda it: setattr(it, "clock_fault", "the clock of b1 is 3.0 s behind"),
-        lambda it: setattr(it, "clock_fault", ""),
+        lambda it: it.findings.append(
+            observed(Cause.CLOCK_DIFFERS, "b1", "the clock of b1 is 3.0 s behind")
+        ),
+        lambda it: it.findings.clear(),
         ("clock-differs", "b1", "the clock of b1 is 3.0 s behind"),
     ),
     "the database cannot be written": (
@@ -116,9 +120,9 @@ def test_who_does_not_report_something_any_more_ends_what_it_reported(lookout):
     lookout.status(InstanceState.DISABLED)
     lookout.lose_broker()
     lookout.has_queues(row(101), row(101, name="that only the application declares"))
-    lookout.schedules = [Condition(LATE, "", 5.0)]
+    lookout.findings = [LATE]
     assert len(lookout.wait()) == 5
-    lookout.rows, lookout.schedules = [], []
+    lookout.rows, lookout.findings = [], []
     lookout.house.give_away("w1")  # whose branch now watches the broker
     lookout.house.declare("others")  # a change that is told, as that one would be
     assert lookout.wait(5) == []
@@ -129,11 +133,11 @@ def test_what_is_not_known_for_a_while_is_no_less_a_trouble(lookout):
     lookout.put_schedule()
     lookout.lose_broker()
     lookout.has_queues(row(101))
-    lookout.schedules = [Condition(LATE, "", 5.0)]
+    lookout.findings = [LATE]
     notices = lookout.wait()
     assert notices == [AlertKind.BROKER_LOST, AlertKind.QUEUE_DEEP, AlertKind.SCHEDULE_LATE]
     lookout.lose_broker(up=None)
-    lookout.schedules, lookout.is_schedule_known = [], False
+    lookout.findings, lookout.is_schedule_known = [], False
     for rows in ((row(None),), ()):
         lookout.has_queues(*rows)
         assert lookout.wait(300) == notices
@@ -174,9 +178,9 @@ def test_who_does_not_report_a_failed_branch_any_more_reports_nothing(lookout):
 
 def test_a_branch_behind_a_partition_is_not_reported_as_failed(lookout):
     lookout.house.members.change("b2", state=BranchState.FAILED)
-    lookout.machine = [Condition(AlertKey(AlertKind.PARTITION, "b2"), "it leaves signs")]
+    lookout.findings = [observed(Cause.PARTITION, "b2", "it leaves signs")]
     assert lookout.wait() == [AlertKind.PARTITION]
-    lookout.machine = []
+    lookout.findings = []
     assert lookout.wait() == [AlertKind.BRANCH_FAILED]
 
 
@@ -228,18 +232,15 @@ def test_a_queue_that_is_gone_or_whose_app_is_gone_is_no_trouble(lookout, gone):
 
 
 def test_an_application_that_does_not_load_raises_an_alert(lookout):
-    about = {"app": "shop", "branch": "b1", "instances": ("w1",), "celery_app": "shop"}
-    lookout.load_failures = [LoadFailure(since=1.0, error="ImportError: stripe", **about)]
+    lookout.findings = [observed(Cause.APP_NOT_LOADING, "shop", "ImportError: stripe")]
     assert lookout.wait(5.0) == [AlertKind.APP_NOT_LOADING]
     assert lookout.watch.firing()[0].reason.endswith("ImportError: stripe")
 
 
 def test_a_finding_that_lasts_raises_an_alert_until_a_diagnosis_lacks_it(lookout):
-    lookout.diagnosed = [Condition(AlertKey(AlertKind.QUEUE_STUCK, "tasks", "shop"), "busy")]
+    lookout.findings = [BUSY]
     assert (lookout.wait(30.0), lookout.wait(15.0)) == ([], [AlertKind.QUEUE_STUCK])
-    lookout.diagnosed = None
-    assert lookout.wait() == [AlertKind.QUEUE_STUCK]
-    lookout.diagnosed = []
+    lookout.findings = []
     lookout.wait(5.0)
     assert [each.holds for each in lookout.watch.firing()] == [False]
     assert lookout.wait() == []
@@ -256,7 +257,7 @@ def test_a_branch_of_the_release_before_gets_the_kinds_that_it_knows(lookout):
         return ()
 
     lookout.house.members.answer = old_branch
-    lookout.diagnosed = [Condition(AlertKey(AlertKind.TASKS_FAILING, "mail", "shop"), "so")]
+    lookout.findings = [Finding(cause=Cause.TASKS_FAILING, name="mail", app="shop", reason="So.")]
     lookout.status(InstanceState.DISABLED)
     assert len(lookout.wait(5.0)) == 2
     assert kept == [AlertKind.INSTANCE_DISABLED]
@@ -315,7 +316,7 @@ def test_targets_learn_what_happened_where(lookout, monkeypatch, caplog):
         "branch": "b1",
         "cluster": "test",
     }
-    assert "checking the conditions of alerts failed" in caplog.text
+    assert "checking for alerts failed" in caplog.text
 
 
 def test_the_reason_is_that_of_the_last_look(lookout):
@@ -392,6 +393,34 @@ def test_the_alert_of_a_failed_branch_waits_for_the_signs_of_a_partition(is_part
     lookout.house.members.change("b2", state=BranchState.FAILED, since=lookout.house.clock.wall())
     assert lookout.wait(10) == []
     if is_partition:
-        lookout.machine = [Condition(AlertKey(AlertKind.PARTITION, "b2"), "so")]
+        lookout.findings = [observed(Cause.PARTITION, "b2", "so")]
     kinds = {kind for _ in range(6) for kind in lookout.wait(5)}
     assert kinds == {"partition" if is_partition else "branch-failed"}
+
+
+def test_an_alert_from_before_a_restart_ends_only_after_its_app_was_checked(lookout):
+    lookout.findings = [BUSY]
+    lookout.wait()
+    lookout.findings, lookout.has_checked = [], False
+    lookout.watch = lookout.of(Thresholds())
+    lookout.watch.resume()
+    assert lookout.wait(600) == [AlertKind.QUEUE_STUCK]
+    lookout.has_checked = True
+    assert lookout.wait() == []
+
+
+def test_a_lost_broker_ends_neither_an_alert_nor_its_finding(lookout):
+    causes = (Cause.SCALING_LIMITED, Cause.SCHEDULE_NOT_SENT)
+    lookout.findings = [observed(cause, "shop", "so", "shop") for cause in causes]
+    lookout.status(InstanceState.UNRESPONSIVE)
+    kinds, findings = lookout.wait(), lookout.watch.lasting_findings()
+    assert len(kinds) == len(findings) == 3
+    lookout.lose_broker()
+    lookout.findings = []
+    lookout.status(InstanceState.UNKNOWN)
+    assert lookout.wait(600) == [AlertKind.BROKER_LOST, *kinds]
+    assert lookout.watch.lasting_findings()[1:] == findings
+    lookout.lose_broker(up=True)
+    lookout.status(InstanceState.RUNNING)
+    lookout.wait(5)
+    assert (lookout.watch.lasting_findings(), lookout.wait()) == ([], [])

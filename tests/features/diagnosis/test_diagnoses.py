@@ -9,6 +9,7 @@ from cyme.errors import DeadlineExceeded, FailureKind, NotFound
 from cyme.features.diagnosis.duty import IDLE_PERIOD_S, DiagnosisMonitor
 from cyme.features.diagnosis.facts import queues
 from cyme.features.diagnosis.facts.broker import BrokerFactFinder
+from cyme.features.diagnosis.rules.catalogue import alert_of
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.alerts import AlertKind
 from cyme.models.application import Application, Declaration
@@ -308,20 +309,34 @@ def watch_of(service):
     return DiagnosisMonitor(service.diagnoses, service.queue_monitor, collecting, parts.clock)
 
 
+def alerting(house):
+    return list(filter(alert_of, house.service.diagnoses.open_findings()))
+
+
+def test_a_broker_that_is_away_since_the_start_is_not_checked(town):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    watch = watch_of(leader.service)
+    for failure in (Failure("Connection refused"), None):
+        leader.inspections.failure = failure
+        watch.look()
+        assert leader.service.diagnoses.has_checked("shop") is (failure is None)
+
+
 def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
     runs(town)
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
     watch = watch_of(leader.service)
-    assert watch.conditions() is None
+    assert not leader.service.diagnoses.has_checked("shop")
     watch.look()
-    assert [(each.key.kind, each.key.subject) for each in watch.conditions()] == [
+    assert [(key.kind, key.subject) for key in map(alert_of, alerting(leader))] == [
         (AlertKind.QUEUE_UNCONSUMED, "lonely")
     ]
-    assert [each.queue for each in watch.findings()] == ["lonely"]
+    assert leader.service.diagnoses.has_checked("shop")
     leader.queue_monitor.depths = {}
     for _ in range(3):
         watch.look()
-    assert (watch.conditions(), len(leader.inspections.asked)) == ([], 2)
+    assert (alerting(leader), len(leader.inspections.asked)) == ([], 2)
     leader.clock.advance(IDLE_PERIOD_S)
     watch.look()
     assert len(leader.inspections.asked) == 3
@@ -332,17 +347,17 @@ def test_a_broker_that_is_away_resolves_none_of_its_alerts(town):
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
     watch = watch_of(leader.service)
     watch.look()
-    (before,) = watch.conditions()
+    (before,) = alerting(leader)
     leader.queue_monitor.depths = {}
     leader.inspections.failure = Failure("Connection refused")
     watch.look()
-    assert watch.conditions() == [before]
+    assert alerting(leader) == [before]
     assert not leader.service.diagnoses.why("orders").is_whole
     causes = [each.cause for each in leader.service.diagnoses.why().findings]
     assert causes == [Cause.BROKER_AWAY, Cause.NO_CONSUMER]
     leader.inspections.failure = None
     watch.look()
-    assert watch.conditions() == []
+    assert alerting(leader) == []
 
 
 def test_a_question_opens_and_closes_the_finding_behind_an_alert(town):
@@ -355,10 +370,10 @@ def test_a_question_opens_and_closes_the_finding_behind_an_alert(town):
     (opened,) = other.service.diagnoses.why().findings
     leader.clock.advance(20.0)
     assert [each.since for each in other.service.diagnoses.why("lonely").findings] == [opened.since]
-    assert [each.since for each in watch.conditions()] == [opened.since]
+    assert [each.since for each in alerting(leader)] == [opened.since]
     leader.queue_monitor.depths = {}
     assert not other.service.diagnoses.why("lonely").stuck
-    assert watch.conditions() == []
+    assert alerting(leader) == []
 
 
 def test_facts_that_come_too_late_close_no_finding(town, monkeypatch):

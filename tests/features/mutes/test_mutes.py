@@ -5,7 +5,6 @@ import pytest
 from cyme.errors import Conflict, Forbidden, InvalidRequest, NotFound, NotSupported
 from cyme.features.alerts.copies import AlertCopies
 from cyme.features.alerts.facts import Thresholds
-from cyme.features.diagnosis.rules.alerting import conditions_of
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.mutes import shared
 from cyme.features.mutes.rules import MUTE_S_MAX, Mute
@@ -160,7 +159,7 @@ def test_a_restart_remembers_whether_an_alert_was_sent(lookout, is_early, states
 
 def test_the_mute_of_a_finding_keeps_its_alert_of_another_name_back(lookout):
     hangs = Finding(cause=Cause.TASK_HANGS, app="shop", queue="tasks", name="mail", reason="x")
-    lookout.findings, lookout.diagnosed = [hangs], conditions_of([hangs])
+    lookout.findings = [hangs]
     mute(lookout.house, "task-hangs", "mail")
     assert (lookout.wait(), sent(lookout)) == (["queue-stuck"], [])
 

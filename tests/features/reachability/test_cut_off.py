@@ -61,11 +61,11 @@ def test_a_branch_that_is_cut_off_does_not_lead_until_it_connects(town, lost):
     lost.service.contacts.check()
     [leader] = leaders(town)
     assert leader != lost.peers.here
-    assert [each.key.subject for each in lost.service.contacts.conditions()] == [lost.peers.here]
+    assert lost.service.contacts.cut().startswith(f"branch {lost.peers.here} cannot reach")
     lost.inspections.failure = None
     lost.service.contacts.check()
     assert leaders(town) == {lost.peers.here}
-    assert not list(lost.service.contacts.conditions())
+    assert not lost.service.contacts.cut()
 
 
 def test_a_report_of_a_cut_expires(town, lost):

@@ -29,7 +29,7 @@ def town(three):
 
 def found(house):
     house.service.partitions.check()
-    return {each.key.subject: each.reason for each in house.service.partitions.conditions()}
+    return house.service.partitions.parted()
 
 
 def test_a_cluster_whose_calls_are_answered_is_not_probed(town):

@@ -39,9 +39,9 @@ def test_without_a_policy_of_the_app_only_the_group_scales_and_raises_an_alert(s
     flood(shop, "mails")
     assert added(shop) == [MAILS]
     assert [mark(shop, each).concurrency for each in names(shop)] == [3, None, 3]
-    (condition,) = shop.service.scaler.conditions()
-    assert "the group may have 2" in condition.reason
-    assert "orders" not in condition.reason
+    (finding,) = shop.service.scaler.findings()
+    assert "the group may have 2" in finding.reason
+    assert "orders" not in finding.reason
     figures = {each.queues: each.wanted for each in shop.viewer.scaler.status("shop").groups}
     assert figures[MAILS] == 2 < figures["orders",]
     calm(shop)
@@ -160,10 +160,10 @@ def test_a_pause_removes_the_added_workers_and_is_named_while_others_run(shop):
     flood(shop, "mails")
     assert (names(shop), mark(shop, "m1").concurrency) == (["m1", "o1"], None)
     look(shop, 40.0)
-    assert "is paused" in next(shop.service.scaler.conditions()).reason
+    assert "is paused" in next(shop.service.scaler.findings()).reason
     shop.put("m1", is_enabled=False)
     look(shop)
-    assert not list(shop.service.scaler.conditions())
+    assert not list(shop.service.scaler.findings())
     look(shop, 3600.0)
     assert added(shop)
     assert "scaling.resumed" in [each.kind for each in shop.journal.recent(10)]

@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
-from cyme.models.alerts import AlertKind
+from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.branches import BranchInfo
 from cyme.models.scaling import WorkerLoad
 from cyme.supervisor.desired_state import concerned
@@ -72,13 +72,13 @@ def test_workers_are_copies_and_the_instance_of_a_person_is_never_changed(shop):
     assert (copy.queues, copy.spec.env) == (("orders",), before.spec.env)
     assert copy.spec.arguments == "--time-limit 9"
     assert mark(shop, "w1").concurrency == mark(shop, "shop-auto-1").concurrency == 4
-    (condition,) = shop.service.scaler.conditions()
-    assert condition.key.kind is AlertKind.SCALING_LIMITED
-    assert "the app may have 3" in condition.reason
+    (finding,) = shop.service.scaler.findings()
+    assert finding.cause is Cause.SCALING_LIMITED
+    assert "the app may have 3" in finding.reason
     calm(shop)
     assert shop.records.instances_of("shop") == [before]
     assert [each.name for each in shop.records.policies_of("shop")] == ["scaling"]
-    assert not list(shop.service.scaler.conditions())
+    assert not list(shop.service.scaler.findings())
 
 
 def test_a_concurrency_that_somebody_set_is_a_limit_unless_the_policy_raises_it(shop):

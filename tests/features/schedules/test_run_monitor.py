@@ -53,9 +53,8 @@ class Watched:
         for _ in range(int(seconds / 5)):
             self.clock.advance(5.0)
             self.watch.look()
-        return [
-            (str(each.key.kind), each.reason.partition(";")[0]) for each in self.watch.troubles()
-        ]
+        found = {"schedule-late": self.watch.late(), "schedule-failing": self.watch.failing()}
+        return [(cause, it.reason.partition(";")[0]) for cause in found for it in found[cause]]
 
     def hear(self, *kinds, due=1, of=HOURLY):
         """Hear of the task of a run."""

@@ -8,7 +8,6 @@ import pytest
 
 from cyme.application.builds import Builds
 from cyme.features.shipping.duty import Builder
-from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchInfo
 from cyme.models.records import WorkerSpec
 from tests.rules import records
@@ -31,7 +30,7 @@ def test_a_failed_build_counts_where_an_instance_may_arrive(fault, owner, draine
     context.records.apps.return_value = [replace(records.app(), spec=WorkerSpec(bundle=BUNDLE))]
     context.records.instances_of.return_value = [SimpleNamespace(owner=owner, spec=WorkerSpec())]
     builds.note_end(BUNDLE, fault)
-    found = Builder(context, Mock(), Mock(), Mock(), Mock(builds=builds)).conditions()
+    found = Builder(context, Mock(), Mock(), Mock(), Mock(builds=builds)).failed_builds()
     reason = "branch b1 cannot build the code, so no worker can start there: no compiler"
-    expected = [(AlertKind.APP_NOT_LOADING, reason)] if is_reported else []
-    assert [(each.key.kind, each.reason) for each in found] == expected
+    expected = [(records.app().name, reason)] if is_reported else []
+    assert list(found) == expected

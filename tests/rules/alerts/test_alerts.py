@@ -1,15 +1,22 @@
-from dataclasses import replace
+from dataclasses import asdict, replace
 
 import pytest
 
 from cyme.features.alerts.rules import firing as rules
 from cyme.features.alerts.rules.firing import DELAYS, FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
-from cyme.models.alerts import AlertKey, AlertKind, Condition
+from cyme.features.diagnosis.rules.compatibility import findings_behind
+from cyme.models.alerts import Alert, AlertKey, AlertKind
 
 WALL = 1_700_000_000.0
 DEEP = AlertKey(AlertKind.QUEUE_DEEP, "tasks", "shop")
 DISABLED = AlertKey(AlertKind.INSTANCE_DISABLED, "w1", "shop")
 FAILED = AlertKey(AlertKind.BRANCH_FAILED, "b2")
+
+
+def findings_of(keys, since):
+    return findings_behind(
+        Alert(id="", reason=f"{key.subject}!", since=since, **asdict(key)) for key in keys
+    )
 
 
 class Looking:
@@ -20,11 +27,10 @@ class Looking:
         self.now = 0.0
         self.unseen = {}
 
-    def see(self, *keys, since=None, occurrence=None):
+    def see(self, *keys, since=None):
         self.now += 1.0
-        conditions = [Condition(key, f"{key.subject}!", since, occurrence) for key in keys]
         return self.book.see(
-            conditions,
+            findings_of(keys, since),
             lambda key: self.unseen.get(key, Unseen.OVER),
             now=self.now,
             wall=WALL + self.now,
@@ -53,7 +59,7 @@ def test_every_kind_has_its_patience():
     assert DELAYS.keys() == set(AlertKind)
 
 
-def test_a_condition_that_has_not_fired_yet_is_not_open(looking):
+def test_a_finding_that_has_not_fired_yet_is_not_open(looking):
     looking.none_for(1, DEEP)
     assert not looking.book.is_open(DEEP)
 
@@ -119,7 +125,7 @@ def test_what_others_report_is_over_here_but_for_what_has_the_same_id_there(look
 def test_what_was_reported_before_a_restart_is_reported_by_the_same_id_or_is_over_after_a_while(
     looking,
 ):
-    reported = [alert for _, alert in looking.see(DISABLED, FAILED, occurrence="3.0")]
+    reported = [alert for _, alert in looking.see(DISABLED, FAILED)]
     looking.book = AlertBook("default", "b1")
     looking.book.resume(reported, looking.now)
     assert [(each.id, each.holds) for each in looking.book.firing()] == [
@@ -127,6 +133,7 @@ def test_what_was_reported_before_a_restart_is_reported_by_the_same_id_or_is_ove
         (reported[0].id, False),
     ]
     assert looking.see(DISABLED) == [("firing", reported[0])]
+    assert [looking.book.is_resumed(key) for key in (DISABLED, FAILED)] == [False, True]
     state, ended, seconds = looking.until_reported(DISABLED)
     assert (state, ended) == ("resolved", reported[1])
     assert seconds > 30, "it takes a while to be seen again"
@@ -146,9 +153,8 @@ def test_what_another_branch_ended_is_over_and_reported_anew_by_another_id_if_it
 
 def id_of(key=DISABLED, wall=WALL, *, occurrence=None, cluster="default", branch="b1"):
     """Return the id of what a branch tells that sees only this."""
-    condition = Condition(key, "", 1.0, occurrence)
-    book = AlertBook(cluster, branch)
-    ((_, alert),) = book.see([condition], lambda _: Unseen.OVER, now=0.0, wall=wall)
+    book = AlertBook(cluster, branch, lambda _branch: occurrence)
+    ((_, alert),) = book.see(findings_of([key], 1.0), lambda _: Unseen.OVER, now=0.0, wall=wall)
     return alert.id
 
 

@@ -6,7 +6,7 @@ from uuid import UUID
 import pytest
 
 from cyme.brokers.urls import tool_options
-from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.catalogue import alert_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.doubled_runs import beats_behind
 from cyme.features.diagnosis.rules.findings import Cause
@@ -372,7 +372,7 @@ def test_workers_that_lack_the_same_additions_are_one_finding():
         "the addition later is missing (it is unknown here)",
     ]
     assert found.command == "cyme set app shop disabled_additions=cancel,later,limits"
-    assert conditions_of([found]) == []
+    assert alert_of(found) is None
     assert "disabled_additions" not in diagnosis.state
 
 

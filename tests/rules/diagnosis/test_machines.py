@@ -4,20 +4,20 @@ from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
-from cyme.models.alerts import Alert, AlertKind
+from cyme.features.diagnosis.rules.observations import observed
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.broker import REDIS
 from cyme.models.status import InstanceState
 
 
-def alert(kind, subject):
-    return Alert(id="", kind=kind, subject=subject, app=None, reason="it is so", since=0.0)
+def own(cause, subject):
+    return observed(cause, subject, "it is so")
 
 
 def test_a_broker_that_answers_another_branch_is_not_blamed():
     facts = Facts(now=0.0, kind=REDIS, failure="silent", branch="b1", witnesses=("b3",))
-    alerts = tuple(alert(AlertKind.BRANCH_CUT_OFF, each) for each in ("b1", "b2"))
-    found = with_cluster(diagnose(facts), ClusterFacts(now=0.0, alerts=alerts)).findings
+    findings = tuple(own(Cause.BRANCH_CUT_OFF, each) for each in ("b1", "b2"))
+    found = with_cluster(diagnose(facts), ClusterFacts(now=0.0, observed=findings)).findings
     assert [(each.cause, each.remedy.branch) for each in found] == [
         (Cause.BRANCH_CUT_OFF, "b1"),
         (Cause.BRANCH_CUT_OFF, "b2"),
@@ -27,7 +27,7 @@ def test_a_broker_that_answers_another_branch_is_not_blamed():
 
 def test_a_branch_behind_a_partition_has_not_failed():
     branches = tuple(BranchInfo(id=each, state=BranchState.FAILED) for each in ("b2", "b3"))
-    facts = ClusterFacts(now=0.0, branches=branches, alerts=(alert(AlertKind.PARTITION, "b2"),))
+    facts = ClusterFacts(now=0.0, branches=branches, observed=(own(Cause.PARTITION, "b2"),))
     found = with_cluster(Diagnosis(), facts).findings
     assert [(each.cause, each.remedy.branch) for each in found] == [
         (Cause.PARTITION, "b2"),
@@ -40,7 +40,7 @@ def test_nobody_is_told_to_start_a_branch_that_runs_behind_a_partition():
         now=0.0,
         branches=(BranchInfo(id="b2", state=BranchState.FAILED),),
         instances=(WorkerFacts(instance="w2", state=InstanceState.UNKNOWN, lost_branch="b2"),),
-        alerts=(alert(AlertKind.PARTITION, "b2"),),
+        observed=(own(Cause.PARTITION, "b2"),),
     )
     partition, instance = with_cluster(Diagnosis(), facts).findings
     assert instance.reason == "w2 is on the branch b2, which is behind the partition."
@@ -63,18 +63,18 @@ def test_a_branch_that_reaches_nobody_suspects_its_own_network():
 
 
 def test_a_full_disk_comes_before_what_fails_on_its_branch():
-    def causes(owner, *alerts):
+    def causes(owner, *findings):
         facts = ClusterFacts(
             now=0.0,
             instances=(WorkerFacts(instance="w2", state=InstanceState.DISABLED),),
             owners={"w2": owner},
-            alerts=(alert(AlertKind.DISK_NEARLY_FULL, "b2"), *alerts),
+            observed=(own(Cause.DISK_NEARLY_FULL, "b2"), *findings),
         )
         return [each.cause for each in with_cluster(Diagnosis(), facts).findings]
 
     disk, down = Cause.DISK_NEARLY_FULL, Cause.INSTANCE_NOT_RUNNING
     assert (causes("b2"), causes("b1")) == ([disk, down], [down, disk])
-    assert causes("b1", alert(AlertKind.DATABASE_LOST, "b2")) == [disk, Cause.DATABASE_LOST, down]
+    assert causes("b1", own(Cause.DATABASE_LOST, "b2")) == [disk, Cause.DATABASE_LOST, down]
 
 
 def test_workers_that_answer_on_another_server_are_named():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.catalogue import by_alert
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import NameFacts, RecentMemory, RunsOnWorker
@@ -29,9 +29,7 @@ def test_a_fast_leak_is_one_finding_with_its_alert():
     [found] = findings(LEAK, active(1.0))
     assert found.reason == "w1 may leak memory: it grows by 8.79G an hour."
     assert found.command == "cyme restart w1"
-    assert [each.key for each in conditions_of([found])] == [
-        AlertKey(AlertKind.MEMORY_GROWING, "w1", "shop")
-    ]
+    assert list(by_alert([found])) == [AlertKey(AlertKind.MEMORY_GROWING, "w1", "shop")]
     both = verdict(found, alerts=(alert(AlertKind.MEMORY_GROWING),))
     assert causes(both) == [Cause.MEMORY_GROWING]
 

@@ -8,7 +8,7 @@ import pytest
 from cyme.features.diagnosis.rules import accounts, brokers, consuming
 from cyme.features.diagnosis.rules import diagnose as rules
 from cyme.features.diagnosis.rules.backlog import BACKLOG_WINDOW_S, Backlog
-from cyme.features.diagnosis.rules.catalogue import CATALOGUE, OBSERVED
+from cyme.features.diagnosis.rules.catalogue import CATALOGUE
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.effects import GENERAL
 from cyme.features.diagnosis.rules.failures import many_failures
@@ -402,7 +402,8 @@ def test_a_question_about_another_queue_neither_shows_nor_closes_a_finding():
 
 def test_the_catalogue_has_every_cause_and_every_kind_of_alert():
     assert list(CATALOGUE) == list(Cause)
-    assert {each.raises for each in CATALOGUE.values()} - {None} | set(OBSERVED) == set(AlertKind)
+    kinds = {kind for each in CATALOGUE.values() for kind in (each.raises, *each.observed)}
+    assert kinds - {None} == set(AlertKind)
 
 
 def test_held_tasks_stay_a_finding_while_the_free_worker_runs_a_quick_task():

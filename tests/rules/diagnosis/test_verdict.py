@@ -4,9 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.catalogue import alert_reason, by_alert
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
+from cyme.features.diagnosis.rules.compatibility import (
+    as_received,
+    findings_behind,
+    for_any_release,
+)
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
@@ -15,7 +19,8 @@ from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 
 
-def verdict(*of_brokers, **facts):
+def verdict(*of_brokers, alerts=(), **facts):
+    facts["observed"] = tuple(findings_behind(alerts))
     return with_cluster(Diagnosis(findings=of_brokers), ClusterFacts(now=100.0, **facts))
 
 
@@ -82,8 +87,8 @@ def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
     [
         (AlertKind.BROKER_LOST, ""),
         (AlertKind.DATABASE_LOST, "cyme describe branch w1"),
-        (AlertKind.APP_NOT_LOADING, "cyme describe app shop"),
-        (AlertKind.RELEASE_FAILED, "cyme describe app shop"),
+        (AlertKind.APP_NOT_LOADING, "cyme describe app w1"),
+        (AlertKind.RELEASE_FAILED, "cyme describe app w1"),
         (AlertKind.INSTANCE_DISABLED, "cyme logs w1"),
         (AlertKind.QUEUE_DEEP, "cyme describe queue w1 -a shop"),
         (AlertKind.SCHEDULE_LATE, "cyme describe schedule w1 -a shop"),
@@ -91,7 +96,7 @@ def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
         (AlertKind.MEMORY_GROWING, "cyme describe instance w1"),
     ],
 )
-def test_an_alert_is_a_finding_while_it_holds(kind, command):
+def test_the_alert_of_an_earlier_branch_is_a_finding_while_it_lasts(kind, command):
     (found,) = verdict(alerts=(alert(kind),)).findings
     assert found.command == command
     assert "w1" in found.reason
@@ -131,7 +136,7 @@ def test_an_effect_comes_after_a_cause_that_was_only_concluded():
 
 def test_findings_raise_one_alert_for_each_kind_and_subject():
     about = {"app": "shop", "queue": "orders"}
-    found = conditions_of(
+    found = by_alert(
         [
             Finding(cause=Cause.INSTANCE_NOT_RUNNING, reason="Down.", **about),
             Finding(cause=Cause.TASK_HANGS, reason="Hangs.", name="mail", **about),
@@ -139,7 +144,7 @@ def test_findings_raise_one_alert_for_each_kind_and_subject():
             Finding(cause=Cause.TASKS_FAILING, reason="Fails.", name="mail", **about),
         ]
     )
-    assert [(each.key.kind, each.key.subject, each.reason) for each in found] == [
+    assert [(key.kind, key.subject, alert_reason(it[0])) for key, it in found.items()] == [
         (AlertKind.QUEUE_UNCONSUMED, "orders", "Down"),
         (AlertKind.QUEUE_STUCK, "orders", "Hangs"),
         (AlertKind.TASKS_FAILING, "mail", "Fails"),

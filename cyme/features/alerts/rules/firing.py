@@ -1,36 +1,38 @@
 """Decides when an alert fires and when it is resolved.
 
-The caller passes the conditions that are true at a moment (``Condition``). ``AlertBook`` returns
-the notices to send.
+An alert is a finding that lasts. The caller passes the findings of a moment, and ``AlertBook``
+returns the notices to send. Findings with the same released name share one alert.
 
 Laws:
 
-* an alert fires once its condition has been true for a delay, and is resolved once it has been
-  false for a delay. Each kind has its own delays;
+* an alert fires once its finding has lasted for a delay, and is resolved once that has been gone
+  for a delay. Each kind has its own delays;
 * every resolved notice follows a firing notice with the same id;
-* a flapping condition is reported at growing intervals;
-* a condition whose state is unknown changes nothing;
-* when another branch takes over a condition, this branch resolves its own alert;
-* an alert that another branch resolved stays resolved. If its condition is still true, a new alert
+* a flapping finding is reported at growing intervals;
+* a finding that cannot be checked stays, and so does its alert;
+* when another branch takes over a finding, this branch resolves its own alert;
+* an alert that another branch resolved stays resolved. If its finding still exists, a new alert
   fires with another id;
-* a condition that all branches see alike has the same id on every branch. When another branch takes
+* a finding that all branches see alike has the same id on every branch. When another branch takes
   it over, this branch drops it without a notice, because the other branch will resolve it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
 from typing import Final
 
-from cyme.models.alerts import Alert, AlertKey, AlertKind, Condition, gravest_first
+from cyme.features.diagnosis.rules.catalogue import alert_reason, by_alert
+from cyme.features.diagnosis.rules.findings import Cause, Finding
+from cyme.models.alerts import Alert, AlertKey, AlertKind, gravest_first
 
-#: Maximum number of alerts that a branch tracks. Further conditions are not reported.
+#: Maximum number of alerts that a branch tracks. Further findings are not reported.
 ALERTS_MAX: Final = 10_000
 
-#: A condition that returns within this many seconds counts as flapping.
+#: A finding that returns within this many seconds counts as flapping.
 FLAP_S: Final = 1_800.0
 
 #: Flapping multiplies the delay before an alert is resolved by at most this factor.
@@ -51,9 +53,9 @@ class AlertState(StrEnum):
 
 
 class Unseen(StrEnum):
-    """Why this branch does not observe a condition.
+    """Why this branch does not observe a finding.
 
-    ``over``: it is false. ``unknown``: the branch cannot check it. ``elsewhere``: another branch
+    ``over``: it has ended. ``unknown``: the branch cannot check it. ``elsewhere``: another branch
     reports it.
     """
 
@@ -62,8 +64,8 @@ class Unseen(StrEnum):
     ELSEWHERE = "elsewhere"
 
 
-#: For each kind, the seconds that a condition must be true before the alert fires, and the seconds
-#: that it must be false before the alert is resolved.
+#: For each kind, the seconds that a finding must last before the alert fires, and the seconds
+#: that it must be gone before the alert is resolved.
 DELAYS: Final = {
     AlertKind.INSTANCE_DISABLED: (0.0, 10.0),
     AlertKind.INSTANCE_UNRESPONSIVE: (60.0, 30.0),
@@ -107,7 +109,7 @@ class _KnownAlert:
     """The tracked state of one problem. Moments are monotonic seconds.
 
     Attributes:
-        over_since: When the condition became false; None while it is true.
+        over_since: When the finding ended; None while it lasts.
         is_open: Whether the alert has fired and is not resolved.
         times: How often it has fired, with at most ``FLAP_S`` in between.
         is_resumed: Whether it fired before a restart and has not been observed since.
@@ -116,15 +118,20 @@ class _KnownAlert:
     alert: Alert
     met_since: float
     over_since: float | None = None
+    findings: Sequence[Finding] = ()
     is_open: bool = False
     times: int = 0
     is_resumed: bool = False
 
 
 class AlertBook:
-    """Converts conditions into firing and resolved notices."""
+    """Converts findings into firing and resolved notices.
 
-    def __init__(self, cluster: str, branch: str) -> None:
+    ``life_of`` identifies the life of a branch that a failure ends, alike on all branches.
+    """
+
+    def __init__(self, cluster: str, branch: str, life_of: Callable[[str], str] = str) -> None:
+        self._life_of = life_of
         self._cluster = cluster
         self._branch = branch
         self._known: dict[AlertKey, _KnownAlert] = {}
@@ -137,6 +144,14 @@ class AlertBook:
             if each.is_open
         )
 
+    def findings(self, alerts: Iterable[Alert]) -> list[Finding]:
+        """Return the latest findings behind some alerts, with the times at which those began."""
+        entries = filter(None, (self._known.get(each.key) for each in alerts))
+        return [replace(it, since=each.alert.since) for each in entries for it in each.findings]
+
+    def is_resumed(self, key: AlertKey) -> bool:
+        return self._known[key].is_resumed
+
     def is_open(self, key: AlertKey) -> bool:
         """Return whether an alert has fired and is not resolved."""
         entry = self._known.get(key)
@@ -145,7 +160,7 @@ class AlertBook:
     def resume(self, alerts: Iterable[Alert], now: float) -> None:
         """Restore the alerts that were open before a restart. They keep their ids."""
         for alert in alerts:
-            self._known[AlertKey(alert.kind, alert.subject, alert.app)] = _KnownAlert(
+            self._known[alert.key] = _KnownAlert(
                 alert, now, now + _SEEN_AGAIN_S, is_open=True, times=1, is_resumed=True
             )
 
@@ -166,21 +181,21 @@ class AlertBook:
 
     def see(
         self,
-        conditions: Iterable[Condition],
+        findings: Iterable[Finding],
         unseen: Callable[[AlertKey], Unseen],
         *,
         now: float,
         wall: float,
     ) -> list[Notice]:
-        """Update the alerts from the current conditions, and return the notices to send.
+        """Update the alerts from the current findings, and return the notices to send.
 
         Args:
-            conditions: All true conditions that this branch must report.
-            unseen: Returns why a key is not among the conditions.
+            findings: All findings that this branch must report.
+            unseen: Returns why a key is not among the findings.
             now: Monotonic seconds; ``wall`` is the same moment in seconds since 1970 UTC.
         """
-        met = {condition.key: condition for condition in conditions}
-        fired = [self._is_met(condition, now, wall) for condition in met.values()]
+        met = by_alert(findings)
+        fired = [self._is_met(key, alike, now, wall) for key, alike in met.items()]
         away = [key for key in self._known if key not in met]
         resolved = [self._is_not_met(key, unseen(key), now) for key in away]
         return [
@@ -188,18 +203,19 @@ class AlertBook:
             *((AlertState.RESOLVED, alert) for alert in resolved if alert),
         ]
 
-    def _is_met(self, condition: Condition, now: float, wall: float) -> Alert | None:
-        """Record a true condition, and return its alert if it fires now."""
-        key = condition.key
+    def _is_met(
+        self, key: AlertKey, findings: Sequence[Finding], now: float, wall: float
+    ) -> Alert | None:
+        """Record the findings of an alert, and return it if it fires now."""
         entry = self._known.get(key)
         if entry is None:
             if len(self._known) >= ALERTS_MAX:
                 return None
-            entry = self._known[key] = _KnownAlert(self._alert(condition, wall), now)
+            entry = self._known[key] = _KnownAlert(self._alert(key, findings[0], wall), now)
         elif entry.over_since is not None and not entry.is_open:
-            entry.alert, entry.met_since = self._alert(condition, wall), now
-        entry.alert = replace(entry.alert, reason=condition.reason)  # keep the reason current
-        entry.over_since = None
+            entry.alert, entry.met_since = self._alert(key, findings[0], wall), now
+        entry.alert = replace(entry.alert, reason=alert_reason(findings[0]))
+        entry.findings, entry.over_since = findings, None
         if entry.is_resumed:  # the firing notice may not have been delivered
             entry.is_resumed = False
             return entry.alert
@@ -211,7 +227,7 @@ class AlertBook:
         return entry.alert
 
     def _is_not_met(self, key: AlertKey, why: Unseen, now: float) -> Alert | None:
-        """Record that a condition is not observed, and return its alert if it is resolved now."""
+        """Record that a finding is not observed, and return its alert if it is resolved now."""
         entry = self._known[key]
         if why is Unseen.UNKNOWN:
             return None
@@ -231,15 +247,15 @@ class AlertBook:
         entry.is_open = entry.is_resumed = False
         return entry.alert
 
-    def _alert(self, condition: Condition, wall: float) -> Alert:
-        key = condition.key
-        seen = condition.occurrence or f"{self._branch}\n{wall!r}"
+    def _alert(self, key: AlertKey, finding: Finding, wall: float) -> Alert:
+        is_shared = finding.cause is Cause.BRANCH_FAILED
+        seen = self._life_of(key.subject) if is_shared else f"{self._branch}\n{wall!r}"
         named = f"{self._cluster}\n{key.kind}\n{key.app}\n{key.subject}\n{seen}"
         return Alert(
             id=sha256(named.encode("utf-8", "replace")).hexdigest()[:_ID_CHARS],
             kind=key.kind,
             subject=key.subject,
             app=key.app,
-            reason=condition.reason,
-            since=wall if condition.since is None else condition.since,
+            reason=alert_reason(finding),
+            since=wall if finding.since is None else finding.since,
         )

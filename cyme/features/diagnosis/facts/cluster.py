@@ -1,8 +1,8 @@
-"""Gathers the facts about branches, instances and alerts; no broker is asked for them."""
+"""Gathers the facts about branches and instances; no broker is asked for them."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -10,28 +10,38 @@ from typing import Final
 from cyme.controller.results import FreshStatus
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CymeError
+from cyme.errors import CymeError, NotSupported
 from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts
+from cyme.features.diagnosis.rules.compatibility import (
+    as_received,
+    findings_behind,
+    for_any_release,
+)
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.memory import MINUTES
+from cyme.features.diagnosis.rules.observations import observed
 from cyme.latest import Latest
-from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance
 from cyme.models.releases import needs_attention
 from cyme.models.status import InstanceState
-from cyme.reports.vitals import Vitals
+from cyme.peers.remote import remote
+from cyme.reports.vitals import BRANCHES_TIMEOUT_S, Vitals
 
 #: The events that show why an instance is being started again.
 FAILED: Final = ("instance.failed", "instance.disabled")
 _ANSWERED: Final = ("instance.started", "instance.adopted", "instance.answers")
 _STOPPED: Final = "instance.stopped"
 
-_RELEASE: Final = AlertKind.RELEASE_FAILED
-_NOT_JOINED: Final = AlertKind.BRANCH_NOT_JOINED
+#: The asked branch finds these itself, because a user must not wait for their alerts.
+_FRESH: Final = frozenset({Cause.RELEASE_FAILED, Cause.BRANCH_NOT_JOINED, Cause.BRANCH_FAILED})
+
+#: Maximum number of its own findings that a branch reports. They must fit into one message.
+OBSERVED_MAX: Final = 300
 
 #: Maximum number of those events to read, and the timeout for branches to send them, in seconds.
 EVENTS_MAX: Final = 1_000
@@ -48,6 +58,7 @@ class ClusterFactFinder(UseCases):
     _vitals: Vitals
     _feed: Feed
     _not_joined: Callable[[], str]
+    _lasting_findings: Callable[[], Sequence[Finding]]
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -76,12 +87,7 @@ class ClusterFactFinder(UseCases):
     def gather(self) -> ClusterFacts:
         """Return the facts about the cluster, as this branch sees it."""
         here = self._records.branch_id
-        alerts: tuple[Alert, ...] = ()
-        try:
-            vitals = self._vitals.cluster()
-            alerts, silent = vitals.alerts, vitals.missing
-        except CymeError:
-            silent = (here,)
+        of_branches, silent = self._ask_branches()
         view = self._members.view()
         has_left = any(each.id == here and each.state is BranchState.LEFT for each in view.branches)
         down = self._not_running()
@@ -94,40 +100,35 @@ class ClusterFactFinder(UseCases):
             instance_brokers={it.name: self._find.broker_of(it).masked_url for it in records},
             owners={each.name: each.owner for each in self._records.instances()},
             brokers={it.name: self._find.broker_of(it).masked_url for it in self._records.apps()},
-            alerts=(
-                *(each for each in alerts if each.kind not in {_RELEASE, _NOT_JOINED}),
-                *self._if_not_joined(),
-                *self._failed_releases(),
-            ),
+            observed=(*self._fresh(), *(it for it in of_branches if it.cause not in _FRESH)),
             fenced=here if view.fenced and not has_left else "",
             silent=silent,
         )
 
-    def _if_not_joined(self) -> list[Alert]:
-        """Its alert waits for branches that start later, but a user who asks must know now."""
-        here, reason = self._peers.info(self._peers.here), self._not_joined()
-        if here is None or not reason:
-            return []
-        return [
-            Alert(
-                id="", kind=_NOT_JOINED, subject=here.id, app=None, reason=reason, since=here.since
-            )
-        ]
+    @remote(writes=False)
+    def observed_here(self) -> Diagnosis:
+        """Return the lasting findings that this branch has made from its own observations."""
+        own = (each for each in self._lasting_findings() if each.observation is not None)
+        return for_any_release(Diagnosis(findings=tuple(own)[:OBSERVED_MAX]))
 
-    def _failed_releases(self) -> list[Alert]:
-        """Read these from the records. A user asks right after a deploy, before the alert fires."""
-        return [
-            Alert(
-                id="",
-                kind=_RELEASE,
-                subject=each.app,
-                app=each.app,
-                reason=each.reason,
-                since=each.updated_at,
-            )
-            for each in self._records.latest_releases()
-            if needs_attention(each, self._clock.wall())
-        ]
+    def _ask_branches(self) -> tuple[list[Finding], tuple[str, ...]]:
+        """Return the own findings of all branches, the oldest first, and the silent branches."""
+        asked = [each.id for each in self._members.view().branches if not each.is_absent]
+        answers = self._peers.ask_all(asked, self.observed_here, timeout_s=BRANCHES_TIMEOUT_S)
+        findings = [it for each in answers.values() for it in as_received(each).findings]
+        silent = set(asked) - answers.keys()
+        if earlier := set(answers.failed_with(NotSupported)):
+            vitals = self._vitals.cluster()
+            findings += findings_behind(vitals.alerts)
+            silent -= earlier.difference(vitals.missing)
+        return sorted(findings, key=lambda each: each.since or 0.0), tuple(sorted(silent))
+
+    def _fresh(self) -> Iterator[Finding]:
+        if (here := self._peers.info(self._peers.here)) and (reason := self._not_joined()):
+            yield observed(Cause.BRANCH_NOT_JOINED, here.id, reason, since=here.since)
+        for each in self._records.latest_releases():
+            if needs_attention(each, self._clock.wall()):
+                yield observed(Cause.RELEASE_FAILED, each.app, each.reason, since=each.updated_at)
 
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
         """Return the facts of a worker that come from its record and its supervisor."""

@@ -1,13 +1,14 @@
-"""The catalogue of causes: which alerts each cause has, and when its findings end."""
+"""The catalogue of causes: the released names of each cause, and when its findings end."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.models.alerts import AlertKind
+from cyme.features.diagnosis.rules.findings import Cause, Finding, subjects_of
+from cyme.models.alerts import AlertKey, AlertKind
 
 
 class Ends(Enum):
@@ -29,8 +30,8 @@ class Entry:
 
     Attributes:
         raises: The alert that a finding of a broker raises.
-        observed: The alerts that a branch raises from its own observations, also while the broker
-            cannot be diagnosed. Each of them appears as a finding of this cause.
+        observed: The alert that a branch's own finding raises (see ``observations``). If there is
+            a second one, an uncertain finding raises that.
         older: The nearest cause that a branch of any release can read (see ``compatibility``). A
             new cause that the diagnosis of a broker can find needs one.
     """
@@ -116,8 +117,30 @@ CATALOGUE: Final = {
     Cause.QUEUE_DEEP: Entry(observed=(AlertKind.QUEUE_DEEP,)),
 }
 
-#: The cause of each alert that a branch raises from its own observations.
-OBSERVED: Final = {kind: cause for cause, entry in CATALOGUE.items() for kind in entry.observed}
 
-#: The kinds of alerts that findings alone raise.
-DIAGNOSED: Final = frozenset(AlertKind) - OBSERVED.keys()
+def alert_of(finding: Finding) -> AlertKey | None:
+    """Return the alert that a finding raises when it lasts, if it raises one."""
+    entry = CATALOGUE[finding.cause]
+    kind, subject = entry.raises, finding.broker or finding.name or finding.queue or finding.app
+    if finding.observation is not None and entry.observed:
+        kind, subject = entry.observed[0 if finding.is_certain else -1], subjects_of(finding)[0]
+    elif kind is _UNCONSUMED:
+        subject = finding.queue  # an instance that is down has one only while messages wait
+    elif kind is _STUCK:
+        subject = finding.broker or finding.queue or finding.app or finding.name
+    elif kind is AlertKind.MEMORY_GROWING:
+        subject = finding.instances[0]
+    return AlertKey(kind, subject, finding.app or None) if kind and subject else None
+
+
+def by_alert(findings: Iterable[Finding]) -> dict[AlertKey, list[Finding]]:
+    """Group findings by the alerts that they raise."""
+    groups: dict[AlertKey, list[Finding]] = {}
+    for finding in findings:
+        if key := alert_of(finding):
+            groups.setdefault(key, []).append(finding)
+    return groups
+
+
+def alert_reason(finding: Finding) -> str:
+    return finding.observation or finding.reason.removesuffix(".")

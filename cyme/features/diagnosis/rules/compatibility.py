@@ -5,14 +5,19 @@ A branch refuses a reply with a cause that it does not know. A newer cause there
 
 A branch of 0.3 or before sends no basis, which looks as if it had checked nothing. A later branch
 sets ``Diagnosis.has_basis``, so that the receiver can tell the two apart.
+
+A branch of 0.4 or before reports its own findings only as alerts.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from cyme.features.diagnosis.rules.catalogue import CATALOGUE
 from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Finding
+from cyme.features.diagnosis.rules.observations import observed
+from cyme.models.alerts import Alert
 
 
 def for_any_release(diagnosis: Diagnosis) -> Diagnosis:
@@ -38,3 +43,12 @@ def _restored(finding: Finding) -> Finding:
     if finding.newer_cause not in tuple(Cause):
         return finding
     return replace(finding, cause=Cause(finding.newer_cause), newer_cause="")
+
+
+def findings_behind(alerts: Iterable[Alert]) -> Iterator[Finding]:
+    """Yield the own findings of a branch that sends only its alerts."""
+    for alert in (each for each in alerts if each.holds):
+        for cause, entry in CATALOGUE.items():
+            if alert.kind in entry.observed:
+                finding = observed(cause, alert.subject, alert.reason, alert.app or "", alert.since)
+                yield replace(finding, is_certain=alert.kind is entry.observed[0])

@@ -126,6 +126,7 @@ class Finding:
         is_certain: Whether it was observed, and not only inferred.
         newer_cause: Carries the cause between branches; see ``compatibility``.
         since: When it opened, in seconds since 1970 UTC; None if that is not known.
+        observation: What a branch has observed by itself; None for the finding of a diagnosis.
     """
 
     cause: Cause
@@ -143,6 +144,7 @@ class Finding:
     is_certain: bool = True
     newer_cause: str = ""
     since: float | None = None
+    observation: str | None = None
 
     def __post_init__(self) -> None:
         if self.remedy is not None and not self.command:
