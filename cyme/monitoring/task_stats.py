@@ -32,6 +32,7 @@ from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask
 from cyme.monitoring.throughput import TaskSeries
 from cyme.monitoring.vitals import TaskTotals
+from cyme.monitoring.worker_clocks import WorkerClocks
 
 NAMES_MAX: Final = 200
 QUEUES_MAX: Final = 200
@@ -194,6 +195,7 @@ class TaskLedger:
         self.waits: Durations = {}
         self.usage: dict[str, UsageCounters] = {}  # by name
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
+        self.clocks = WorkerClocks(WORKERS_MAX)
         self._series = TaskSeries()
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
@@ -233,6 +235,7 @@ class TaskLedger:
             self._unplaced.popleft()
             self._count(late)
         if isinstance(event, WorkerEvent):
+            self.clocks.note(event.node, event.at, now)
             self._take_worker(event, now)
             return None
         task = self.recents.take(event)
@@ -248,6 +251,7 @@ class TaskLedger:
                 self._record_inactive(task)
             elif event.kind is not TaskEventKind.SENT:
                 task.heard_at = now
+                self.clocks.note(event.node, event.at, now)
                 self._record_active(task, event, now)
         return task
 

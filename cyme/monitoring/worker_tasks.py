@@ -57,6 +57,7 @@ def worker_tasks(
 
     Args:
         seen: Its tasks according to its events.
+        now: By the worker's clock.
     """
     held = seen if answer is None else answer.tasks
     waiting = [each for each in held if each.holding is Holding.RESERVED]

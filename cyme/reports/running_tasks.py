@@ -108,10 +108,9 @@ class RunningTasks(UseCases):
         answer_s = min(INSPECT_S, INSPECT_PART * timeout_s)
         answers = self._inspections.inspect(broker, list(asked), timeout_s=answer_s).workers
         now = self._clock.wall()
+        ledgers = list(self._telemetry.collecting.ledgers().values())
         tasks = [
-            task
-            for ledger in self._telemetry.collecting.ledgers().values()
-            for task in ledger.recents.newest(lambda _: True, TASKS_MAX)
+            task for ledger in ledgers for task in ledger.recents.newest(lambda _: True, TASKS_MAX)
         ]
         seen = workers_seen(tasks, now)
         names = {task.name for answer in answers.values() for task in answer.active}
@@ -123,7 +122,7 @@ class RunningTasks(UseCases):
                 answers.get(node),
                 tuple(seen.get(node, WorkerSeen()).tasks),
                 usual,
-                now,
+                now - max((it.clocks.behind_s(node) for it in ledgers), key=abs, default=0.0),
             )
             for node, each in asked.items()
         )

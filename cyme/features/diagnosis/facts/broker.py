@@ -135,7 +135,10 @@ class BrokerFactFinder(UseCases):
         measuring = sources.spawn(self._cluster_facts.recent_memory, running)
         sources.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
         limiting = sources.spawn(
-            self._limit_facts.with_trends, asked.apps, ledger.recents, deadline - began
+            self._limit_facts.with_trends,
+            asked.apps,
+            ledger.clocks.tasks(ledger.recents),
+            deadline - began,
         )
         stopped = [name for name, state in states.items() if state not in ASKABLE]
         queues = self._queue_facts.first_look(asked, stopped)
@@ -163,7 +166,9 @@ class BrokerFactFinder(UseCases):
         queues = self._queue_facts.with_strays(
             asked, facts.queues, strays, facts.known_tasks, ledger
         )
-        names = self._outcome_facts.names(asked, ledger.outcomes, asked.apps, list(ledger.recents))
+        names = self._outcome_facts.names(
+            asked, ledger.outcomes, asked.apps, ledger.clocks.tasks(ledger.recents)
+        )
         limits = [each for each in limiting.value or () if asked.includes_any(each.usage.waiting)]
         return replace(
             facts,
@@ -203,6 +208,8 @@ class BrokerFactFinder(UseCases):
         """Return the facts that follow from the workers' answers and events, without any call."""
         now = self._clock.wall()
         tasks = ledger.recents.newest(lambda each: asked.may_concern(self._app_of(each)), TASKS_MAX)
+        tasks = ledger.clocks.tasks(tasks)
+        inspection = replace(inspection, workers=ledger.clocks.answers(inspection.workers))
         by_node = workers_seen(tasks, now)
         heard = {each.node for each in ledger.workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]

@@ -44,6 +44,7 @@ class ProgressFactFinder(UseCases):
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         locate = cache(self._telemetry.locate)
         tasks = [it for it in ledger.recents if asked.may_concern(locate(it.worker).app or it.app)]
+        tasks = ledger.clocks.tasks(tasks)
         complete_s = piles.complete_s(facts, ledger.recents)
         polled = partial(self._queue_monitor.polled, asked.broker)
         progress = accounts.by_queue(facts, tasks, polled, complete_s)
