@@ -15,6 +15,8 @@ from cyme.api.inputs import DryRunParameters, Flag, ListParameters, SchedulePara
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, cooperatively, path_of, reply
 from cyme.api.task_actions import TaskSentReply
+from cyme.features.diagnosis.rules.findings import Cause, Finding
+from cyme.features.schedules.rules.timetable import LATE_S_MAX, key_of
 from cyme.features.schedules.runs import PastRun
 from cyme.models.access import Clearance
 from cyme.models.names import NAME_CHARS_MAX
@@ -48,7 +50,8 @@ class NextRunReply(Struct, frozen=True):
 class PastRunReply(Struct, frozen=True, kw_only=True):
     """A past run: the delay until a worker received it, and the outcome of its task.
 
-    ``state`` is null if no branch knows the task, or not any more.
+    ``state`` is null if no branch knows the task, or not any more. It is ``UNSENT`` while a finding
+    explains why the run was not sent; ``exception`` then has the reason.
     """
 
     due: datetime
@@ -64,6 +67,7 @@ class ScheduleReply(Struct, frozen=True, kw_only=True):
 
     ``source`` is what it follows: ``application``, ``django`` or nothing. ``hook`` names the code
     of the application that takes part in sending; if there is any, the application sends each run.
+    ``trouble`` is the finding about its runs; it is empty without one, or without the runs.
     """
 
     app: str
@@ -86,6 +90,7 @@ class ScheduleReply(Struct, frozen=True, kw_only=True):
     hook: str
     next_runs: Sequence[NextRunReply]
     last_runs: Sequence[PastRunReply]
+    trouble: str
 
 
 class TakenOverReply(Struct, frozen=True, kw_only=True):
@@ -135,7 +140,8 @@ class SchedulesResource(Resource):
         last = self._service.schedule_runs.last([schedule])
         # The runs change while the version does not, so this never answers 304.
         req.resp.set_header("ETag", tag_of(schedule))
-        return self._reply(req, schedule, last[app, name])
+        finding = self._service.diagnoses.of_schedules([schedule]).get((app, name))
+        return self._reply(req, schedule, last[app, name], finding)
 
     @operation(
         "Create or change a schedule",
@@ -207,15 +213,22 @@ class SchedulesResource(Resource):
 
     def _listed(self, req: ApiRequest, schedules: Sequence[Schedule]) -> Sequence[ScheduleReply]:
         last = self._service.schedule_runs.last(schedules, 1)
+        findings = self._service.diagnoses.of_schedules(schedules)
         return [
-            self._reply(req, each, last[each.app, each.name], next_runs=1)
+            self._reply(req, each, last[key_of(each)], findings.get(key_of(each)), next_runs=1)
             for each in cooperatively(schedules)
         ]
 
     def _reply(
-        self, req: ApiRequest, schedule: Schedule, last: Iterable[PastRun], next_runs: int = 5
+        self,
+        req: ApiRequest,
+        schedule: Schedule,
+        last: Iterable[PastRun],
+        finding: Finding | None = None,
+        next_runs: int = 5,
     ) -> ScheduleReply:
         args, kwargs = json.loads(schedule.arguments)
+        resumes_at = finding.until if finding else None
         is_shown = req.clearance is not Clearance.NONE
         return reply(
             ScheduleReply,
@@ -225,8 +238,9 @@ class SchedulesResource(Resource):
             expires=schedule.expires_s,
             every=schedule.every_s,
             hook=plan_of(schedule.message).hook,
-            next_runs=self._service.schedule_runs.next(schedule, next_runs),
-            last_runs=[_past_run(each) for each in last],
+            next_runs=self._service.schedule_runs.next(schedule, next_runs, resumes_at or 0.0),
+            last_runs=[_past_run(each, finding) for each in last],
+            trouble=finding.reason if finding else "",
         )
 
 
@@ -235,8 +249,12 @@ def schedule_changes(given: Mapping[str, Any]) -> dict[str, Any]:
     return {_STORED.get(name, name): value for name, value in given.items()}
 
 
-def _past_run(run: PastRun) -> Mapping[str, object]:
+def _past_run(run: PastRun, finding: Finding | None) -> Mapping[str, object]:
     of_task = {name: getattr(run.task, name, None) for name in ("state", "runtime_s", "exception")}
+    is_unsent = run.task is None and finding and finding.cause is Cause.SCHEDULE_NOT_SENT
+    # A finding opens a moment after its fault.
+    if finding and is_unsent and run.due > (finding.since or 0.0) - LATE_S_MAX:
+        of_task |= {"state": "UNSENT", "exception": finding.observation}
     taken_at = None if run.task is None else run.task.received_at or run.task.started_at
     delay_s = None if taken_at is None else round(taken_at - run.due, 3)
     return {"due": run.due, "uuid": run.uuid, "delay_s": delay_s, **of_task}

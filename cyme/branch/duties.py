@@ -6,7 +6,7 @@ The duties start in the order of ``start_duties``, and stop in the reverse order
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from cyme.branch.alerting import disk_shortage, thresholds_of
@@ -139,7 +139,8 @@ def _findings(
         (Cause.SCHEDULE_FAILING, runs.failing()),
     ):
         for each in troubles:
-            yield observed(cause, each.schedule or each.app, each.reason, each.app, each.since)
+            finding = observed(cause, each.schedule or each.app, each.reason, each.app, each.since)
+            yield replace(finding, until=each.until)
     yield from (observed(Cause.PARTITION, *it) for it in service.partitions.parted().items())
     yield from (observed(Cause.APP_NOT_LOADING, *it) for it in service.builder.failed_builds())
     for failure in service.parts.known_applications.failures():

@@ -102,6 +102,7 @@ def service_parts(
         peers=cluster.peers,
         default_broker=base.default.broker,
         default_result_backend=base.default.result_backend,
+        clock_behind_s=cluster.driver.clock_behind_s,
         not_joined=cluster.driver.not_joined,
         unheard=cluster.driver.unheard,
         credentials=cluster.credentials,

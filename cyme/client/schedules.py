@@ -99,6 +99,7 @@ class Schedule(Model):
         "The source that the schedule follows: ``application``, or usually empty."
     )
     hook: Field[str] = Field("Why the application sends each run itself; usually empty.")
+    trouble: Field[str] = Field("The finding about its runs; usually empty.")
     next_runs: Field[tuple[NextRun, ...]] = Field("The next runs, the earliest first.", _next_runs)
     last_runs: Field[tuple[PastRun, ...]] = Field("The last runs, the latest first.", _past_runs)
 

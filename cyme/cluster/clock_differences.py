@@ -66,6 +66,11 @@ class ClockDifferences:
             return ""
         return f"the clock of {me} is {_difference(ahead_s)} those of the other branches"
 
+    def behind_s(self, branch: BranchId, now: float) -> float:
+        """Return the seconds to add to a branch's time; 0 unless its clock is known to differ."""
+        behind_s = min(_new(self._seen.get(branch, ()), now), default=0.0)
+        return behind_s if abs(behind_s) > DIFFERENCE_S_MAX else 0.0
+
     def agree(self, now: float) -> bool:
         """Return whether other branches reported their time, and the median is close to ours."""
         differences_s = self._found(now)

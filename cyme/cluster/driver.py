@@ -219,6 +219,9 @@ class Driver:
         """Return how the clock here differs from those of other branches; empty if it does not."""
         return self._clocks.fault(self.node.cluster.me, self.now())
 
+    def clock_behind_s(self, branch: BranchId) -> float:
+        return self._clocks.behind_s(branch, self.now())
+
     def not_joined(self) -> str:
         """Return why this branch has met no other in spite of ``--join``; else an empty string."""
         self._has_met_another |= bool(self.node.cluster.members.present())

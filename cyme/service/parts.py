@@ -70,6 +70,7 @@ class Parts:
     default_broker: Broker
     default_result_backend: str | None  # the one that goes with the default broker, if any
     takes: Callable[[BranchInfo], bool] = lambda info: info.is_alive  # may get instances
+    clock_behind_s: Callable[[BranchId], float] = lambda _branch: 0.0  # of another branch
     not_joined: Callable[[], str] = str  # why it is alone in spite of ``--join``; else empty
     unheard: Callable[[], Collection[BranchId]] = tuple  # those whose heartbeats do not arrive
     credentials: Credentials | None = None  # None unless the branch serves TLS

@@ -411,7 +411,13 @@ class Service:
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:
         reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
         self._cluster_facts = cluster = ClusterFactFinder(
-            context, statuses, self.vitals, self.feed, parts.not_joined, parts.lasting_findings
+            context,
+            statuses,
+            self.vitals,
+            self.feed,
+            parts.not_joined,
+            parts.lasting_findings,
+            parts.clock_behind_s,
         )
         queues = QueueFactFinder(context, self.queue_monitor, parts.inspections)
         outcomes = OutcomeFactFinder(

@@ -1,4 +1,10 @@
+from dataclasses import replace
+
 import pytest
+
+from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.rules.findings import Cause
+from cyme.features.diagnosis.rules.observations import observed
 
 
 @pytest.fixture(autouse=True)
@@ -29,3 +35,18 @@ def test_nothing_was_due_since_a_schedule_was_paused(client, branch):
     client.post("/foo/schedules/often/pause/")
     branch.clock.advance(30.0)
     assert len(client.get("/foo/schedules/often/").json["last_runs"]) == 3
+
+
+def test_runs_that_pause_are_neither_shown_as_sent_nor_promised(client, branch, monkeypatch):
+    client.put("/foo/schedules/often/", json={"task": "report", "every": 60, "queue": "q"})
+    branch.clock.advance(190.0)
+    now, path = branch.clock.wall(), "/foo/schedules/often/"
+    before = client.get(path).json
+    paused = observed(Cause.SCHEDULE_NOT_SENT, "foo", "a clock was ahead", "foo", now - 90)
+    answer = [replace(paused, until=now + 120)], ()
+    monkeypatch.setattr(ClusterFactFinder, "ask_branches", lambda _: answer)
+    shown = client.get(path).json
+    assert [each["state"] for each in shown["last_runs"]] == ["UNSENT", "UNSENT", None]
+    assert shown["next_runs"][0] == before["next_runs"][2]
+    troubles = {(each["app"], each["trouble"]) for each in client.get("/cluster/schedules/").json}
+    assert troubles == {("foo", paused.reason), ("bar", "")}

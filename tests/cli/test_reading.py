@@ -12,6 +12,7 @@ import yaml
 from cyme.cli import environment
 from cyme.cli.exits import Exit
 from cyme.errors import Unavailable
+from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
@@ -334,6 +335,7 @@ def test_all_is_not_well_where_alerts_are_not_known(cli, branch, monkeypatch):
         raise Unavailable("It is busy.")
 
     monkeypatch.setattr(branch.service.vitals, "cluster", fail)
+    monkeypatch.setattr(ClusterFactFinder, "observed_here", fail)
     ran = cli("status", code=Exit.FAILED)
     assert "All is well." not in ran.out
     assert f"of these branches are not known: {BRANCH_ID}" in ran.out

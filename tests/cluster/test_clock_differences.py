@@ -63,3 +63,10 @@ def test_branches_that_are_gone_take_no_room_of_those_that_come(monkeypatch):
     assert "3.0 s ahead of that of b2;" in clocks.fault("b1", 10.0)
     clocks.note("b3", 10.0 + AGE_S_MAX, 5.0)
     assert "5.0 s ahead of that of b3;" in clocks.fault("b1", 10.0 + AGE_S_MAX)
+
+
+def test_only_a_clock_that_is_known_to_differ_is_converted():
+    clocks = ClockDifferences()
+    for branch, ahead_s in (("b2", 600.4), ("b2", 600.0), ("b3", 0.4)):
+        clocks.note(branch, 0.0, ahead_s)
+    assert [clocks.behind_s(each, 1.0) for each in ("b2", "b3", "b4")] == [600.0, 0.0, 0.0]

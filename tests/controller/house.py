@@ -117,6 +117,7 @@ def idle_parts(**given):
         "task_history": None,
         "alerts": tuple,
         "lasting_findings": list,
+        "clock_behind_s": lambda _branch: 0.0,
         "not_joined": str,
         "unheard": tuple,
         "credentials": None,
@@ -165,6 +166,7 @@ class House:
         self.load_average = 1.5
         self.alerts = ()
         self.findings = []
+        self.behind_s = {}
         self.run_by_hand = []
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
@@ -211,6 +213,7 @@ class House:
             read_stacks=self.stacks.read,
             alerts=lambda: self.alerts,
             lasting_findings=lambda: self.findings,
+            clock_behind_s=lambda branch: self.behind_s.get(branch, 0.0),
             on_run_by_hand=self.run_by_hand.append,
         )
         self.service = Service(replace(parts, **options))

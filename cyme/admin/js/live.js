@@ -307,8 +307,8 @@ class Live {
   /** Keeps the loaded runs of a schedule that has not changed. */
   #withRuns(/** @type {Schema.ScheduleReply} */ row) {
     const before = this.schedules.get(this.schedules.key(row));
-    const isSame =
-      before && JSON.stringify({ ...before, next_runs: [], last_runs: [], runs_at: undefined }) === JSON.stringify(row);
+    const withoutRuns = { ...before, next_runs: [], last_runs: [], trouble: "", runs_at: undefined };
+    const isSame = before && JSON.stringify(withoutRuns) === JSON.stringify(row);
     return isSame ? before : row;
   }
 

@@ -27,7 +27,7 @@ def read_apps(session: Session, row_filter: RowFilter) -> list[Row]:
 
 def read_schedules(session: Session, row_filter: RowFilter) -> list[Row]:
     rows = rows_in_apps(session, kinds.SCHEDULES, row_filter.names)
-    return [{**row, "trouble": _trouble_of(row)} for row in rows]
+    return [{**row, "trouble": row.get("trouble") or _trouble_of(row)} for row in rows]
 
 
 def _trouble_of(schedule: Row) -> str:

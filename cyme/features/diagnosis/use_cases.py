@@ -29,10 +29,19 @@ from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.rules.cluster import with_cluster
 from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.diagnose import diagnose, over
-from cyme.features.diagnosis.rules.findings import LATELY_S, Diagnosis, Finding, together
+from cyme.features.diagnosis.rules.findings import (
+    LATELY_S,
+    Cause,
+    Diagnosis,
+    Finding,
+    subjects_of,
+    together,
+)
 from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
 from cyme.features.diagnosis.rules.open_findings import OpenFindings
+from cyme.features.diagnosis.rules.scope import Scope
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.schedules.rules.timetable import Key, key_of
 from cyme.features.schedules.runs import ScheduleRuns, queue_of
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Schedule
@@ -116,6 +125,18 @@ class Diagnoses(UseCases):
         diagnosis = self._with_cluster(lambda: self._ask(asked, DIAGNOSIS_TIMEOUT_S))
         return _only(diagnosis, lambda each: each.app == app)
 
+    def of_schedules(self, schedules: Sequence[Schedule]) -> dict[Key, Finding]:
+        """Return the gravest finding about each schedule that has one. No broker is asked."""
+        findings = self._cluster_facts.ask_branches()[0] if schedules else []
+        named = {(each.cause, each.app, each.name): each for each in findings}
+        return {
+            key_of(each): named[cause, each.app, name]
+            for cause in (Cause.SCHEDULE_FAILING, Cause.SCHEDULE_LATE, Cause.SCHEDULE_NOT_SENT)
+            for each in schedules
+            for name in (each.name, "")
+            if each.is_enabled and (cause, each.app, name) in named
+        }
+
     def _of_subject(self, subject: str, app: str | None) -> Diagnosis:
         deadline = self._deadlines.after(DIAGNOSIS_TIMEOUT_S)
         if not subject and app is None:
@@ -127,26 +148,26 @@ class Diagnoses(UseCases):
         if named := self._subjects.named(subject):
             # ``app`` chooses among queues of one name. It is ignored if it has no such queue.
             asked = [each for each in named if app in each.there.queues.get(subject, ())]
-            concerns = self._concerns(subject, app if asked else None)
-            return self._with_cluster(
-                lambda: self._ask(asked or named, DIAGNOSIS_TIMEOUT_S), concerns
-            )
+            scope = self._subjects.scope(subject, asked or named, app if asked else None)
+            return self._with_cluster(lambda: self._of_named(asked or named, scope), scope)
         schedule = self._subjects.schedule(f"{app or ''}/{subject}") or self._subjects.schedule(
             subject
         )
         if schedule is not None:
-            return self._with_cluster(
-                lambda: self._of_schedule(schedule, deadline),
-                lambda each: each.app == schedule.app and each.name == schedule.name,
-            )
+            if not schedule.is_enabled:
+                return Diagnosis(state=f"The schedule {schedule.name!r} is paused.")
+            queue = queue_of(schedule)
+            asked = self._subjects.wherever(frozenset({queue}), schedule.app) if queue else []
+            asked = asked or self._subjects.named(schedule.app)  # its routes choose the queue
+            scope = self._subjects.scope(queue or schedule.app, asked, schedule.app)
+            scope = replace(scope, is_app=False, schedule=schedule.name)
+            return self._with_cluster(lambda: self._of_schedule(schedule, asked, deadline), scope)
         if self._records.app(subject) is not None:  # it has neither queues nor instances
-            return self._with_cluster(Diagnosis, self._concerns(subject))
+            return self._with_cluster(Diagnosis, self._subjects.scope(subject, ()))
         return self._of_tasks(subject, deadline)
 
-    def _with_cluster(
-        self, ask: Callable[[], Diagnosis], concerns: Callable[[Finding], bool] | None = None
-    ) -> Diagnosis:
-        """Return the brokers' diagnosis plus the cluster's findings that pass ``concerns``."""
+    def _with_cluster(self, ask: Callable[[], Diagnosis], scope: Scope | None = None) -> Diagnosis:
+        """Return the brokers' diagnosis plus the cluster's findings within a scope."""
         gathering = gevent.spawn(self._cluster_facts.gather)
         try:
             brokers = ask()
@@ -155,30 +176,21 @@ class Diagnoses(UseCases):
             whole = with_cluster(brokers, gathering.get())
         finally:
             gathering.kill(block=False)
-        if concerns is None:
-            return whole
-        findings = (each for each in whole.findings if each in brokers.findings or concerns(each))
-        return replace(brokers, findings=tuple(findings))
+        return whole if scope is None else scope.part_of(whole, brokers)
 
-    def _concerns(self, subject: str, app: str | None = None) -> Callable[[Finding], bool]:
-        """Return a predicate for the cluster's findings about a queue, instance or app."""
-        instances = {
-            each.name: each.app
-            for each in self._records.instances()
-            if subject in {each.name, each.app, *self._subjects.queues_with(each)}
-        }
-
-        def concerns(finding: Finding) -> bool:
-            if app is not None and finding.app != app:
-                return False
-            if subject in {finding.app, finding.queue}:
-                return True
-            if finding.instances:
-                return not instances.keys().isdisjoint(finding.instances)
-            is_about_whole_app = not (finding.queue or finding.name)
-            return is_about_whole_app and finding.app in instances.values()
-
-        return concerns
+    def _of_named(self, asked: Sequence[Asked], scope: Scope) -> Diagnosis:
+        """Diagnose some queues. An app also has queues that only its code or a finding names."""
+        if not scope.is_app or all(each.is_about_all for each in asked):
+            return self._ask(asked, DIAGNOSIS_TIMEOUT_S)
+        whole = [replace(each, queues=None) for each in asked]
+        asking = gevent.spawn(self._ask, whole, DIAGNOSIS_TIMEOUT_S)
+        try:
+            diagnosis, everything = self._ask(asked, DIAGNOSIS_TIMEOUT_S), asking.get()
+        finally:
+            asking.kill(block=False)
+        known = {(each.cause, subjects_of(each)) for each in diagnosis.findings}
+        more = (it for it in everything.findings if (it.cause, subjects_of(it)) not in known)
+        return together([diagnosis, Diagnosis(findings=tuple(filter(scope.includes, more)))])
 
     def _of_tasks(self, subject: str, deadline: float) -> Diagnosis:
         """Return the diagnosis of a task's id or name, or of a queue that only the broker knows."""
@@ -225,16 +237,13 @@ class Diagnoses(UseCases):
                 )
         return ""
 
-    def _of_schedule(self, schedule: Schedule, deadline: float) -> Diagnosis:
+    def _of_schedule(
+        self, schedule: Schedule, asked: Sequence[Asked], deadline: float
+    ) -> Diagnosis:
         """Return why the last run of a schedule is not done. Usually its queue is stuck."""
         name = f"The schedule {schedule.name!r}"
-        if not schedule.is_enabled:
-            return Diagnosis(state=f"{name} is paused.")
-        queues = frozenset({queue_of(schedule)} - {""})
         runs = self._schedule_runs.last([schedule], 1)[schedule.app, schedule.name]
-        diagnosis = self._ask(
-            self._subjects.wherever(queues, schedule.app), self._deadlines.left_s(deadline)
-        )
+        diagnosis = self._ask(asked, self._deadlines.left_s(deadline))
         if not runs:
             return replace(diagnosis, state=f"{name} has not run yet. {diagnosis.state}".strip())
         [run], now = runs, self._clock.wall()

@@ -113,6 +113,7 @@ class RunSender:
                     f"{duration(until[name] - now)} as sent; they resume after that"
                 ),
                 since=now,
+                until=until[name],
             )
             for name in sorted(ahead and ahead & self._timetable.withheld(now))
         ]

@@ -72,11 +72,14 @@ class ScheduleRuns(UseCases):
         super().__post_init__()
         self._sent: dict[Key, str] = {}  # the last runs of schedules that must not overlap
 
-    def next(self, schedule: Schedule, count: int = RUNS_SHOWN) -> list[NextRun]:
+    def next(
+        self, schedule: Schedule, count: int = RUNS_SHOWN, after: float = 0.0
+    ) -> list[NextRun]:
         """Return the next runs of a schedule; none while it is paused."""
         runs: list[NextRun] = []
         times = recurrence(schedule)
-        at = times.after(max(self._clock.wall(), schedule.since)) if schedule.is_enabled else None
+        after = max(after, self._clock.wall(), schedule.since)
+        at = times.after(after) if schedule.is_enabled else None
         while at is not None and len(runs) < count:
             runs.append(NextRun(at=at, note=times.note(at)))
             at = times.after(at)

@@ -31,6 +31,7 @@ class ScheduleTrouble:
     schedule: str  # empty for all schedules of the app
     reason: str  # a clause
     since: float  # when the first such run was due, seconds since 1970 UTC
+    until: float | None = None  # when the runs resume, if that is known
 
 
 class UnsentRuns:

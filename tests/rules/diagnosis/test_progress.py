@@ -261,7 +261,10 @@ def test_all_is_well_names_what_it_rests_on():
     rests = "Checked 1 queue and 2 workers: 1 task running, 214 ended in the last minute."
     assert verdict(known) == f"All is well. {rests}"
     assert diagnose(known).verdict(has_muted=True).endswith(f"apart from what is muted. {rests}")
-    assert Diagnosis().verdict(has_muted=False) == "All is well. No queue or worker was checked."
+    assert (
+        Diagnosis().verdict(has_muted=False)
+        == "Cyme has no finding. No queue or worker was checked."
+    )
     assert "over 5000 ended" in str(Basis(queues=1, ended=5000))
 
 

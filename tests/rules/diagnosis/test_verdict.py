@@ -168,7 +168,9 @@ def test_the_diagnosis_of_an_earlier_branch_is_not_taken_for_an_empty_check():
         "1 broker. That version does not count what it has checked."
     )
     of_later = as_received(for_any_release(Diagnosis()))
-    assert of_later.verdict(has_muted=False) == "All is well. No queue or worker was checked."
+    assert (
+        of_later.verdict(has_muted=False) == "Cyme has no finding. No queue or worker was checked."
+    )
 
 
 @pytest.mark.parametrize("action", RemedyAction)

@@ -23,8 +23,8 @@ const LATE_S = 60;
 const UNHEARD_S = 60;
 /** An older unknown run is no problem, because the history may have dropped it. */
 const REMEMBERED_S = 86_400;
-const FAILED = new Set(["FAILURE", "REJECTED", "LOST", "REFUSED"]);
-const UNSENT = { SKIPPED: "idle", REFUSED: "bad" };
+const FAILED = new Set(["FAILURE", "REJECTED", "LOST", "REFUSED", "UNSENT"]);
+const UNSENT = { SKIPPED: "idle", REFUSED: "bad", UNSENT: "bad" };
 
 const seconds = (at) => millis(at) / 1000;
 const present = () => Date.now() / 1000;

@@ -26,7 +26,7 @@ from cyme.features.diagnosis.rules.memory import MINUTES
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.latest import Latest
 from cyme.models.branches import BranchState
-from cyme.models.records import Instance
+from cyme.models.records import BranchId, Instance
 from cyme.models.releases import needs_attention
 from cyme.models.status import InstanceState
 from cyme.peers.remote import remote
@@ -59,6 +59,7 @@ class ClusterFactFinder(UseCases):
     _feed: Feed
     _not_joined: Callable[[], str]
     _lasting_findings: Callable[[], Sequence[Finding]]
+    _clock_behind_s: Callable[[BranchId], float]
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -87,7 +88,7 @@ class ClusterFactFinder(UseCases):
     def gather(self) -> ClusterFacts:
         """Return the facts about the cluster, as this branch sees it."""
         here = self._records.branch_id
-        of_branches, silent = self._ask_branches()
+        of_branches, silent = self.ask_branches()
         view = self._members.view()
         has_left = any(each.id == here and each.state is BranchState.LEFT for each in view.branches)
         down = self._not_running()
@@ -111,7 +112,7 @@ class ClusterFactFinder(UseCases):
         own = (each for each in self._lasting_findings() if each.observation is not None)
         return for_any_release(Diagnosis(findings=tuple(own)[:OBSERVED_MAX]))
 
-    def _ask_branches(self) -> tuple[list[Finding], tuple[str, ...]]:
+    def ask_branches(self) -> tuple[list[Finding], tuple[str, ...]]:
         """Return the own findings of all branches, the oldest first, and the silent branches."""
         asked = [each.id for each in self._members.view().branches if not each.is_absent]
         answers = self._peers.ask_all(asked, self.observed_here, timeout_s=BRANCHES_TIMEOUT_S)
@@ -132,7 +133,8 @@ class ClusterFactFinder(UseCases):
 
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
         """Return the facts of a worker that come from its record and its supervisor."""
-        now, status = self._clock.wall(), fresh.status
+        # The times of the record and of the status are those of the owner's clock.
+        now, status = self._clock.wall() - self._clock_behind_s(instance.owner), fresh.status
         application = self._find_application(instance, self._records.app(instance.app))
         return WorkerFacts(
             instance=instance.name,

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
 from cyme.brokers.keys import Access, queues_at
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.rules.scope import Scope
 from cyme.features.diagnosis.rules.watched import watched_queues
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance, Schedule
@@ -64,6 +65,23 @@ class SubjectFinder(UseCases):
         for instance in self._records.instances_of(app):
             queues |= self.queues_with(instance)
         return [each for each in self.questions(frozenset(queues)) if each.may_concern(app)]
+
+    def scope(self, subject: str, asked: Sequence[Asked], app: str | None = None) -> Scope:
+        """Return what the work of a queue, an instance or an app depends on."""
+        workers = [
+            each
+            for each in self._records.instances()
+            if app in {None, each.app} and subject in {each.name, each.app, *self.queues_with(each)}
+        ]
+        is_app = self._records.app(subject) is not None
+        apps = {name for each in asked for name in each.there.queues.get(subject, ())}
+        return Scope(
+            apps={app or subject} if app or is_app else apps | {each.app for each in workers},
+            is_app=is_app,
+            queues={name for each in asked for name in each.queues or ()},
+            owners={each.name: each.owner for each in workers},
+            brokers={each.broker.masked_url for each in asked},
+        )
 
     def queues_with(self, instance: Instance) -> set[str]:
         return {*self._find.queues_consumed(instance), direct_queue(instance.name)}

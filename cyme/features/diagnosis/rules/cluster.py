@@ -149,7 +149,7 @@ def _observed(facts: ClusterFacts, found: Sequence[Finding]) -> Iterator[Finding
         is_effect = first.cause in _UNSENT and facts.brokers.get(first.app) in unusable
         if not (is_effect or key.subject in brokers | _subjects(first.cause, found)):
             age = duration(max(0.0, facts.now - (first.since or facts.now)))
-            yield replace(first, evidence=(Evidence(f"it began {age} ago"),))
+            yield replace(first, evidence=(Evidence(f"the alert {key.kind} began {age} ago"),))
 
 
 CLUSTER_RULES: Final[tuple[ClusterRule, ...]] = (

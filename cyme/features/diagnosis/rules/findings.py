@@ -127,6 +127,7 @@ class Finding:
         newer_cause: Carries the cause between branches; see ``compatibility``.
         since: When it opened, in seconds since 1970 UTC; None if that is not known.
         observation: What a branch has observed by itself; None for the finding of a diagnosis.
+        until: When it will end by itself, if that is known.
     """
 
     cause: Cause
@@ -145,6 +146,7 @@ class Finding:
     newer_cause: str = ""
     since: float | None = None
     observation: str | None = None
+    until: float | None = None
 
     def __post_init__(self) -> None:
         if self.remedy is not None and not self.command:
@@ -258,6 +260,8 @@ class Diagnosis:
         muted = ", apart from what is muted" if has_muted else ""
         if buts := self._reservations(has_muted=has_muted):
             return f"Nothing is stuck{muted}, but {', and '.join(buts)}. {self.basis}"
+        if not (self.basis.queues or self.basis.workers):  # workers may run that no app names
+            return f"Cyme has no finding{muted}. {self.basis}"
         return f"All is well{muted}. {self.basis}"
 
     def _reservations(self, *, has_muted: bool) -> list[str]:
