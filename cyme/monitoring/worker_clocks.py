@@ -18,6 +18,9 @@ from cyme.monitoring.recent_tasks import SeenTask
 #: A smaller difference is taken for the transit of an event, in seconds.
 TRANSIT_S: Final = 2.0
 
+#: Two differences agree within this part of them. A busy branch reads events seconds late.
+STEADY_PART: Final = 0.1
+
 
 class _Sample(NamedTuple):
     at: float
@@ -36,7 +39,7 @@ class WorkerClocks:
             return
         late_s, behind_s = now - claimed, 0.0
         if last is not None and abs(late_s) >= TRANSIT_S:
-            is_steady = abs(late_s - last.late_s) < TRANSIT_S / 2
+            is_steady = abs(late_s - last.late_s) < STEADY_PART * abs(late_s)
             behind_s = min(late_s, last.late_s) if is_steady else last.behind_s
         self._samples[node] = _Sample(now, late_s, behind_s)
 
