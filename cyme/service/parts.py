@@ -18,6 +18,7 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.diagnosis.rules.findings import Finding
 from cyme.features.joining.use_cases import Credentials
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.tokens.shared import SharedTokens
@@ -69,6 +70,7 @@ class Parts:
     default_broker: Broker
     default_result_backend: str | None  # the one that goes with the default broker, if any
     takes: Callable[[BranchInfo], bool] = lambda info: info.is_alive  # may get instances
+    clock_behind_s: Callable[[BranchId], float] = lambda _branch: 0.0  # of another branch
     not_joined: Callable[[], str] = str  # why it is alone in spite of ``--join``; else empty
     unheard: Callable[[], Collection[BranchId]] = tuple  # those whose heartbeats do not arrive
     credentials: Credentials | None = None  # None unless the branch serves TLS
@@ -108,5 +110,6 @@ class Parts:
     mutes: SharedMutes
     task_history: HistoryWriter | None  # None if the settings ask for no history
     alerts: Callable[[], tuple[Alert, ...]]
+    lasting_findings: Callable[[], list[Finding]]
     #: Called on every branch when the task of a schedule was sent by request.
     on_run_by_hand: Callable[[tuple[AppName, ScheduleName]], None]
