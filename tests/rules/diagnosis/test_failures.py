@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.features.alerts.rules.firing import AlertBook, Unseen
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.monitoring.errors.comparison import Sides
 from tests.rules.diagnosis.test_deviations import Broker
@@ -24,11 +25,15 @@ def test_a_name_is_compared_with_its_own_earlier_tasks(pattern, reason):
 
 
 def test_a_burst_of_failures_raises_an_alert_if_no_success_follows():
-    broker, may_pass = healthy().run("F" * 5), []
-    for seconds in (0, 40, 300, 300):
+    broker, book, story = healthy().run("F" * 5), AlertBook("cluster", "b1"), []
+    for seconds in (0, 40, 300):
         broker.now += seconds
-        may_pass.append([each.may_pass for each in broker.findings()])
-    assert may_pass == [[], [True], [False], []]
+        findings = broker.findings()
+        book.see(findings, lambda _: Unseen.OVER, now=broker.now, wall=broker.now)
+        story.append((len(findings), len(book.firing())))
+    assert story == [(0, 0), (1, 0), (1, 1)]
+    broker.now += 300
+    assert not broker.findings()
 
 
 def test_the_finding_of_a_rare_task_stays_open_between_its_runs():

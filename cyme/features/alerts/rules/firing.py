@@ -7,6 +7,7 @@ Laws:
 
 * an alert fires once its finding has lasted for a delay, and is resolved once that has been gone
   for a delay. Each kind has its own delays;
+* a finding that may pass by itself fires no alert, but keeps an open one open;
 * every resolved notice follows a firing notice with the same id;
 * a flapping finding is reported at growing intervals;
 * a finding that cannot be checked stays, and so does its alert;
@@ -194,7 +195,11 @@ class AlertBook:
             unseen: Returns why a key is not among the findings.
             now: Monotonic seconds; ``wall`` is the same moment in seconds since 1970 UTC.
         """
-        met = by_alert(findings)
+        met = {
+            key: alike
+            for key, alike in by_alert(findings).items()
+            if self.is_open(key) or not all(each.may_pass for each in alike)
+        }
         fired = [self._is_met(key, alike, now, wall) for key, alike in met.items()]
         away = [key for key in self._known if key not in met]
         resolved = [self._is_not_met(key, unseen(key), now) for key in away]
