@@ -234,6 +234,7 @@ class TrialTasks(UseCases):
             )
         if hangs is False:
             memory.known_to_end.add(tasks.hung_task)
+            tasks = replace(tasks, long_runs=(), is_undecided=True)
         return tasks if hangs else replace(tasks, fault="", hung="", hung_task="")
 
     def _compare(self, release: Release, fleet: Fleet, memory: _Memory) -> Comparison:

@@ -57,9 +57,9 @@ def test_one_long_run_is_a_doubt_unless_it_blocks_its_worker_for_the_whole_watch
         return compare([*running(run_s), *others], [], ran(0, 9), watch_s=120.0)
 
     assert (found(60.0).fault, found(60.0).is_undecided) == ("", True)
-    assert found(120.0).hung == "w1"
+    assert found(120.0).fault.startswith("hangs in")
     kept = found(120.0, TaskRun(name="mail", instance="w1"))
-    assert (kept.fault, kept.is_undecided) == ("", False)
+    assert (kept.fault, kept.is_undecided, kept.hung) == ("", False, "w1")
     assert kept.long_runs == (
         "shop.charge has not ended after 120 s on w1 (before: at most 0.2 s)",
     )

@@ -78,7 +78,7 @@ class Comparison:
     is_undecided: bool = False  # whether some tasks may turn out to hang
     errors: ErrorVerdict = field(default_factory=ErrorVerdict)
     fault: str = ""  # which tasks do not end, as it reads after 'release 43'; empty if all do
-    hung: str = ""  # the instance whose tasks hang
+    hung: str = ""  # the instance whose tasks hang, or that has the first of ``long_runs``
     hung_task: str = ""  # their name
     long_runs: tuple[str, ...] = ()  # the doubts about single tasks that take unusually long
     polling: frozenset[str] = frozenset()  # tasks that only retry, and did not before
@@ -98,7 +98,7 @@ _Runs = Mapping[str, Sequence[TaskRun]]
 
 
 class _Hang(NamedTuple):
-    """Tasks of one name that hang; all fields are empty if none do."""
+    """Tasks of one name that hang, or without a fault one long run."""
 
     fault: str = ""
     instance: str = ""
@@ -128,8 +128,9 @@ def compare(
     may_hang = sorted(new_by.keys() - set(known_to_end))
     slow = [new_by[name] for name in may_hang if _is_slow(new_by[name], old_by[name])]
     hangs = (_hang(runs, old_by) for runs in slow if _do_hang(runs, new, watch_s))
-    hang = next(hangs, _Hang())
     longest = [_longest(runs) for runs in slow]
+    long = [run for run in longest if run.runtime_s >= HUNG_S]
+    hang = next(hangs, _Hang("", long[0].instance, long[0].name) if long else _Hang())
 
     polling = frozenset(
         name
@@ -145,11 +146,7 @@ def compare(
         fault=hang.fault or next(filter(None, endless), ""),
         hung=hang.instance,
         hung_task=hang.task,
-        long_runs=tuple(
-            f"{run.name} has not ended {_how_long(run, old_by)}"
-            for run in longest
-            if run.runtime_s >= HUNG_S
-        ),
+        long_runs=tuple(f"{run.name} has not ended {_how_long(run, old_by)}" for run in long),
         polling=polling,
     )
 
