@@ -141,6 +141,7 @@ def test_findings_raise_one_alert_for_each_kind_and_subject():
             Finding(cause=Cause.INSTANCE_NOT_RUNNING, reason="Down.", **about),
             Finding(cause=Cause.TASK_HANGS, reason="Hangs.", name="mail", **about),
             Finding(cause=Cause.SLOTS_BUSY, reason="Busy.", **about),
+            Finding(cause=Cause.ADDITION_MISSING, reason="Wakes nobody.", **about),
             Finding(cause=Cause.TASKS_FAILING, reason="Fails.", name="mail", **about),
         ]
     )
