@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, ScalingAction, Worker
 from cyme.features.scaling.rules.plan import plan
 from cyme.models.scaling import WorkerLoad
+from cyme.monitoring.errors.evidence import Count
 
 LOOK_S = 2.0
 START_S = 6.0
@@ -86,12 +87,12 @@ class Plant:
             while len(running) < slots and (worker.reserved or queue):
                 sent_at, runtime_s = (worker.reserved or queue).popleft()
                 self.waits.append((sent_at, at - sent_at))
-                heapq.heappush(running, (at + runtime_s, at, self.fails()))
+                heapq.heappush(running, (at + runtime_s, self.fails()))
                 worker.begun += 1
             if not running or running[0][0] > self.now:
                 break
-            at, began_at, has_failed = heapq.heappop(running)
-            self.outcomes[worker.queue].append(Outcome(began_at, has_failed))
+            at, has_failed = heapq.heappop(running)
+            self.outcomes[worker.queue].append(Outcome(at, Count(has_failed, 1)))
         while queue and len(worker.reserved) < self.prefetch * slots:
             worker.reserved.append(queue.popleft())
 

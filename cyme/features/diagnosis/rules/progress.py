@@ -13,22 +13,25 @@ Laws:
 * so is a queue whose tasks all end without success;
 * without the evidence for either answer, the result is a ``Doubt``. So it is for work that has
   stood still for ``STANDSTILL_S``, and not yet for ``STOPPED_AFTER_S``, and for a backlog that
-  rises.
+  rises, until it has lasted for ``PASSING_S``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from math import inf
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import (
     LASTING_S,
     MINUTE_S,
+    OLD_S,
+    PASSING_S,
     STALLED_AFTER_S,
     STANDSTILL_S,
     Case,
+    cases_of,
     names,
 )
 from cyme.features.diagnosis.rules.cluster import STARTING, USUAL_START_S_MAX
@@ -47,21 +50,25 @@ from cyme.features.diagnosis.rules.holding import (
     runs_text,
 )
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, WorkerFacts
-from cyme.features.diagnosis.rules.limits import LimitFacts
+from cyme.features.diagnosis.rules.limits import LimitFacts, findings_of_limits
 from cyme.features.diagnosis.rules.piles import piling_queue
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import (
+    Doubt,
+    Fallback,
+    Note,
+    Statement,
+    in_queue,
+    unless_named,
+)
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.models.inspection import HeldTask
 from cyme.models.limits import read_rate
-from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.reserved import queue_of
 from cyme.text.words import counted, duration
 
 #: Work has stopped if it has waited for this many seconds, and none has ended meanwhile.
 STOPPED_AFTER_S: Final = 60.0
-
-#: A backlog that does not shrink counts once its oldest task has waited for this many seconds.
-OLD_S: Final = 120.0
 
 #: The figures of a queue are no evidence after this many seconds.
 STALE_S: Final = 90.0
@@ -77,21 +84,23 @@ VANISHED_MIN: Final = 3
 FAILED_MIN: Final = 20
 
 
-@dataclass(frozen=True, slots=True)
-class Doubt:
-    """The evidence that is missing to tell whether a queue is healthy."""
+def progress_of_queues(facts: Facts) -> Iterator[Fallback]:
+    for case in cases_of(facts):
+        if (it := _progress_of(case)) is not None:
+            yield unless_named(
+                in_queue(case, it) if isinstance(it, Finding) else it, case.queue.name
+            )
 
-    text: str
 
-
-def progress_of(case: Case) -> Finding | Doubt | None:
+def _progress_of(case: Case) -> Statement | None:
     """Return what is wrong with a queue's progress; None if the evidence shows that it is fine."""
     queue = case.queue
-    if queue.is_missing:
+    # Some brokers never count their messages, so finished tasks are all the evidence there is.
+    if queue.is_missing or (queue.depth is None and case.idle_s < MINUTE_S):
         return None
     if queue.depth is None:
-        # Some brokers never count their messages, so finished tasks are all the evidence there is.
-        return None if case.idle_s < MINUTE_S else Doubt(f"whether tasks wait in {queue.name}")
+        # An error is reported once for all the queues that have it.
+        return Doubt("" if queue.error else f"whether tasks wait in {queue.name}")
     if queue.age_s > STALE_S:
         return Doubt(f"how many messages wait in {queue.name} now (its figures are old)")
     if vanishing := _vanishing(case):
@@ -215,19 +224,24 @@ def _rate_limited_s(case: Case) -> float:
 # --- work that piles up --------------------------------------------------------------------------
 
 
-def _piling(case: Case) -> Doubt | None:
-    text = piling_queue(case)
-    return Doubt(text) if text and not any(map(_is_starting, case.workers)) else None
+def _piling(case: Case) -> Doubt | Note | None:
+    return None if any(map(_is_starting, case.workers)) else piling_queue(case)
 
 
 def _falling_behind(case: Case) -> Finding | None:
     backlog, name = case.progress.backlog, case.queue.name
     counts = backlog.steps(MINUTE_S, 2)
-    if not counts or backlog.is_shrinking or case.may_grow:
+    if not counts or backlog.is_shrinking or case.may_grow or case.is_passing:
         return None
-    if backlog.rises(MINUTE_S) and case.waiting > max(SAMPLES_MIN, case.per_minute):
+    has_lasted = case.facts.age(backlog.since) >= PASSING_S
+    if backlog.rises(MINUTE_S) and case.is_felt and (has_lasted or case.waiting > case.per_minute):
         reason = f"More tasks arrive in {name} than end: {case.waiting} wait"
-        return _about(case, Cause.FALLING_BEHIND, f"{reason}, after {counts[0]} two minutes ago.")
+        finding = _about(
+            case, Cause.FALLING_BEHIND, f"{reason}, after {counts[0]} two minutes ago."
+        )
+        if case.consuming and all(each.is_busy for each in case.consuming):
+            return replace(finding, remedy=case.one_more(case.consuming[0]), command="", advice="")
+        return finding
     is_standing = (
         counts[-1] >= counts[0] and case.waited_s >= OLD_S and case.idle_s < STOPPED_AFTER_S
     )
@@ -258,20 +272,20 @@ def _vanishing(case: Case) -> Finding | None:
     return None
 
 
-def fruitless(facts: Facts, known: Sequence[Finding]) -> Iterator[Finding]:
-    """Yield a finding for each queue whose tasks end without success, unless one is ``known``."""
-    explained = {name for each in known for name in (each.queue, each.name) if name}
-    for case in (Case.of(facts, each) for each in facts.queues):
+def fruitless(facts: Facts) -> Iterator[Fallback]:
+    """Yield a finding for each queue whose tasks end without success."""
+    for case in cases_of(facts):
         # A restart may have corrected the cause.
         started_s = min((each.state_s for each in case.running), default=inf)
         failed = [each for each in case.progress.failed if each.at_s < started_s]
-        is_explained = not explained.isdisjoint({case.queue.name, *(it.name for it in failed)})
-        if len(failed) >= FAILED_MIN and _keep_coming(failed) and not is_explained:
+        if len(failed) >= FAILED_MIN and _keep_coming(failed):
             reason = (
                 f"The last {len(failed)} tasks of {case.queue.name} have ended without success."
             )
             finding = _about(case, Cause.NO_PROGRESS, reason, failed)
-            yield replace(finding, app=case.queue.app, queue=case.queue.name)
+            yield unless_named(
+                in_queue(case, finding), case.queue.name, *(it.name for it in failed)
+            )
 
 
 def _keep_coming(tasks: Sequence[TroubledTask]) -> bool:
@@ -286,6 +300,7 @@ def _about(case: Case, cause: Cause, reason: str, tasks: Sequence[TroubledTask] 
     if queue.in_rate is not None:
         arrived = round(MINUTE_S * queue.in_rate)
         seen.append(f"in the last minute, {arrived} arrived and {queue.done_lately} ended")
+    seen += case.largest_share
     seen += [_state_of(case.facts, each) for each in case.workers[:SHOWN_MAX]]
     return Finding(
         cause=cause,
@@ -311,9 +326,15 @@ def _state_of(facts: Facts, worker: WorkerFacts) -> str:
 # --- work outside of queues ----------------------------------------------------------------------
 
 
+def faulty_limits(facts: Facts) -> Iterator[Finding | Fallback]:
+    for each in findings_of_limits(facts.limits, ()):
+        is_of_queue = each.cause in {Cause.QUEUE_PAUSED, Cause.NO_CONSUMER}
+        yield unless_named(each, each.queue) if is_of_queue else each
+
+
 def stalled_limits(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each limit behind which tasks wait, while none runs or ends."""
-    cases = [Case.of(facts, each) for each in facts.queues]
+    cases = cases_of(facts)
     for each in facts.limits:
         stood_s = min(facts.age(each.rise.since), facts.idle_s(each.limit.task))
         if each.usage.waiting and stood_s >= STOPPED_AFTER_S + _period_s(each):

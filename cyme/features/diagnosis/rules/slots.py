@@ -29,6 +29,7 @@ from cyme.features.diagnosis.rules.holding import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
@@ -142,7 +143,7 @@ def _all_busy(case: Case) -> Verdict:
         cause=Cause.SLOTS_BUSY,
         name=mode(task.name for _, task in running) if running else "",
         reason=reason,
-        evidence=_evidence(case, running),
+        evidence=_evidence(case, running, *case.largest_share),
         remedy=Remedy(RemedyAction.STACK, task=odd.uuid)
         if odd
         else case.one_more(case.consuming[0]),
@@ -183,7 +184,7 @@ def _is_held_up(case: Case, running: Sequence[HeldTask], same_s: float) -> bool:
     )
     # The rate covers a minute, so until then it includes the batch itself.
     arrives = queue.is_growing or (same_s > MINUTE_S + LASTING_S and bool(queue.in_rate))
-    delays = arrives or case.others_wait(*(task.name for task in running))
+    delays = not case.is_passing and (arrives or case.others_wait(*(it.name for it in running)))
     is_unknown = same_s >= UNKNOWN_S and any(task.name not in facts.usual_s for task in running)
     return not is_short and (delays or is_unknown or any(_is_odd(facts, each) for each in running))
 
@@ -344,6 +345,20 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
     )
 
 
+def hanging_tasks(facts: Facts) -> Iterator[Fallback]:
+    """Yield the names whose tasks hang, unless the finding of a queue names their workers."""
+
+    def unless_listed(finding: Finding) -> Fallback:
+        causes, workers = {Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS}, set(finding.instances)
+        return Fallback(finding, lambda it: it.cause in causes and workers <= set(it.instances))
+
+    hanging: dict[tuple[str, str], list[tuple[WorkerFacts, HeldTask]]] = {}
+    for worker in (each for each in facts.workers if each.answer is not None or each.is_silent):
+        for task in (each for each in worker.active if hangs(facts, each)):
+            hanging.setdefault((worker.app, task.name), []).append((worker, task))
+    return map(unless_listed, filter(None, (tasks_hang(facts, it) for it in hanging.values())))
+
+
 def tasks_hang(facts: Facts, running: _Running) -> Finding | None:
     """Return one finding for the tasks of one name that run much longer than usual.
 
@@ -376,7 +391,7 @@ def tasks_hang(facts: Facts, running: _Running) -> Finding | None:
     )
 
 
-def possible_hangs(facts: Facts) -> Iterator[str]:
+def possible_hangs(facts: Facts) -> Iterator[Doubt]:
     """Yield a doubt for each name whose tasks seem to hang, and are too young to be a finding."""
     overdue: dict[str, list[tuple[WorkerFacts, HeldTask]]] = {}
     for worker in (each for each in facts.workers if each.runs):
@@ -390,7 +405,7 @@ def possible_hangs(facts: Facts) -> Iterator[str]:
         delays = blocks_limit(facts, name) or any(_delays_others(facts, it) for it in fills)
         old = [each for each in running if hangs(facts, each[1])]
         if (is_stopped or delays) and not (old and tasks_hang(facts, old)):
-            yield f"whether {name} hangs ({runs_text(facts, *running[0])}; {ASK_AGAIN})"
+            yield Doubt(f"whether {name} hangs ({runs_text(facts, *running[0])}; {ASK_AGAIN})")
 
 
 def _delays_others(facts: Facts, worker: WorkerFacts) -> bool:
