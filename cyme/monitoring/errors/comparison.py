@@ -14,7 +14,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
 from itertools import chain, groupby, takewhile
@@ -159,23 +159,35 @@ def _suspects(record: NameRecord, every: Sequence[NameRecord], sides: Sides) -> 
         # New code may have moved an old error to another place.
         moved = (it for it in known - raised if record.kinds[it].class_name == kind.class_name)
         alike = {key} if key in known else {key, *moved}
-        counts_retries = key not in known or not has_succeeded
-        sample_of = Period.raised if counts_retries else Period.failed
-        samples = [sample_of(each, (key,)) for each in new]
         beside = [each.raised(alike) for each in old]
         elsewhere = [_same_error(each, key, kind, sides) for each in every if each is not record]
-        rest = list(_without_outages(samples, beside, elsewhere))
-        yield Suspect(
-            names=(record.name,),
-            kind=kind,
-            new=rest,
-            old=[sample_of(each, alike) for each in old],
-            usual=total(sample_of(each, alike) for each in _latest_releases(old)),
-            is_new=key not in known,
-            has_succeeded=has_succeeded,
-            due_at=_due_at(kind, key, new) if counts_retries else -inf,
-            weight=Weight.EXCUSED if total(rest) != total(samples) else Weight.USUAL,
-        )
+        is_usual = key in known and has_succeeded
+        for sample_of, due_at in _measures(kind, key, new, is_usual=is_usual):
+            samples = [sample_of(each, (key,)) for each in new]
+            rest = list(_without_outages(samples, beside, elsewhere))
+            yield Suspect(
+                names=(record.name,),
+                kind=kind,
+                new=rest,
+                old=[sample_of(each, alike) for each in old],
+                usual=total(sample_of(each, alike) for each in _latest_releases(old)),
+                is_new=key not in known,
+                has_succeeded=has_succeeded,
+                due_at=due_at,
+                weight=Weight.EXCUSED if total(rest) != total(samples) else Weight.USUAL,
+            )
+
+
+def _measures(
+    kind: Kind, key: str, new: Sequence[Period], *, is_usual: bool
+) -> Iterator[tuple[Callable[[Period, Collection[str]], Sample], float]]:
+    """Yield what is counted of a kind, and from when that can be a fault."""
+    if not is_usual:
+        yield Period.raised, _due_at(kind, key, new)
+        return
+    yield Period.failed, -inf
+    if any(errors.tasks > errors.failed for errors in (each.of((key,)) for each in new)):
+        yield Period.raised, inf  # more retries are at most a doubt
 
 
 def _kinds_in(periods: Iterable[Period]) -> set[str]:

@@ -123,7 +123,8 @@ def test_only_a_deploy_expects_a_task_without_history_to_succeed():
 
 
 def test_a_usual_retry_has_not_failed_wherever_it_succeeds():
-    assert Story().old("c..." * 50).both("...", "cc." * 40).weight() == "USUAL"
+    assert Story().old("cc." * 50).both("cc.", "cc." * 40).weight() in {"USUAL", "EXCUSED"}
+    assert Story().old("c..." * 50).both("...", "cc." * 40).weight() == "DOUBT"
 
 
 def test_a_bug_inside_a_retry_counts_before_the_retry_is_due():

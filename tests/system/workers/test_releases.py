@@ -96,7 +96,7 @@ def test_good_code_reaches_all_workers_and_bad_code_only_the_first(shop):
 
     pids = shop.pids()
     bad = app.releases.add(workdir=shop.write("43", charge="{}['currency']"))
-    with pytest.raises(ReleaseFailed, match=r"release 2 failed \d+ of \d+ charge .*'currency'"):
+    with pytest.raises(ReleaseFailed, match=r"^charge raised .*'currency'.* of release 2"):
         bad.wait(60)
     assert (bad.state, shop.places()) == ("reverted", ["42"] * 3)
     assert len(set(pids) & set(shop.pids())) == 2
