@@ -30,7 +30,14 @@ export function failureGroups(
         { class: "split-text" },
         h("p", {}, h("strong", {}, `${count(group.count)} × ${group.exception}`), ` in ${group.names.join(", ")}`),
         h("p", { class: "failure-message" }, link(group.message, href("tasks", group.apps[0] || "-", group.example))),
-        h("p", { class: "quiet" }, group.place && [h("code", {}, group.place), " · "], group.new_in_release && `new in release ${group.new_in_release} · `, "last ", time(group.last_at)),
+        h(
+          "p",
+          { class: "quiet" },
+          group.place && [h("code", {}, group.place), " · "],
+          group.new_in_release && `new in release ${group.new_in_release} · `,
+          "last ",
+          time(group.last_at),
+        ),
       ),
       h(
         "div",
