@@ -128,7 +128,10 @@ class Site:
 
     def _send_jobs(self) -> None:
         (ledger := self._run.directory / "ledger").touch()
-        sender = Sender(senders_shop.create(self._run.directory), ledger)
+        app = senders_shop.create(self._run.directory)
+        # Nobody reads the results of chords, so their subscriptions would pile up.
+        app.backend.result_consumer.consume_from = lambda _task_id: None
+        sender = Sender(app, ledger)
         sender.connect()
         for job in self.day.traffic.jobs():
             if not self.wait_until(job.at_s):

@@ -157,7 +157,11 @@ class Branch:
         )
         return make_duties(
             base,
-            having(members=parts.members, peers=parts.peers, driver=having(clock_fault=str)),
+            having(
+                members=parts.members,
+                peers=parts.peers,
+                driver=having(clock_fault=str, not_joined=str),
+            ),
             self.service,
             broker_parts=having(brokers=parts.brokers, lease_of=unsupported("has leases")),
             supervisor=parts.supervisor,

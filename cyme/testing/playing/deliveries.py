@@ -44,15 +44,16 @@ class Stage:
         """Return what ``task-received`` reports of a task's place in its canvas."""
         fields: dict[str, Any] = {}
         steps = [("", task.kind.name, -1, -1, 0)]
-        if len(self.tasks) > 1:
-            group = fields["group"] = fields["outer_group"] = uuid_of(f"group {self.tasks[0].id}")
+        first = self.job.stages[0]
+        if len(first) > 1:  # Celery gives a chord's callback the id of the chord's group.
+            group = fields["group"] = fields["outer_group"] = uuid_of(f"group {first[0].id}")
             steps = [("", task.kind.name, -1, 1, 0), (group, "", -1, -1, 0)]
         for each in self.later:
             steps.append((uuid_of(each.id), each.kind.name, len(steps) - 1, -1, 0))
         if len(steps) > 1:
             fields["plan"] = json.dumps(steps, separators=(",", ":"))
         if self.parent:
-            fields["root"] = uuid_of(self.job.stages[0][0].id)
+            fields["root"] = self.parent if len(first) > 1 else uuid_of(first[0].id)
         return fields
 
 
@@ -93,4 +94,4 @@ def traceback_of(error: ErrorKind, workdir: str, *, is_retry: bool) -> str:
         own(22, "work", "raise task.retry(exc=error)"),
         f'  File "{_CELERY}/task.py", line 790, in retry\n    raise ret',
     ]
-    return "\n".join([head, *raised, error.exception, link, head, tracer, *retried])
+    return "\n".join([head, *raised, f"{error.exception}: no", link, head, tracer, *retried])

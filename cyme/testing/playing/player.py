@@ -25,10 +25,12 @@ from cyme.worker_protocol.sessions.returns import ENDED
 
 #: The least and the most seconds for a worker's start, for the way of a message, for the way of a
 #: batch of events, and for the return of a dead worker's messages.
-START_S = 0.5, 2.0
+START_S = 0.5, 4.0
 HOP_S = 0.0003, 0.003
 BATCH_S = 0.005, 0.1
 RETURN_S = 0.1, 3.0
+#: The same from the message of a retry to its event.
+RETRIED_S = 0.0003, 0.03
 
 #: The branch's listener misses the events of so many seconds after a lost connection.
 DEAF_S = 1.0
@@ -181,7 +183,7 @@ class Player(Scene):
         self._soon(
             HOP_S, self._publish, [replace(message, eta=eta, retries=retries, began_at=None)]
         )
-        self._soon(HOP_S, lambda: self._report(worker, Kind.RETRIED, message, **fields))
+        self._soon(RETRIED_S, lambda: self._report(worker, Kind.RETRIED, message, **fields))
 
     # --- events ---------------------------------------------------------------------------------
 
@@ -255,6 +257,8 @@ class Player(Scene):
 
     def _restart(self, worker: Worker) -> None:
         self._soon(BATCH_S, self._put_back, self._stop(worker))
+        if not self.is_blocked(worker):
+            self._announce(worker)
         if worker.active and not self.is_blocked(worker):
             self.earlier.append(worker)
             self._launch(worker.instance)
@@ -262,7 +266,6 @@ class Player(Scene):
 
     def _leave_if_done(self, worker: Worker) -> None:
         if worker.stopped_at is not None and not worker.active:
-            self._announce(worker)
             self._remove(worker)
 
     def _remove(self, worker: Worker, failures: int = 0) -> None:

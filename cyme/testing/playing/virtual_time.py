@@ -15,6 +15,7 @@ from unittest.mock import patch
 import gevent
 from gevent.exceptions import LoopExit
 from gevent.hub import Hub, set_hub
+from gevent.monkey import get_original
 from gevent.threadpool import ThreadPool
 
 from cyme.testing.clock import WALL_S
@@ -143,7 +144,11 @@ def virtual_time(wall_s: float = WALL_S) -> Iterator[VirtualClock]:
     hub = Hub(loop=_Loop(clock))
     set_hub(hub)
     try:
-        with patch("time.monotonic", clock.monotonic), patch.object(ThreadPool, "apply", _at_once):
+        with (
+            patch("time.monotonic", clock.monotonic),
+            patch.object(ThreadPool, "apply", _at_once),
+            patch("os.close", get_original("os", "close")),  # gevent's own needs a real loop
+        ):
             yield clock
     finally:
         set_hub(real)

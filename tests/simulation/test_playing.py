@@ -1,0 +1,118 @@
+"""Simulated workers play a day to a real branch in virtual time."""
+
+import time
+from collections import Counter
+from contextlib import contextmanager
+from dataclasses import replace
+
+import gevent
+import pytest
+
+from cyme.testing.days import (
+    Burst,
+    ErrorKind,
+    Fault,
+    FaultKind,
+    Flow,
+    Span,
+    TaskKind,
+    Traffic,
+    generate,
+)
+from cyme.testing.playing.branch import running
+from cyme.testing.playing.defects import Defect
+from cyme.testing.playing.player import Player
+from cyme.testing.playing.virtual_time import virtual_time
+
+ERROR = ErrorKind("KeyError", "prepare")
+KIND = TaskKind(name="shop.pay", queues=("q0",), median_s=0.1, sigma=0.0)
+
+
+@pytest.fixture(autouse=True)
+def no_duty_fails(caplog):
+    yield
+    assert not [each for each in caplog.get_records("call") if each.levelname == "ERROR"]
+
+
+@contextmanager
+def playing(*faults, flows=(), once=None, **setup):
+    day = generate(0, **{"workers": 1, "slots": 2, "queues": 1, "pool": "prefork"} | setup)
+    bursts = (Burst(replace(KIND, **once), 1, Span(1, 1)),) if once else ()
+    day = replace(day, traffic=Traffic(seed=0, flows=flows, bursts=bursts), faults=faults)
+    with virtual_time() as clock, running(player := Player(day, clock)) as branch:
+        events = []
+        branch.service.telemetry.follow(lambda _, event: events.append(event))
+        yield player, branch, events
+
+
+def kinds(*faults, **options):
+    with playing(*faults, **options) as (_, _, events):
+        gevent.sleep(60)
+    return [each.kind for each in events]
+
+
+def test_waits_and_timeouts_take_no_real_time():
+    hub, began = gevent.get_hub(), time.monotonic()
+    with virtual_time() as clock, gevent.Timeout(5000, False):
+        gevent.spawn(gevent.sleep, 4000).join()
+        gevent.sleep(4000)
+    assert clock.now_s == 5000
+    assert gevent.get_hub() is hub
+    assert 0 <= time.monotonic() - began < 60
+
+
+def test_an_error_on_the_agenda_reaches_the_caller():
+    with virtual_time() as clock:
+        clock.after(1, lambda: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            gevent.sleep(2)
+        gevent.sleep(2)
+    assert clock.now_s == 3
+
+
+def test_a_task_is_retried_as_planned():
+    counts = Counter(kinds(once={"errors": ((ERROR, 1.0),), "max_retries": 2}))
+    assert counts == {"received": 3, "started": 3, "retried": 2, "failed": 1}
+
+
+def test_a_callback_follows_its_chord():
+    assert kinds(once={"canvas": (2, 1)})[4:7] == ["succeeded", "succeeded", "received"]
+
+
+def test_a_restart_hands_a_countdown_on():
+    restart = Fault(kind=FaultKind.WORKER_RESTART, at_s=7, worker=0)
+    counts = Counter(kinds(restart, once={"countdown": Span(30, 30)}))
+    assert (counts["received"], counts["started"], counts["succeeded"]) == (2, 1, 1)
+
+
+@pytest.mark.parametrize(
+    ("acks_late", "end"),
+    [(False, ["lost"]), (True, ["requeued", "received", "started", "succeeded"])],
+)
+def test_the_task_of_a_killed_worker(acks_late, end):
+    kill = Fault(kind=FaultKind.WORKER_KILL, at_s=7, worker=0)
+    assert kinds(kill, once={"median_s": 20}, acks_late=acks_late)[2:] == end
+
+
+def test_a_pause_delays_events():
+    pause = Fault(kind=FaultKind.PAUSE, at_s=2, duration_s=8)
+    with playing(pause, once={"median_s": 3}) as (_, _, events):
+        gevent.sleep(9)
+        assert events[-1].kind == "started"
+        gevent.sleep(2)
+    assert events[-1].at - events[0].at == pytest.approx(3)
+
+
+def test_good_code_stays_and_broken_code_goes_back_with_an_alert():
+    with playing(flows=(Flow(KIND, 4),), workers=2) as (player, branch, _):
+        gevent.sleep(30)
+        assert branch.deploy("/srv/good").state == "done"
+        assert not branch.alerts()
+        planted = player.plant("/srv/broken", Defect(task=KIND.name, error=ERROR))
+        release = branch.deploy("/srv/broken")
+        gevent.sleep(30)
+    assert release.state == "reverted"
+    assert "KeyError" in release.reason
+    assert 0 < len(planted.runs) < 40
+    assert {each.workdir for each in player.workers.values()} == {"/srv/good"}
+    assert "release-failed" in {each.data["alert"] for each in branch.alerts()}
