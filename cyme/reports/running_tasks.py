@@ -18,6 +18,7 @@ from cyme.models.inspection import HeldTask
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, Instance
 from cyme.models.stacks import Thread
+from cyme.models.tasks import TaskState
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.worker_tasks import WorkerTasks, worker_tasks
@@ -108,10 +109,9 @@ class RunningTasks(UseCases):
         answer_s = min(INSPECT_S, INSPECT_PART * timeout_s)
         answers = self._inspections.inspect(broker, list(asked), timeout_s=answer_s).workers
         now = self._clock.wall()
+        ledgers = list(self._telemetry.collecting.ledgers().values())
         tasks = [
-            task
-            for ledger in self._telemetry.collecting.ledgers().values()
-            for task in ledger.recents.newest(lambda _: True, TASKS_MAX)
+            task for ledger in ledgers for task in ledger.recents.newest(lambda _: True, TASKS_MAX)
         ]
         seen = workers_seen(tasks, now)
         names = {task.name for answer in answers.values() for task in answer.active}
@@ -123,7 +123,7 @@ class RunningTasks(UseCases):
                 answers.get(node),
                 tuple(seen.get(node, WorkerSeen()).tasks),
                 usual,
-                now,
+                now - max((it.clocks.behind_s(node) for it in ledgers), key=abs, default=0.0),
             )
             for node, each in asked.items()
         )
@@ -194,5 +194,10 @@ class RunningTasks(UseCases):
             sighting = None
         if sighting is not None and sighting.instance:
             return sighting.instance
+        if sighting is not None and sighting.state == TaskState.STARTED:
+            raise Conflict(
+                f"The task runs on {sighting.worker}, which Cyme did not start, so Cyme cannot "
+                "read its stack. Run 'py-spy dump' on that machine."
+            )
         running = (each for each in self.running() if uuid in {task.uuid for task in each.tasks})
         return next((each.instance for each in running), "")

@@ -88,6 +88,7 @@ from cyme.features.shipping.use_cases import Bundles
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.use_cases import WatchedWorkers
+from cyme.features.workflows.chords import Chords
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.listing import WorkflowLists
 from cyme.features.workflows.use_cases import Workflows
@@ -100,6 +101,7 @@ from cyme.monitoring.event_leaders import EventLeaders
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_task_finder import LostTasks
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.errors import ErrorReports
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
 from cyme.reports.performance import PerformanceReports
@@ -218,6 +220,7 @@ class Service:
         self.events = Events(context, self.feed)
         self.logs = Logs(context, parts.log_files)
         self.task_reports = TaskReports(context, self.feed, telemetry)
+        self.error_reports = ErrorReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
         self.running_tasks = RunningTasks(
             context,
@@ -273,12 +276,11 @@ class Service:
             context, applications, reports, parts.brokers, parts.surveys, cancelled, new_run
         )
         retry_facts = RetryFacts(context, reports, telemetry, cancelled, parts.watched_app)
-        self.task_retries = TaskRetries(context, retry_facts, telemetry, gateway)
         self._workflow_facts = facts = WorkflowFacts(context, reports, telemetry)
+        self._chords = Chords(context, facts, applications, gateway)
+        self.task_retries = TaskRetries(context, self._chords, retry_facts, telemetry, gateway)
         self.workflow_lists = WorkflowLists(context, facts, reports, telemetry)
-        self.workflows = Workflows(
-            context, facts, self.task_retries, applications, gateway, cancelled
-        )
+        self.workflows = Workflows(context, facts, self.task_retries, self._chords, cancelled)
         self.retries_by_id = RetriesById(
             context, self.task_retries, retry_facts, self.workflows, reports, cancelled
         )
@@ -304,7 +306,7 @@ class Service:
         )
 
     def _build_worker_features(self, parts: Parts, context: Context) -> None:
-        applications, reports = self.applications, self.task_reports
+        applications, errors = self.applications, self.error_reports
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
         self._build_shipping(parts, context)
         self._build_releases(parts, context)
@@ -314,7 +316,7 @@ class Service:
         self._scaling_steps = steps = ScalingSteps(
             context, self.branches, instances, marks, brokers
         )
-        new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
+        new_facts = partial(ScalingFacts, context, self.limits, self.statuses, errors, unmanaged)
         self.scaler = Scaler(
             context, applications, self.scaling, expiry, steps, parts.load_probe_of, new_facts
         )
@@ -375,7 +377,7 @@ class Service:
             context, self.limits, reports, parts.browser, self.unmanaged_workers
         )
         self._stand_ins = stand_ins = StandIns(context, self.branches, self.instances)
-        tasks = TrialTasks(context, facts, reports, brokers)
+        tasks = TrialTasks(context, facts, reports, brokers, self.error_reports)
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
             context,
@@ -410,10 +412,18 @@ class Service:
 
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:
         reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
-        cluster = ClusterFactFinder(context, statuses, self.vitals, self.feed, parts.not_joined)
+        self._cluster_facts = cluster = ClusterFactFinder(
+            context,
+            statuses,
+            self.vitals,
+            self.feed,
+            parts.not_joined,
+            parts.lasting_findings,
+            parts.clock_behind_s,
+        )
         queues = QueueFactFinder(context, self.queue_monitor, parts.inspections)
         outcomes = OutcomeFactFinder(
-            context, self.application_runs, self.limits, reports, telemetry
+            context, self.application_runs, self.limits, reports, telemetry, self.error_reports
         )
         limits = LimitFactFinder(context, self.limits, statuses, telemetry)
         self._backend_facts = BackendFactFinder(
@@ -483,6 +493,7 @@ class Service:
             self.lost_tasks,
             self.lost_tasks.workers,
             *self.telemetry.remote_targets(),
+            self.error_reports,
         ]
         reports = [
             self.events,
@@ -500,10 +511,10 @@ class Service:
             *(self.scaler, self._scaling_steps),
             *(self.releases, self.release_driver, self.release_checks, self._release_facts),
             *(self.links, self.restarts, self._stand_ins),
-            *(self.diagnoses, self._backend_facts, self._server_facts),
+            *(self.diagnoses, self._cluster_facts, self._backend_facts, self._server_facts),
             *(self.contacts, self.partitions),
             *(self.schedules, self.application_runs, self.beat_schedules),
-            *(self.workflows, self.workflow_lists, self._workflow_facts),
+            *(self.workflows, self.workflow_lists, self._workflow_facts, self._chords),
             *(self.task_retries, self.task_cancelling),
             *(self.limits, self.task_limits),
             *(self.tasks, self.task_sending),

@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts, brokers, consuming
+from cyme.features.diagnosis.rules import accounts, brokers
 from cyme.features.diagnosis.rules import diagnose as rules
 from cyme.features.diagnosis.rules.backlog import BACKLOG_WINDOW_S, Backlog
-from cyme.features.diagnosis.rules.catalogue import CATALOGUE, OBSERVED
+from cyme.features.diagnosis.rules.catalogue import CATALOGUE
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.effects import GENERAL
-from cyme.features.diagnosis.rules.failures import many_failures
-from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Finding
+from cyme.features.diagnosis.rules.failures import failing_tasks
+from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis
 from cyme.features.diagnosis.rules.inputs import FreshFailures, NameFacts, QueueFacts, QueueProgress
 from cyme.features.diagnosis.rules.limits import Rise
 from cyme.features.diagnosis.rules.open_findings import OpenFindings
@@ -46,21 +46,17 @@ NAMED = {
 def take_out(monkeypatch, causes):
     """Let the rules give no finding of some named causes."""
 
-    def one(rule):
-        def without(*arguments):
-            found = rule(*arguments)
-            return None if isinstance(found, Finding) and found.cause in causes else found
+    def is_out(statement):
+        return getattr(getattr(statement, "statement", statement), "cause", None) in causes
 
-        return without
+    def without(rule):
+        return lambda known: [each for each in rule(known) if not is_out(each)]
 
-    def several(rule):
-        return lambda *arguments: [each for each in rule(*arguments) if each.cause not in causes]
+    def trouble(known, rule=brokers.broker_trouble):
+        return None if is_out(found := rule(known)) else found
 
-    monkeypatch.setattr(rules, "RULES", tuple(map(one, rules.RULES)))
-    monkeypatch.setattr(consuming, "paused", one(consuming.paused))
-    monkeypatch.setattr(brokers, "broker_trouble", one(brokers.broker_trouble))
-    for name in ("_of_workers", "_of_names", "_down"):
-        monkeypatch.setattr(rules, name, several(getattr(rules, name)))
+    monkeypatch.setattr(rules, "RULES", tuple(map(without, rules.RULES)))
+    monkeypatch.setattr(brokers, "broker_trouble", trouble)
 
 
 def stopped(known, chance):
@@ -261,23 +257,27 @@ def test_all_is_well_names_what_it_rests_on():
     rests = "Checked 1 queue and 2 workers: 1 task running, 214 ended in the last minute."
     assert verdict(known) == f"All is well. {rests}"
     assert diagnose(known).verdict(has_muted=True).endswith(f"apart from what is muted. {rests}")
-    assert Diagnosis().verdict(has_muted=False) == "All is well. No queue or worker was checked."
+    assert (
+        Diagnosis().verdict(has_muted=False)
+        == "Cyme has no finding. No queue or worker was checked."
+    )
     assert "over 5000 ended" in str(Basis(queues=1, ended=5000))
 
 
 def test_hundreds_of_usual_failures_wake_nobody_and_are_not_called_well():
-    broker = Broker().with_history(succeeded=8000, failed=2000).run("....F" * 250)
+    broker = Broker().run("....F" * 250).run(".", after_s=3600.0).run("....F" * 250)
     failures = accounts.fresh_failures(broker.ledger.outcomes, broker.now)
-    names = (NameFacts(name="mail", outcomes=broker.mail),)
+    names = (NameFacts(name="mail", outcomes=broker.mail, errors=broker.errors.of("shop", "mail")),)
     known = replace(facts(worker(), depth=0, names=names, failures=failures), now=broker.now)
     assert verdict(known).startswith("Nothing is stuck, but 250 tasks have failed in the last 10")
 
 
 def test_a_few_failures_are_not_named_beside_hundreds():
-    outcomes = Broker().run("FFF").mail
-    names = tuple(NameFacts(name=name, outcomes=outcomes) for name in ("mail", "report"))
+    broker = Broker().run("FFF.")
+    about = {"outcomes": broker.mail, "errors": broker.errors.of("shop", "mail")}
+    names = tuple(NameFacts(name=name, **about) for name in ("mail", "report"))
     failures = {"mail": FreshFailures(300, 0), "report": FreshFailures(2, 0)}
-    found = many_failures(facts(worker(), depth=0, names=names, failures=failures))
+    found = failing_tasks(facts(worker(), depth=0, names=names, failures=failures))
     assert [each.name for each in found] == ["mail"]
 
 
@@ -402,7 +402,8 @@ def test_a_question_about_another_queue_neither_shows_nor_closes_a_finding():
 
 def test_the_catalogue_has_every_cause_and_every_kind_of_alert():
     assert list(CATALOGUE) == list(Cause)
-    assert {each.raises for each in CATALOGUE.values()} - {None} | set(OBSERVED) == set(AlertKind)
+    kinds = {kind for each in CATALOGUE.values() for kind in (each.raises, *each.observed)}
+    assert kinds - {None} == set(AlertKind)
 
 
 def test_held_tasks_stay_a_finding_while_the_free_worker_runs_a_quick_task():

@@ -31,6 +31,7 @@ from cyme.features.diagnosis.facts.queues import QUEUES_MAX, QueueFactFinder
 from cyme.features.diagnosis.facts.servers import ServerFactFinder
 from cyme.features.diagnosis.facts.stacks import StackFactFinder
 from cyme.features.diagnosis.rules import seen
+from cyme.features.diagnosis.rules.doubled_runs import succeeded_again
 from cyme.features.diagnosis.rules.drops import Drops
 from cyme.features.diagnosis.rules.inputs import (
     Facts,
@@ -38,7 +39,7 @@ from cyme.features.diagnosis.rules.inputs import (
     TroubledTask,
     WorkerFacts,
 )
-from cyme.features.diagnosis.rules.watched import leaving, watched_workers
+from cyme.features.diagnosis.rules.watched import leaving, left_behind, watched_workers
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.latest import Latest
 from cyme.models.alerts import Alert
@@ -135,7 +136,10 @@ class BrokerFactFinder(UseCases):
         measuring = sources.spawn(self._cluster_facts.recent_memory, running)
         sources.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
         limiting = sources.spawn(
-            self._limit_facts.with_trends, asked.apps, ledger.recents, deadline - began
+            self._limit_facts.with_trends,
+            asked.apps,
+            ledger.clocks.tasks(ledger.recents),
+            deadline - began,
         )
         stopped = [name for name, state in states.items() if state not in ASKABLE]
         queues = self._queue_facts.first_look(asked, stopped)
@@ -158,18 +162,21 @@ class BrokerFactFinder(UseCases):
         sources.join(timeout=max(0.0, deadline - time.monotonic()))
 
         # A source that has not ended has no value.
-        strays = tuple(searching.value or ())
+        strays, abandoned = searching.value or ((), ())
         stacks: Mapping[str, Sequence[Thread]] = reading.value or {}
         queues = self._queue_facts.with_strays(
             asked, facts.queues, strays, facts.known_tasks, ledger
         )
-        names = self._outcome_facts.names(asked, ledger.outcomes, asked.apps, list(ledger.recents))
+        names = self._outcome_facts.names(
+            asked, ledger.outcomes, asked.apps, ledger.clocks.tasks(ledger.recents)
+        )
         limits = [each for each in limiting.value or () if asked.includes_any(each.usage.waiting)]
         return replace(
             facts,
             workers=tuple(workers),
             queues=tuple(queues),
             strays=strays,
+            abandoned=abandoned,
             server=inspection.server,
             servers=locating.value or {},
             backends=checking.value or (),
@@ -203,6 +210,8 @@ class BrokerFactFinder(UseCases):
         """Return the facts that follow from the workers' answers and events, without any call."""
         now = self._clock.wall()
         tasks = ledger.recents.newest(lambda each: asked.may_concern(self._app_of(each)), TASKS_MAX)
+        tasks = ledger.clocks.tasks(tasks)
+        inspection = replace(inspection, workers=ledger.clocks.answers(inspection.workers))
         by_node = workers_seen(tasks, now)
         heard = {each.node for each in ledger.workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
@@ -211,8 +220,10 @@ class BrokerFactFinder(UseCases):
         workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
         apps, name_of = asked.apps, asked.name_of
-        stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of)
-        returning = set(leaving(pasts, by_node, now))
+        left = {each.uuid: each for each in left_behind(pasts, tasks, inspection, now)}
+        stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of, left)
+        longest_s = seen.longest_runtimes(tasks)
+        returning = set(leaving(pasts, by_node, now, longest_s))
         known_tasks = self._known_tasks(asked, workers)
         others = self._unmanaged_workers.known_here(asked.broker)
         unmanaged = [
@@ -232,6 +243,8 @@ class BrokerFactFinder(UseCases):
             tasks=self._not_cancelled(seen.troubled(tasks, now, name_of)),
             lost=tuple(seen.lost(tasks, now, name_of)),
             stranded=self._not_cancelled(it for it in stranded if it.instance not in returning),
+            left=tuple(each for each in left.values() if asked.concerns(each.instance)),
+            doubled_tasks=tuple(succeeded_again(tasks, ledger.workers(now), now)),
             unreceived=tuple(
                 each
                 for each in seen.unreceived(tasks, now, ledger.missed_at)
@@ -241,7 +254,7 @@ class BrokerFactFinder(UseCases):
             usual_s=self._task_reports.usual_s(
                 {task.name for each in workers for task in each.tasks}
             ),
-            longest_s=seen.longest_runtimes(tasks),
+            longest_s=longest_s,
             parents=seen.parents(tasks),
             known_tasks=known_tasks,
             unmanaged=tuple(unmanaged),
