@@ -123,7 +123,7 @@ class Examiner:
             is_about_it = is_of_release or defect.task in alert.reason or defect.error is None
             if is_about_it and began_at <= at <= ended_at + AFTERMATH_S:
                 yield str(defect)
-        if alert.data["alert"] not in {AlertKind.RELEASE_FAILED, AlertKind.TASKS_FAILING}:
+        if alert.data["alert"] in {AlertKind.BROKER_LOST, AlertKind.TASKS_NOT_RUN}:
             for fault, began_at, ended_at in reversed(self._site.incidents):
                 if not is_harmless(fault) and began_at <= at <= ended_at + AFTERMATH_S:
                     yield fault.kind

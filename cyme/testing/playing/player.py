@@ -32,6 +32,9 @@ RETURN_S = 0.1, 3.0
 #: The same from the message of a retry to its event.
 RETRIED_S = 0.0003, 0.03
 
+#: A worker with so many tasks a second sends its events in batches.
+BUSY_PER_S = 20
+
 #: The branch's listener misses the events of so many seconds after a lost connection.
 DEAF_S = 1.0
 
@@ -58,6 +61,8 @@ class Player(Scene):
         self._fetching: dict[Worker, None] = {}  # the one that has waited longest is first
         self._unsent: dict[Worker, list[TaskEvent | WorkerEvent]] = {}
         self._is_heard = True
+        rate_per_s = sum(each.rate_per_s for each in day.traffic.flows) / day.setup.workers
+        self._events_s = BATCH_S if rate_per_s >= BUSY_PER_S else HOP_S
 
     def start(self) -> None:
         for instance in self.wanted:
@@ -208,7 +213,7 @@ class Player(Scene):
 
     def _emit(self, worker: Worker, event: TaskEvent | WorkerEvent) -> None:
         if worker not in self._unsent:
-            self._soon(BATCH_S, self._flush, worker)
+            self._soon(self._events_s, self._flush, worker)
         self._unsent.setdefault(worker, []).append(event)
 
     def _flush(self, worker: Worker) -> None:
