@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from math import inf
 from typing import Final
 
@@ -19,7 +20,6 @@ from cyme.features.diagnosis.rules.inputs import (
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.baselines import SAMPLES_MIN
-from cyme.monitoring.reserved import reserved_by_queue
 from cyme.text.words import counted, duration
 from cyme.timers import timer_s
 
@@ -40,7 +40,7 @@ MINUTE_S: Final = 60.0
 PASSING_S: Final = 150.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Case:
     """One queue, and the workers that should consume from it.
 
@@ -61,11 +61,11 @@ class Case:
         )
         return cls(facts, queue, tuple(workers))
 
-    @property
+    @cached_property
     def running(self) -> tuple[WorkerFacts, ...]:
         return tuple(each for each in self.workers if each.runs)
 
-    @property
+    @cached_property
     def consuming(self) -> tuple[WorkerFacts, ...]:
         """The running workers, except those that report that they do not consume the queue."""
         return tuple(
@@ -83,15 +83,10 @@ class Case:
         """The node names of the unmanaged workers that consume from the queue."""
         return tuple(each.node for each in self.facts.unmanaged if self.queue.name in each.queues)
 
-    @property
+    @cached_property
     def reserved(self) -> int:
         """The number of the queue's tasks that workers have received and not started."""
-        return sum(
-            reserved_by_queue(each.queues | {self.queue.name}, each.answer, each.seen)[
-                self.queue.name
-            ]
-            for each in self.running
-        )
+        return sum(each.reserved_by_queue[self.queue.name] for each in self.running)
 
     @property
     def waiting(self) -> int:
@@ -154,12 +149,6 @@ class Case:
         """Whether the waiting tasks are a few that start next, or are behind a short batch."""
         are_next = self.waiting <= min(self.slots, SAMPLES_MIN - 1)
         return are_next or self._has_short_batch
-
-    @property
-    def is_felt(self) -> bool:
-        """Whether a backlog delays its tasks by more than a few seconds."""
-        least = max(SAMPLES_MIN, self.per_minute * STANDSTILL_S / MINUTE_S)
-        return self.waiting > least and not self.is_passing
 
     @property
     def largest_share(self) -> tuple[str, ...]:

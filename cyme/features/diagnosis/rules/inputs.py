@@ -5,8 +5,10 @@ An unknown value is None, never 0.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final
 
 from cyme.errors import FailureKind
@@ -20,6 +22,7 @@ from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
 from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.outcomes import NameOutcomes
+from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.roster import Deliveries
 
 #: The name of a task that a worker must be running, although it has not reported one.
@@ -77,7 +80,7 @@ class QueueFacts:
     sender: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class WorkerFacts:
     """A worker, whoever started it.
 
@@ -164,7 +167,12 @@ class WorkerFacts:
         """Its tasks, from its own answer or else from its events."""
         return self.seen if self.answer is None else self.answer.tasks
 
-    @property
+    @cached_property
+    def reserved_by_queue(self) -> Counter[str]:
+        queues = self.queues.union(self.answer.queues if self.answer else ())
+        return reserved_by_queue(queues, self.answer, self.seen)
+
+    @cached_property
     def active(self) -> tuple[HeldTask, ...]:
         return tuple(each for each in self.tasks if each.holding is Holding.ACTIVE)
 

@@ -27,7 +27,6 @@ from cyme.features.diagnosis.rules.case import (
     LASTING_S,
     MINUTE_S,
     OLD_S,
-    PASSING_S,
     STALLED_AFTER_S,
     STANDSTILL_S,
     Case,
@@ -64,11 +63,15 @@ from cyme.features.diagnosis.rules.rule import (
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.models.inspection import HeldTask
 from cyme.models.limits import read_rate
+from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.reserved import queue_of
 from cyme.text.words import counted, duration
 
 #: Work has stopped if it has waited for this many seconds, and none has ended meanwhile.
 STOPPED_AFTER_S: Final = 60.0
+
+#: A backlog keeps growing if it has risen in two steps of this many seconds.
+RISE_STEP_S: Final = 45.0
 
 #: The figures of a queue are no evidence after this many seconds.
 STALE_S: Final = 90.0
@@ -230,20 +233,22 @@ def _piling(case: Case) -> Doubt | Note | None:
 
 def _falling_behind(case: Case) -> Finding | None:
     backlog, name = case.progress.backlog, case.queue.name
-    counts = backlog.steps(MINUTE_S, 2)
-    if not counts or backlog.is_shrinking or case.may_grow or case.is_passing:
+    if backlog.is_shrinking or case.may_grow or case.is_passing:
         return None
-    has_lasted = case.facts.age(backlog.since) >= PASSING_S
-    if backlog.rises(MINUTE_S) and case.is_felt and (has_lasted or case.waiting > case.per_minute):
-        reason = f"More tasks arrive in {name} than end: {case.waiting} wait"
-        finding = _about(
-            case, Cause.FALLING_BEHIND, f"{reason}, after {counts[0]} two minutes ago."
-        )
+    is_felt = case.waiting > max(SAMPLES_MIN, case.per_minute * STANDSTILL_S / MINUTE_S)
+    if backlog.rises(RISE_STEP_S) and is_felt:
+        earlier = f"{backlog.steps(RISE_STEP_S, 2)[0]} over {duration(2 * RISE_STEP_S)} ago"
+        reason = f"More tasks arrive in {name} than end: {case.waiting} wait, after {earlier}."
+        finding = _about(case, Cause.FALLING_BEHIND, reason)
         if case.consuming and all(each.is_busy for each in case.consuming):
             return replace(finding, remedy=case.one_more(case.consuming[0]), command="", advice="")
         return finding
+    counts = backlog.steps(MINUTE_S, 2)
     is_standing = (
-        counts[-1] >= counts[0] and case.waited_s >= OLD_S and case.idle_s < STOPPED_AFTER_S
+        counts
+        and counts[-1] >= counts[0]
+        and case.waited_s >= OLD_S
+        and case.idle_s < STOPPED_AFTER_S
     )
     if is_standing and not _rate_limited_s(case):
         reason = f"A task of {name} has waited for {duration(case.waited_s)}"
