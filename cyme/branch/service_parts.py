@@ -38,7 +38,7 @@ from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
 from cyme.models.names import WATCHED_APP
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.monitoring.queues import QueueMonitor, QueuePollers
+from cyme.monitoring.queues import QueueMonitor
 from cyme.service.parts import Parts
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
@@ -79,7 +79,7 @@ def service_parts(
 ) -> Parts:
     """Return the parts of a ``Service``. Nothing is started."""
     settings, access_to = base.settings, broker_parts.access_to
-    inspections, pollers = AnyInspections(access_to), QueuePollers()
+    inspections, pollers = AnyInspections(access_to), broker_parts.pollers
     new_queue_monitor = partial(
         QueueMonitor,
         pollers=pollers,
@@ -102,6 +102,7 @@ def service_parts(
         peers=cluster.peers,
         default_broker=base.default.broker,
         default_result_backend=base.default.result_backend,
+        clock_behind_s=cluster.driver.clock_behind_s,
         not_joined=cluster.driver.not_joined,
         unheard=cluster.driver.unheard,
         credentials=cluster.credentials,
@@ -139,6 +140,7 @@ def service_parts(
         mutes=_shared_mutes(base, cluster),
         task_history=_task_history(base),
         alerts=open_alerts.firing,
+        lasting_findings=open_alerts.lasting_findings,
         on_run_by_hand=unsent_runs.forget_refusal,
     )
 

@@ -116,6 +116,8 @@ def idle_parts(**given):
         "adoption_file": AdoptionFile(),
         "task_history": None,
         "alerts": tuple,
+        "lasting_findings": list,
+        "clock_behind_s": lambda _branch: 0.0,
         "not_joined": str,
         "unheard": tuple,
         "credentials": None,
@@ -163,6 +165,8 @@ class House:
         self.peers = Peers(self.members, infos[0].id)
         self.load_average = 1.5
         self.alerts = ()
+        self.findings = []
+        self.behind_s = {}
         self.run_by_hand = []
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
@@ -208,6 +212,8 @@ class House:
             browser=self.browser,
             read_stacks=self.stacks.read,
             alerts=lambda: self.alerts,
+            lasting_findings=lambda: self.findings,
+            clock_behind_s=lambda branch: self.behind_s.get(branch, 0.0),
             on_run_by_hand=self.run_by_hand.append,
         )
         self.service = Service(replace(parts, **options))

@@ -127,6 +127,9 @@ class Finding:
         is_certain: Whether it was observed, and not only inferred.
         newer_cause: Carries the cause between branches; see ``compatibility``.
         since: When it opened, in seconds since 1970 UTC; None if that is not known.
+        may_pass: Whether it may be a brief episode. It raises no alert until it is known to last.
+        observation: What a branch has observed by itself; None for the finding of a diagnosis.
+        until: When it will end by itself, if that is known.
     """
 
     cause: Cause
@@ -144,6 +147,9 @@ class Finding:
     is_certain: bool = True
     newer_cause: str = ""
     since: float | None = None
+    may_pass: bool = False
+    observation: str | None = None
+    until: float | None = None
 
     def __post_init__(self) -> None:
         if self.remedy is not None and not self.command:
@@ -259,6 +265,8 @@ class Diagnosis:
         muted = ", apart from what is muted" if has_muted else ""
         if buts := self._reservations(has_muted=has_muted):
             return f"Nothing is stuck{muted}, but {', and '.join(buts)}. {self.basis}"
+        if not (self.basis.queues or self.basis.workers):  # workers may run that no app names
+            return f"Cyme has no finding{muted}. {self.basis}"
         return f"All is well{muted}. {self.basis}"
 
     def _reservations(self, *, has_muted: bool) -> list[str]:
