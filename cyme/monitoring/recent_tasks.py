@@ -216,7 +216,7 @@ class SeenTask:
         # Not ``self.retries``, which the ``sent`` event of a retry has raised already.
         if (receipt.retries or 0) > self.received_retries or self.waits_again or self.is_ignored:
             return True
-        if not self.deliveries:
+        if self.deliveries <= 0:  # the event of its parking may come first
             return False
         is_other_call = (receipt.name or self.name, receipt.call) != (self.name, self.call)
         return is_other_call or (self.sent_at or 0.0) > (self.ended_at or receipt.at)

@@ -37,3 +37,9 @@ def test_one_task_may_wait_behind_long_ones():
     shop.send("export", 250, times=2)
     shop.send("mail", 0.1)
     assert shop.run(300).story() == [""]
+
+
+def test_a_batch_that_is_still_being_sent_wakes_nobody_in_its_first_minute():
+    shop = Shop().flow("digest", 8, 1)
+    assert [each.may_pass for each in shop.run(40).looks[-1].findings] == [True]
+    assert [each.may_pass for each in shop.run(40).looks[-1].findings] == [False]

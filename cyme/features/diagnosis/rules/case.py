@@ -109,6 +109,11 @@ class Case:
         return max(in_queue_s, self.facts.age(self.progress.reserved_at))
 
     @property
+    def backlog_s(self) -> float:
+        """For how long tasks are known to have waited without a break."""
+        return max(self.waited_s, self.facts.age(self.progress.backlog.since))
+
+    @property
     def ended_s(self) -> float:
         """The seconds since a task was last reported to end; infinite if none was."""
         ended_at = self.progress.ended_at

@@ -9,7 +9,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from statistics import median
 from typing import Any, Final
@@ -50,15 +50,6 @@ SILENT_MIN_S: Final = 600.0
 _EXCEPTION_CHARS_MAX: Final = 100
 
 
-def deviations(facts: Facts) -> Iterator[Finding]:
-    cases = {each.name: Case.of(facts, each) for each in facts.queues}
-    for name in facts.names:
-        case = cases.get(name.queue)
-        for rule in (_worker_differs, _slower, _loops, _floods, _waits_longer, _stopped):
-            if finding := rule(facts, name, case):
-                yield finding
-
-
 def _about(name: NameFacts, cause: Cause, reason: str, *seen: str, **more: Any) -> Finding:
     finding = Finding(cause=cause, app=name.app, queue=name.queue, name=name.name, reason=reason)
     return replace(replace(finding, evidence=tuple(map(Evidence, seen))), **more)
@@ -71,7 +62,7 @@ def in_short(exception: str) -> str:
 # --- workers -------------------------------------------------------------------------------------
 
 
-def _worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Finding | None:
+def worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Finding | None:
     """One worker is slow with tasks that the other workers of the queue run well."""
     for own in name.runs:
         # The latest runs decide, so that the finding ends soon after the fault.
@@ -125,7 +116,7 @@ def _compared(times: Baseline) -> str:
     return f"{fine_duration(times.recent.typical)}, usually {fine_duration(times.usual.typical)}"
 
 
-def _slower(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+def slower(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     times = name.outcomes.run_s
     grows = case is not None and (case.is_overloaded or case.queue.is_growing)
     if not (_is_longer(facts, times) and (grows or _lasts(times, case))):
@@ -143,7 +134,7 @@ def _slower(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     )
 
 
-def _waits_longer(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+def waits_longer(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     times = name.outcomes.wait_s
     if case is None or not (_is_longer(facts, times) and _lasts(times, case) and case.waiting):
         return None
@@ -185,7 +176,7 @@ def _slot_s(case: Case, name: NameFacts) -> float:
     return name.received * typical_s + sum(case.facts.age(task.began_at) for task in running)
 
 
-def _loops(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+def loops(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     """A task sends itself again and again, or multiplies faster than its queue drains."""
     grows = case and case.is_overloaded and _fills(facts, name) and name.self_sent >= name.received
     repeats = name.repeated >= LOOPS_MIN and facts.age(name.outcomes.arrived_at) < LASTING_S
@@ -205,7 +196,7 @@ def _loops(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     )
 
 
-def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     """Unusually many tasks of one name fill a queue, and those of other names wait behind them."""
     if case is None or not case.waiting or not case.consuming:
         return None
@@ -243,18 +234,18 @@ def _floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     )
 
 
-def _stopped(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
+def stopped(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     """Tasks that should keep coming have stopped, and do not wait anywhere."""
     stats, period_s = name.outcomes, name.beat_period_s
     silent_s = facts.age(max(stats.arrived_at, facts.missed_at))
     if case is None or case.waiting or name.is_limited or stats.arrivals < SAMPLES_MIN // 2:
         return None
-    stopped = f"No {name.name} has arrived for {duration(facts.age(stats.arrived_at))}"
+    absence = f"No {name.name} has arrived for {duration(facts.age(stats.arrived_at))}"
     if period_s is not None and silent_s > 2 * period_s + BEAT_MARGIN_S:
         return _about(
             name,
             Cause.TASKS_STOPPED,
-            f"{stopped}: the application's beat has stopped or hangs.",
+            f"{absence}: the application's beat has stopped or hangs.",
             f"its beat_schedule sends the task at least every {duration(period_s)}",
             remedy=Remedy(RemedyAction.TAKE_OVER, app=name.app),
             advice="Stop that beat first, and Cyme sends its entries. Or restart the beat.",
@@ -266,7 +257,7 @@ def _stopped(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None
     return _about(
         name,
         Cause.TASKS_STOPPED,
-        f"{stopped}, although it usually comes around the clock.",
+        f"{absence}, although it usually comes around the clock.",
         f"the longest gap before was {duration(stats.longest_gap_s)}",
         advice="Check the program that sends it, and that program's connection to the broker.",
     )

@@ -21,6 +21,7 @@ from cyme.features.diagnosis.rules import (
     additions,
     brokers,
     consuming,
+    deviations,
     doubled_runs,
     failures,
     holding,
@@ -41,7 +42,6 @@ from cyme.features.diagnosis.rules import (
     workflows,
 )
 from cyme.features.diagnosis.rules.case import Case, cases_of
-from cyme.features.diagnosis.rules.deviations import deviations
 from cyme.features.diagnosis.rules.effects import without_effects
 from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
@@ -52,6 +52,7 @@ from cyme.features.diagnosis.rules.rule import (
     Rule,
     RuledOut,
     Statement,
+    for_each_name,
     for_each_queue,
     statements,
 )
@@ -113,7 +114,14 @@ RULES: Final[tuple[Rule, ...]] = (
     losses.unrouted,
     doubled_runs.doubled_schedules,
     failures.failing_tasks,
-    deviations,
+    for_each_name(
+        deviations.worker_differs,
+        deviations.slower,
+        deviations.loops,
+        deviations.floods,
+        deviations.waits_longer,
+        deviations.stopped,
+    ),
     doubled_runs.doubled_tasks,
     watched.tasks_left_behind,
     workflows.stalled_workflows,

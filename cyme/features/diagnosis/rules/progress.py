@@ -151,7 +151,7 @@ def _pausing(case: Case) -> Doubt | None:
 
 def _stood_s(case: Case) -> float:
     """Return for how long tasks have waited while none has ended."""
-    return min(case.idle_s, max(case.waited_s, case.facts.age(case.progress.backlog.since)))
+    return min(case.idle_s, case.backlog_s)
 
 
 def _excused_s(case: Case) -> float:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from cyme.features.diagnosis.rules.case import Case, Verdict, cases_of
 from cyme.features.diagnosis.rules.findings import Basis, Finding
-from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +75,17 @@ def for_each_queue(*checks: Callable[[Case], Verdict]) -> Rule:
         for case in (each for each in cases_of(facts) if not each.queue.is_paused):
             for verdict in filter(None, (check(case) for check in checks)):
                 yield RuledOut(verdict) if isinstance(verdict, str) else in_queue(case, verdict)
+
+    return rule
+
+
+def for_each_name(*checks: Callable[[Facts, NameFacts, Case | None], Finding | None]) -> Rule:
+    """Return the rule that checks each name of tasks, with the queue of its latest task."""
+
+    def rule(facts: Facts) -> Iterator[Finding]:
+        cases = {each.queue.name: each for each in cases_of(facts)}
+        for name in facts.names:
+            yield from filter(None, (check(facts, name, cases.get(name.queue)) for check in checks))
 
     return rule
 
