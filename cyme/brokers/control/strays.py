@@ -178,12 +178,17 @@ def _is_listened(client: Any, database: int) -> bool:
 
 
 def _read(client: Any, key: str, queue: str, location: str, has_workers: bool) -> StrayQueue:
+    idle_s = None
+    # Reading the list resets this time. A server that evicts by frequency does not keep it.
+    with suppress(redis.ResponseError):
+        idle_s = client.object("idletime", key)
     return StrayQueue(
         name=queue,
         location=location,
         depth=int(client.llen(key)),
         task=_task_in(oldest_messages(client, [key]).get(key)),
         has_workers=has_workers,
+        idle_s=idle_s,
     )
 
 
