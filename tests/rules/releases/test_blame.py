@@ -123,6 +123,13 @@ def test_tasks_that_go_on_expiring_without_a_backlog_fail_a_deploy(later, depth,
     assert (bool(judged.fault), bool(judged.others)) == (is_brought, not is_brought)
 
 
+@pytest.mark.parametrize("cause", [Cause.WORKFLOW_STALLED, Cause.TASKS_DOUBLED])
+def test_what_one_killed_worker_leaves_fails_a_deploy_only_if_it_recurs(cause):
+    once, again = found(cause, tasks=("a",)), found(cause, tasks=("b", "a"))
+    assert not fault(once)
+    assert health(first(), [once, again], BUSY).fault
+
+
 def test_only_a_deploy_that_advances_is_diagnosed():
     others = change()[1], first(waived=(COMPARISON,)), deploy(state=ReleaseState.REVERTING)
     assert is_diagnosed(first())

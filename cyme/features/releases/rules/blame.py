@@ -7,7 +7,8 @@ Laws:
 * Tasks that wait where no worker takes them are the release's, unless its caller has allowed that.
 * A backlog is the release's if its workers lag. Otherwise more tasks arrive.
 * Tasks that go on expiring without a backlog are the release's, on whichever worker: a new worker
-  may have sent them. Those that expired only during a restart are not.
+  may have sent them. Those that expired only during a restart are not. Stalled workflows and
+  doubled tasks must recur likewise, because one killed worker causes a few.
 * Any other finding is the release's unless it names a worker that runs the earlier code. So a new
   cause of the diagnosis counts without a change here.
 * A finding counts once two diagnoses in a row have given it, because restarts cause brief ones.
@@ -53,6 +54,8 @@ _BACKLOG: Final = frozenset({
     Cause.FALLING_BEHIND, Cause.TASKS_EXPIRED, Cause.SCALING_LIMITED, Cause.SCHEDULE_LATE,
     Cause.SLOTS_UNUSED, Cause.WAITS_LONGER, Cause.QUEUE_DEEP,
 })  # fmt: skip
+
+_IF_RECURRING: Final = frozenset({Cause.TASKS_EXPIRED, Cause.WORKFLOW_STALLED, Cause.TASKS_DOUBLED})
 
 _NOT_OF_CODE: Final = frozenset({
     Cause.BROKER_AWAY, Cause.BROKER_FULL, Cause.BROKER_DROPS, Cause.BRANCH_FAILED,
@@ -114,7 +117,7 @@ def health(
     def is_caused_by_release(finding: Finding) -> bool:
         if _is_brought(release, finding, tasks):
             return True
-        return not has_backlog and _expire_anew(finding, repeated)
+        return not has_backlog and _recurs(finding, repeated)
 
     brought = [each for each in new if is_caused_by_release(each)]
 
@@ -175,13 +178,13 @@ def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
         is_theirs = not finding.instances or not tasks.lagging.isdisjoint(finding.instances)
         return bool(tasks.lagging) and is_theirs
     names_only_new_workers = all(is_admitted(release, each) for each in finding.instances)
-    return cause not in _NOT_OF_CODE and names_only_new_workers
+    return cause not in _NOT_OF_CODE | _IF_RECURRING and names_only_new_workers
 
 
-def _expire_anew(finding: Finding, earlier: Mapping[str, Finding]) -> bool:
-    """Return whether a finding names expired tasks that the earlier diagnoses did not."""
+def _recurs(finding: Finding, earlier: Mapping[str, Finding]) -> bool:
+    """Return whether a finding names tasks that the earlier diagnoses did not."""
     earlier_tasks = earlier[_key(finding)].tasks if _key(finding) in earlier else ()
-    return finding.cause is Cause.TASKS_EXPIRED and not set(finding.tasks) <= set(earlier_tasks)
+    return finding.cause in _IF_RECURRING and not set(finding.tasks) <= set(earlier_tasks)
 
 
 def _fault(release: Release, finding: Finding) -> str:
