@@ -218,7 +218,7 @@ class SeenTask:
             return True
         if self.deliveries <= 0:  # the event of its parking may come first
             return False
-        is_other_call = (receipt.name or self.name, receipt.call) != (self.name, self.call)
+        is_other_call = len({receipt.name, self.name} - {""}) > 1 or receipt.call != self.call
         return is_other_call or (self.sent_at or 0.0) > (self.ended_at or receipt.at)
 
     def _take_receipt(self, event: TaskEvent, retries: int) -> None:

@@ -10,7 +10,13 @@ from cyme.features.diagnosis.rules.catalogue import alert_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.doubled_runs import beats_behind
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import BackendFault, DoubledSchedule, TroubledTask
+from cyme.features.diagnosis.rules.inputs import (
+    BackendFault,
+    DoubledSchedule,
+    DoubledTask,
+    NameFacts,
+    TroubledTask,
+)
 from cyme.models.broker import REDIS
 from cyme.models.inspection import RedisInfo, StrayQueue
 from cyme.models.limits import TaskLimit
@@ -18,6 +24,7 @@ from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.monitoring.outcomes import NameOutcomes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.worker_protocol.additions import DISABLED
 from tests.rules.diagnosis.builders import (
@@ -138,6 +145,13 @@ STUCK = {
     "one worker of an app runs older code": (
         idle(worker(), replace(of_bank(), app="shop"), not_run=(unrun(UNKNOWN, "bill"),)),
         Cause.TASK_NOT_REGISTERED, "w1 does not know the task bill",
+    ),
+    "an id has succeeded twice": (
+        idle(
+            names=(NameFacts(name="mail", app="shop", queue="orders", outcomes=NameOutcomes()),),
+            doubled_tasks=(DoubledTask(uuid="t9", name="mail"),),
+        ),
+        Cause.TASKS_DOUBLED, "1 task of mail succeeded twice",
     ),
     "a chain has failed": (
         idle(not_run=(unrun("KeyError()", followers=REST),) * 2),
