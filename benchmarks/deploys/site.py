@@ -94,7 +94,7 @@ class Site:
         if not (branches := running(run.directory / "state")):
             raise BenchmarkFailed("The branch has ended.")
         variables = {"CYME_URL": str(branches[0].url), "CYME_TOKEN": str(branches[0].token)}
-        command = run.python.with_name("cyme"), "deploy", APP, f"workdir={code}", *options
+        command = str(run.python.with_name("cyme")), "deploy", APP, f"workdir={code}", *options
         process, status = run.spawn(code.name, *command, variables=variables), None
         try:
             status = process.wait(RELEASE_S_MAX)

@@ -111,7 +111,7 @@ class Branch:
             "default_broker": BROKER,
             "inspections": broker,
         }
-        given = common | {
+        given: dict[str, Any] = common | {
             "journal": Journal(clock, BRANCH),
             "members": members,
             "peers": peers,
