@@ -8,7 +8,7 @@ import click
 import docutils.core
 import pytest
 
-from benchmarks.day.command import day
+from benchmarks.__main__ import ALONE
 from cyme.branch.setup.commands import init
 from cyme.branch.setup.leaving import leave
 from cyme.cli.root import root
@@ -123,7 +123,7 @@ def test_a_page_renders_where_only_docutils_is(name):
 
 def test_nothing_names_a_flag_that_there_is_not():
     known = {row.flag for row in TABLE} | {alias for row in TABLE for alias in row.aliases}
-    for command in (root, init, leave, day):
+    for command in (root, init, leave, *ALONE.values()):
         known |= set(_options_of(command))
     unknown = {
         flag: path.name

@@ -108,6 +108,7 @@ def test_good_code_stays_and_broken_code_goes_back_with_an_alert():
         gevent.sleep(30)
         assert branch.deploy("/srv/good").state == "done"
         assert not branch.alerts()
+        assert branch.service.diagnoses.why().is_whole
         planted = player.plant("/srv/broken", Defect(task=KIND.name, error=ERROR))
         release = branch.deploy("/srv/broken")
         gevent.sleep(30)

@@ -15,7 +15,6 @@ import gevent
 
 from cyme.application.known import KnownApplications
 from cyme.branch.duties import Duties, make_duties
-from cyme.branch.offline.stand_ins import unsupported
 from cyme.events.event import Event
 from cyme.events.log import Journal
 from cyme.features.adoption.file import AdoptionFile
@@ -62,7 +61,6 @@ class Branch:
         self._records.load()
         parts = self._parts(directory)
         self.service = Service(parts)
-        parts.peers.serve(*self.service.remote_targets())
         self.duties = self._duties(parts, directory)
         self.events: list[Event] = []
         parts.journal.subscribe(self.events.append)
@@ -139,9 +137,12 @@ class Branch:
             "mutes": SharedMutes(None, records=records, peers=peers, clock=clock),
             "task_history": HistoryWriter(directory / "tasks", kept_s=7 * DAY_S, bytes_max=2**30),
             "alerts": lambda: self.duties.alerts.firing(),  # noqa: PLW0108 - they are built later
+            "lasting_findings": lambda: self.duties.alerts.lasting_findings(),  # noqa: PLW0108
         }
         needed = (each.name for each in fields(Parts) if each.default is MISSING)
-        return Parts(**{name: unsupported(f"has {name}") for name in needed} | given)
+        # The use of any other part must crash. A refusal would pass for a diagnosis with a gap.
+        chosen: dict[str, Any] = {name: given.get(name) for name in needed}
+        return Parts(**chosen)
 
     def _duties(self, parts: Any, directory: Path) -> Duties:
         """Build the duties with the wiring of a real branch."""
@@ -163,7 +164,7 @@ class Branch:
                 driver=having(clock_fault=str, not_joined=str),
             ),
             self.service,
-            broker_parts=having(brokers=parts.brokers, lease_of=unsupported("has leases")),
+            broker_parts=having(brokers=parts.brokers, lease_of=None),
             supervisor=parts.supervisor,
             unsent_runs=UnsentRuns(parts.journal, parts.clock),
         )
