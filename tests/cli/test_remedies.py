@@ -19,6 +19,7 @@ from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.stacks import Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
+from cyme.monitoring.errors.comparison import Sides
 from cyme.testing import WALL_S
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID
@@ -56,8 +57,13 @@ def of_deviations():
     steady = {"in_rate": 1.0, "out_rate": 1.0, "per_minute": 60.0, "oldest_s": 90.0}
     stopped = Broker().run("...", after_s=60.0)
     stopped.now += 200.0
-    yield from usual().run("F" * 9).findings()
-    yield from usual().run("F" * 10, on="w2").findings()
+    one_fails, released = usual(), usual()
+    released.release = 1
+    for _ in range(15):
+        one_fails.run(".", after_s=3.0).run("F", on="w2")
+    yield from usual().run("F" * 9, after_s=9.0).findings()
+    yield from one_fails.findings()
+    yield from released.run("F" * 9, 9.0).findings(of_names={"deployed": Sides(release=1)})
     yield from usual().run("." * 8, after_s=3.0, run_s=3.0).findings(**GROWS)
     yield from usual(after_s=9.0).run("." * 200, after_s=0.3, name="export").findings(**GROWS)
     yield from usual(wait_s=0.5).run("." * 100, 1.0, wait_s=90.0).findings(depth=90, queue=steady)

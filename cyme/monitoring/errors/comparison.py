@@ -21,7 +21,6 @@ from itertools import chain, groupby, takewhile
 from math import inf
 from typing import Final
 
-from cyme.monitoring.errors.endings import LOST
 from cyme.monitoring.errors.evidence import (
     ERRORS_MIN,
     ODDS_FACTOR,
@@ -35,7 +34,7 @@ from cyme.monitoring.errors.evidence import (
     presumed,
     total,
 )
-from cyme.monitoring.errors.kinds import EPISODE_S, Nature
+from cyme.monitoring.errors.kinds import EPISODE_S, LOST, Nature
 from cyme.monitoring.errors.periods import Period
 from cyme.monitoring.errors.record import Kind, NameRecord
 from cyme.text.words import counted, listed

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cyme.models.task_events import STATES, TaskEvent, TaskEventKind, call_in, unregistered_name
+from cyme.monitoring.errors.kinds import LOST, REJECTED
 from cyme.monitoring.errors.record import Ending
 from cyme.monitoring.performance.runs import ENDS, Series
 from cyme.monitoring.recent_tasks import SeenTask
@@ -14,9 +15,6 @@ from cyme.monitoring.vitals import TaskSighting
 ENDINGS: Final = ENDS | {TaskEventKind.REJECTED, TaskEventKind.LOST}
 ENDED_STATES: Final = tuple(sorted(STATES[each] for each in ENDINGS))
 
-#: The exception of a run whose event has none.
-LOST: Final = "WorkerLostError('its worker ended while it ran')"
-REJECTED: Final = "Reject()"
 _IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
 
 

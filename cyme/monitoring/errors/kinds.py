@@ -54,6 +54,10 @@ _PATTERNS: Final = {
     ),
 }
 
+#: The exceptions of runs whose events have none.
+LOST: Final = "WorkerLostError('its worker ended while it ran')"
+REJECTED: Final = "Reject()"
+
 _LINE: Final = re.compile(r":\d+(?= in )")
 _ID_BYTES: Final = 4
 

@@ -21,7 +21,7 @@ from msgspec import Struct, field, structs
 from cyme.latest import Latest
 from cyme.models.task_events import exception_class
 from cyme.monitoring.errors.evidence import ERRORS_MIN
-from cyme.monitoring.errors.kinds import Nature, kind_id, nature_of, without_line
+from cyme.monitoring.errors.kinds import REJECTED, Nature, kind_id, nature_of, without_line
 from cyme.monitoring.errors.periods import PERIODS_MAX, Errors, Period, coarsened, joined
 from cyme.monitoring.performance.runs import Series
 
@@ -38,6 +38,7 @@ EPISODES_MAX: Final = 10
 LEAD_PERIODS: Final = 10
 
 _MESSAGE_CHARS_MAX: Final = 100
+_REJECTION: Final = kind_id(REJECTED, "", "")
 
 
 class Ending(NamedTuple):
@@ -99,8 +100,8 @@ class Streak(Struct, array_like=True):
 
     @property
     def kind(self) -> str:
-        """The kind that most of its tasks have raised."""
-        return max(self.tasks, key=self.tasks.__getitem__)
+        """The kind that most of its tasks have raised. A worker may reject each failed task too."""
+        return max(self.tasks, key=lambda key: (key != _REJECTION, self.tasks[key]))
 
     @property
     def span_s(self) -> float:

@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.releases.rules.errors import judged
 from cyme.monitoring.errors.comparison import Sides
-from cyme.monitoring.errors.endings import LOST
+from cyme.monitoring.errors.kinds import LOST
 from tests.rules.errors.story import Story, healthy
 
 

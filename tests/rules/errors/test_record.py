@@ -7,8 +7,8 @@ import pytest
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import call_in
 from cyme.monitoring.errors import record
-from cyme.monitoring.errors.endings import LOST, ending_of_row
-from cyme.monitoring.errors.kinds import Nature, nature_of
+from cyme.monitoring.errors.endings import ending_of_row
+from cyme.monitoring.errors.kinds import LOST, Nature, nature_of
 from cyme.monitoring.errors.periods import PERIODS_MAX
 from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.monitoring.performance.worker_releases import rejected, release_at, release_of

@@ -20,8 +20,8 @@ from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.task_events import REFUSALS
 from cyme.monitoring.errors import turns
-from cyme.monitoring.errors.endings import LOST, REJECTED
 from cyme.monitoring.errors.evidence import ERRORS_MIN, STRONG, Count, evidence, presumed, total
+from cyme.monitoring.errors.kinds import LOST, REJECTED
 from cyme.monitoring.errors.record import Kind
 from cyme.monitoring.errors.turns import Turn
 from cyme.monitoring.outcomes import FAILED
@@ -73,7 +73,7 @@ def _turns(name: NameFacts, kinds: Sequence[str], now: float) -> Iterator[Turn |
 def _is_open(facts: Facts, turn: Turn) -> bool:
     """Return whether an error is current. That of a rare task lasts until its next run is late."""
     kind = turn.kind
-    has_own_rule = kind.class_name in REFUSALS or kind.exception in {LOST, REJECTED}
+    has_own_rule = kind.class_name in REFUSALS or kind.exception == LOST
     gap_s = (kind.last_at - turn.since) / max(1, turn.count.errors - 1)
     return not has_own_rule and facts.age(kind.last_at) < max(LATELY_S, 3 * gap_s)
 
@@ -86,6 +86,8 @@ def _finding(facts: Facts, name: NameFacts, turn: Turn) -> Finding:
         how = "is only retried and never succeeds"
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)
         advice = "Until the cause is corrected, retry_backoff and max_retries limit the load."
+    if any(it.exception == REJECTED and it.task == kind.task for it in name.errors.kinds.values()):
+        remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)  # it is not listed
     if turn.release is not None:
         how += f" since release {turn.release}"
         remedy = Remedy(RemedyAction.ROLLBACK, app=name.app, size=turn.release)
