@@ -17,6 +17,9 @@ from cyme.testing.playing.ports import LOAD_S
 from cyme.testing.playing.replay import Deployed, Recording, Replay
 from cyme.testing.playing.virtual_time import virtual_time
 
+#: A replayed release may end so many seconds after the next one began, or the recording ended.
+LATE_S = 5.0
+
 
 class Played(NamedTuple):
     releases: list[Release]
@@ -36,7 +39,7 @@ def play(recording: Recording, *, is_simulated: bool = False) -> Played:
                 gevent.sleep(max(0.0, at - clock.wall()))
                 if deploy.defect and isinstance(scene, Player):
                     scene.plant(deploy.workdir, deploy.defect)
-                limit = {} if is_simulated else {"timeout_s": until - clock.wall()}
+                limit = {} if is_simulated else {"timeout_s": until + LATE_S - clock.wall()}
                 played.releases.append(branch.deploy(deploy.workdir, *deploy.waived, **limit))
             gevent.sleep(max(0.0, moments[-1] - clock.wall()))
     played.alerts.extend(each.reason for each in branch.alerts())
