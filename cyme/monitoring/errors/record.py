@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct, field, structs
 
 from cyme.latest import Latest
-from cyme.models.task_events import exception_class
+from cyme.models.task_events import REFUSALS, exception_class
 from cyme.monitoring.errors.evidence import ERRORS_MIN
 from cyme.monitoring.errors.kinds import REJECTED, Nature, kind_id, nature_of, without_line
 from cyme.monitoring.errors.periods import PERIODS_MAX, Errors, Period, coarsened, joined
@@ -199,6 +199,8 @@ class ErrorRecord:
         if ending.is_retried and ending.exception in {"", "None"}:
             return
         app, name, release = ending.series
+        if not name and exception_class(ending.exception) not in REFUSALS:
+            return  # the event with its name was lost, so each of its errors would seem new
         record = self._names[app, name] = self.of(app, name)
         self.changes += 1
         if len(record.queues) < QUEUES_MAX:

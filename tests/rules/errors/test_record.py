@@ -42,6 +42,11 @@ def test_a_retry_without_an_exception_is_no_run():
     assert not list(Story().old("k", exception="None").record)
 
 
+def test_a_task_without_a_name_counts_only_if_it_was_refused():
+    assert not list(Story().old(".K", name="").record)
+    assert list(Story().old("K", name="", exception="ContentDisallowed()").record)
+
+
 def test_old_runs_are_forgotten_with_their_kinds():
     story = Story().old("K", name="gone").old("K.").wait(100).old(".").old(".", name="young")
     story.record.forget(story.now - 50)

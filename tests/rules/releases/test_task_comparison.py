@@ -48,6 +48,7 @@ def test_a_worker_awaits_the_tasks_that_it_usually_runs():
         return [TaskRun(name=name, age_s=since_s + n * period_s) for n in range(5)]
 
     earlier = every(20, "report") + every(600, "hourly") + every(1, "batch", 900) + every(1, "mail")
+    earlier += every(1, "")  # the events with their names were lost
     found = compare(ran(0, 20, "mail"), [], earlier, watch_s=120.0)
     assert found.of("").awaited == ("report",)
 

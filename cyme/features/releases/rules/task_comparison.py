@@ -206,7 +206,7 @@ def _tallies(
     for instance in {run.instance for run in (*new, *waiting, *earlier)}.union(counted):
         own = unreported.get(instance, set())
         runs = [run for run in new if run.instance == instance and run.name not in own]
-        before = _by_name(run for run in earlier if run.instance == instance)
+        before = _by_name(run for run in earlier if run.instance == instance and run.name)
         awaited = [name for name in before.keys() - ended if _is_usual(before[name], watch_s)]
         tallies[instance] = Tally(
             ended=len(_ended(runs)),
