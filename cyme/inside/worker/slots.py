@@ -79,14 +79,18 @@ def _autoscale(limits: dict[str, int], autoscale: Any, panel: Any, **new_limits:
     return answer
 
 
-def in_pool(pool: Any) -> set[Any]:
-    """Return the tasks that a pool has received and still tracks."""
+def in_pool(pool: Any, *dropped: Any) -> set[Any]:
+    """Return the tasks that a pool has received and still tracks.
+
+    At a reconnect, Celery drops a task from its own lists if the process has yet to accept it. That
+    process runs it all the same, so a caller names the ``dropped`` tasks that it knows.
+    """
     jobs = getattr(getattr(pool, "_pool", None), "_cache", None)
     if jobs is None:  # it is no pool of processes
         return set(state.active_requests)
     # Up to Celery 5.5 that pool forgets its jobs at a reconnect, and their tasks stay "active".
     tracked_jobs = set(jobs.values())
-    requests = {*state.reserved_requests, *state.active_requests}
+    requests = {*state.reserved_requests, *state.active_requests, *dropped}
     return {each for each in requests if (job := each._apply_result) and job() in tracked_jobs}  # noqa: SLF001 - a weak reference to the job
 
 

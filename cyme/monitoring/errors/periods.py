@@ -80,8 +80,9 @@ def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list
     """Return new periods, in which those with the same release and the same key are added up."""
     by_key: dict[Hashable, Period] = {}
     for each in periods:
-        empty = Period(each.release, each.first_at, each.last_at)
-        period = by_key.setdefault((each.release, key(each)), empty)
+        group = each.release, key(each)
+        if (period := by_key.get(group)) is None:
+            period = by_key[group] = Period(each.release, each.first_at, each.last_at)
         period.last_at = max(period.last_at, each.last_at)
         period.succeeded += each.succeeded
         for kind, errors in each.errors.items():

@@ -3,6 +3,7 @@
 import time
 from contextlib import ExitStack
 
+import psutil
 import pytest
 import redis
 
@@ -44,6 +45,26 @@ def test_a_reconnect_returns_the_reserved_tasks_and_repeats_no_running_one(
         shop.open()
         shop.until(lambda: len(shop.names("end")) == 7 and is_settled(client))
         assert shop.names("start") == ["later", *names]
+
+
+@pytest.mark.parametrize("acks_late", [False, rare(True)])
+def test_a_task_on_its_way_to_a_process_of_the_pool_runs_once(url, client, tmp_path, acks_late):
+    with opened(url, tmp_path, task_acks_late=acks_late) as shop:
+        shop.start("prefork")
+        processes = psutil.Process(shop.workers[0].pid).children()
+        with ExitStack() as stack:
+            for each in processes:
+                each.suspend()
+                stack.callback(each.resume)
+            shop.send("sent")
+            shop.until(lambda: "] received" in shop.output())
+            time.sleep(0.5)  # the worker writes it into the pipe
+            shop.proxy.cut()
+            shop.until(lambda: shop.output().count("] Connected to") == 2)
+            shop.send("later")
+            shop.until(lambda: shop.output().count("] received") >= 2)
+        shop.until(lambda: "later" in shop.names("end") and is_settled(client))
+        assert sorted(shop.names("start")) == ["later", "sent"]
 
 
 @pytest.mark.parametrize("pool", [*POOLS, rare("solo")])

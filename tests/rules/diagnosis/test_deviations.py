@@ -379,3 +379,7 @@ def test_a_broker_is_busy_while_tasks_are_only_retried():
     broker = Broker()
     broker.add_event("retried", "t", exception="OSError()", retries=5)
     assert [broker.ledger.is_busy(broker.now + later) for later in (20.0, 100.0)] == [True, False]
+
+
+def test_a_name_without_run_times_in_the_history_gets_no_usual_one():
+    assert Broker().with_history(0, 9).mail.run_s.usual.count == 0

@@ -197,7 +197,7 @@ class Fetching:
             return True
         pool = self._consumer.pool
         is_cancelled = getattr(request, "_already_cancelled", False)
-        return not is_cancelled and (not pool.uses_semaphore or request in in_pool(pool))
+        return not is_cancelled and (not pool.uses_semaphore or request in in_pool(pool, request))
 
     def _warn(self, effect: str, refusal: Exception) -> None:
         if str(refusal) != self._refusal:

@@ -292,7 +292,7 @@ class Limiter(Gate):
         if not pool.uses_semaphore or now - self._swept_at < UNLIMITED_S:
             return
         self._swept_at = now
-        forgotten = self._permits.running - in_pool(pool)
+        forgotten = self._permits.running - in_pool(pool, *self._permits.running)
         self._forgotten_at = {each: self._forgotten_at.get(each, now) for each in forgotten}
         for request, since in self._forgotten_at.items():
             # One that has started may still run: it is being ended, or Celery has reconnected.
