@@ -382,4 +382,4 @@ def test_a_broker_is_busy_while_tasks_are_only_retried():
 
 
 def test_a_name_without_run_times_in_the_history_gets_no_usual_one():
-    assert Broker().with_history(0, 9).mail.run_s.usual.count == 0
+    assert Broker().run("F").with_history(0, 9).mail.run_s.usual.count == 0

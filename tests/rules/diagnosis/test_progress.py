@@ -418,3 +418,11 @@ def test_held_tasks_stay_a_finding_while_the_free_worker_runs_a_quick_task():
     working = worker("w2", active(0.1), slots=2)
     assert causes(hoarding, working) == [Cause.TASKS_HELD]
     assert causes(worker("w1", active(60.0)), working) == []
+
+
+def test_a_rising_backlog_beside_free_slots_needs_no_more_workers():
+    progress = counted(10, 40, 70, every_s=60.0, ended_at=NOW - 1)
+    queue = {"done_lately": 30, "per_minute": 30.0}
+    [found] = diagnose(facts(worker(took_s=1.0), depth=70, progress=progress, queue=queue)).findings
+    assert found.reason.startswith("More tasks arrive in orders than end: 70 wait, after 10")
+    assert "scale" not in found.command
