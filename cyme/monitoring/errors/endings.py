@@ -15,6 +15,7 @@ from cyme.monitoring.vitals import TaskSighting
 ENDINGS: Final = ENDS | {TaskEventKind.REJECTED, TaskEventKind.LOST}
 ENDED_STATES: Final = tuple(sorted(STATES[each] for each in ENDINGS))
 
+_NEXT_TRACEBACK: Final = "\nTraceback (most recent call last):"
 _IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
 
 
@@ -26,7 +27,7 @@ def ending_of_event(task: SeenTask, event: TaskEvent, app: str, release: int) ->
         event.node,
         task.queue,
         _exception(state, event.exception),
-        *call_in(event.traceback),
+        *_call(event.traceback, is_retried=state == "RETRY"),
         is_retried=state == "RETRY",
     )
 
@@ -42,6 +43,12 @@ def ending_of_row(task: TaskSighting, release: int) -> Ending:
         task.place or "",
         is_retried=task.state == "RETRY",
     )
+
+
+def _call(traceback: str, *, is_retried: bool) -> tuple[str, str]:
+    """Return where an error was raised, and not where its handler has asked for a retry."""
+    cause = traceback.rpartition(_NEXT_TRACEBACK)[0] if is_retried else ""
+    return call_in(cause or traceback)
 
 
 def _exception(state: str, reported: str) -> str:

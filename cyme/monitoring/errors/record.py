@@ -214,7 +214,6 @@ class ErrorRecord:
             if earlier:
                 period.errors.setdefault(earlier, Errors()).recovered += 1
             return
-        # The last try raises the same error at another place: where the task gives up.
         class_name = exception_class(ending.exception)
         is_repeated = bool(earlier) and record.kinds[earlier].class_name == class_name
         key = earlier if is_repeated else kind_id(ending.exception, ending.place, ending.statement)

@@ -5,13 +5,14 @@ from copy import deepcopy
 import pytest
 
 from cyme.models.records import ReleaseState
-from cyme.models.task_events import call_in
+from cyme.models.task_events import TaskEvent, TaskEventKind, call_in
 from cyme.monitoring.errors import record
-from cyme.monitoring.errors.endings import ending_of_row
+from cyme.monitoring.errors.endings import ending_of_event, ending_of_row
 from cyme.monitoring.errors.kinds import LOST, Nature, nature_of
 from cyme.monitoring.errors.periods import PERIODS_MAX
 from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.monitoring.performance.worker_releases import rejected, release_at, release_of
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import TaskSighting
 from tests.rules.errors.story import Story, healthy
 from tests.rules.releases.samples import deploy
@@ -94,6 +95,14 @@ def test_a_call_has_its_statement_if_the_traceback_shows_one():
     own, library = '  File "/a/t.py", line 9, in pay', '\n  File "<string>", line 1, in f'
     assert call_in(f"{own}\n    x[1]\n    ~^^^{library}") == ("t.py:9 in pay", "x[1]")
     assert call_in(own + library) == ("t.py:9 in pay", "")
+
+
+def test_a_retry_has_the_place_of_its_error():
+    start = "Traceback (most recent call last):\n"
+    error = f'{start}  File "t.py", line 3, in call\n    bank.pay()\nOSError\n\nDuring handling\n\n'
+    retry = f'{start}  File "t.py", line 9, in pay\n    raise self.retry(exc=exc)'
+    event = TaskEvent(TaskEventKind.RETRIED, "a", "w1@b1", 1.0, traceback=error + retry)
+    assert ending_of_event(SeenTask("a", event.kind), event, "shop", 0).statement == "bank.pay()"
 
 
 def row(**fields):
