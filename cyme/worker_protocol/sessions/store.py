@@ -33,7 +33,7 @@ _PAGE = 50
 #: One step of a scan looks at about this many members.
 _SCAN_COUNT = 5000
 
-#: A dead worker's task goes to the end of its queue if it is not due for this many seconds.
+#: A task that returns goes to the end of its queue if it is not due for this many seconds.
 _FAR_COUNTDOWN_S = 3600
 
 #: A worker extends its records this many times within a visibility timeout. The period stays
@@ -170,6 +170,15 @@ class SessionStore:
         """Write a record that Redis has lost; return False if the session is closed."""
         return bool(self._record(scripts.RECORD_AGAIN, tag, key, queue, message))
 
+    def record_all_again(self, records: Iterable[tuple[str, str, str, str]]) -> None:
+        """Call ``record_again`` with each of many arguments, in few round trips."""
+        with self._client.pipeline(transaction=False) as pipeline:
+            for record in records:
+                self._record(scripts.RECORD_AGAIN, *record, client=pipeline)
+                if len(pipeline) >= _PAGE:
+                    pipeline.execute()
+            pipeline.execute()
+
     def unrecorded(self, session_id: str, tags: Sequence[str]) -> Iterator[tuple[str, bool]]:
         """Yield the tags without a record, each with whether its message looks moved."""
         for page in _pages(tags, scripts.ARGUMENTS_MAX):
@@ -269,9 +278,11 @@ class SessionStore:
             priority = 0
         return list_key(self._channel, json.loads(queue), priority)
 
-    def _record(self, script: str, tag: str, key: str, queue: str, message: str) -> Any:
+    def _record(
+        self, script: str, tag: str, key: str, queue: str, message: str, *, client: Any = None
+    ) -> Any:
         arguments = (tag, self.record_time(), key, json.dumps(queue), message)
-        return self._run(script, session_of(tag), *arguments)
+        return self._script(script)(self.keys_of(session_of(tag)), arguments, client)
 
     def _run(self, script: str, session_id: str, *arguments: object) -> Any:
         return self._script(script)(self.keys_of(session_id), arguments)
@@ -326,9 +337,7 @@ def _way_back(
         message["properties"][RETURNED] = death._replace(deaths=deaths)
         if has_started and deaths >= DEATHS_MAX:
             return time.time(), json.dumps([message, *route])
-        if _is_far(message["headers"].get("eta")):
-            push = "LPUSH"
-    return push, json.dumps(message)
+    return "LPUSH" if _is_far(message["headers"].get("eta")) else push, json.dumps(message)
 
 
 def _is_far(eta: Any) -> bool:

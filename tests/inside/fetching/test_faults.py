@@ -60,6 +60,20 @@ def test_a_reconnect_after_a_loss_of_keys_runs_each_task_once(url, client, tmp_p
         assert shop.names("start") == ["low", "reserved", "running"]
 
 
+def test_many_lost_countdowns_return_behind_a_due_task(url, client, tmp_path):
+    with opened(url, tmp_path) as shop:
+        shop.start("prefork")
+        for _ in range(120):
+            shop.send("tomorrow", options={"countdown": 86400})
+        soon = shop.send("soon", options={"countdown": 600})
+        shop.until(lambda: shop.output().count("] received") == 121)
+        client.delete(*client.keys("unacked*"))
+        shop.proxy.cut()
+        shop.until(lambda: shop.output().count("] received") == 242)
+        received = [line for line in shop.output().splitlines() if "] received" in line]
+        assert soon.id in received[121]
+
+
 @pytest.mark.rare
 def test_a_stopping_worker_returns_the_tasks_that_only_it_has(url, client, tmp_path):
     with opened(url, tmp_path) as shop:

@@ -111,11 +111,13 @@ class Messages:
     def _repair(self, store: SessionStore, messages: Mapping[str, Any]) -> None:
         """Write the records that Redis has lost, before the worker drops its own copies."""
         tags = [each for each in messages if each.startswith(self.prefix)]
-        for tag, looks_moved in store.unrecorded(session_of(self.prefix), tags):
-            message = messages[tag]
-            if looks_moved and _may_have_moved(message):
-                continue
-            store.record_again(tag, *record_of(message))
+        lost = [
+            tag
+            for tag, looks_moved in store.unrecorded(session_of(self.prefix), tags)
+            if not (looks_moved and _may_have_moved(messages[tag]))
+        ]
+        store.record_all_again((tag, *record_of(messages[tag])) for tag in lost)
+        for tag in lost:
             if tag not in self._delivered:  # another thread has settled it meanwhile
                 self.settle(tag, requeue=False)
 
