@@ -14,6 +14,7 @@ Laws:
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
@@ -132,12 +133,14 @@ class Suspect:
 def compare(records: Sequence[NameRecord], sides: Sides, now: float) -> list[Suspect]:
     """Return each kind of error that a release has raised with its weight, the worst first."""
     suspects = [each for record in records for each in _suspects(record, records, sides)]
-    threshold = STRONG * len(suspects)
+    # New and known kinds are two families of tests, so flaky tasks do not hide a new error.
+    family_sizes = Counter(each.is_new for each in suspects)
 
     def weighed(suspect: Suspect) -> Suspect:
         if not suspect.errors:
             return suspect
         usual = presumed(suspect.usual) if sides.expects_success else suspect.usual
+        threshold = STRONG * family_sizes[suspect.is_new]
         return replace(suspect, weight=_weight(suspect, usual, threshold, now))
 
     shared = [each for each in map(weighed, _shared(suspects)) if each.weight is Weight.FAULT]

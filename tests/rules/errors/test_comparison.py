@@ -37,6 +37,13 @@ def test_a_new_kind_counts_however_flaky_the_task_is():
     assert story.weight() == "FAULT"
 
 
+def test_the_usual_errors_of_other_tasks_do_not_hide_a_new_one():
+    story = healthy(100)
+    for name in "abcdefgh":
+        story.old("V..", name=name).new("V..", name=name)
+    assert story.new("....K" * 4).weight() == "FAULT"
+
+
 @pytest.mark.parametrize("letter", "Ii")
 def test_a_failed_import_is_enough_once(letter):
     assert Story().old("V" + "." * 20).new(letter).weight() == "FAULT"
