@@ -19,6 +19,7 @@ _RUNNING = (
     ".log",
     "events.jsonl",
     "tasks.sqlite",
+    "errors.msgpack",
     "cyme.sqlite",
     "applications",
     "cluster",
