@@ -77,7 +77,10 @@ class Broker:
     def mail(self):
         return self.ledger.outcomes.by_name["mail"]
 
-    def findings(self, *, depth=0, of_names=None, workers=None, **more):
+    def findings(self, **more):
+        return self.diagnosis(**more).findings
+
+    def diagnosis(self, *, depth=0, of_names=None, workers=None, **more):
         kept = self.ledger.outcomes
         names = tuple(
             NameFacts(
@@ -102,7 +105,7 @@ class Broker:
         names = tuple(replace(each, **of_names or {}) for each in names)
         busy = worker("w1", replace(active(0.0), began_at=self.now))
         known = facts(*workers or [busy], depth=depth, names=names, **more)
-        return diagnose(replace(known, now=self.now)).findings
+        return diagnose(replace(known, now=self.now))
 
     def reason(self, **more):
         return " | ".join(each.reason for each in self.findings(**more))

@@ -80,3 +80,12 @@ def test_one_failing_worker_is_found_among_many():
     for _ in range(15):
         broker.run("." * 50).run("F", on="w2")
     assert broker.reason() == "mail fails on w2, and not on the other workers: KeyError()."
+
+
+def test_a_new_error_of_a_release_is_a_note_from_its_second_time():
+    broker, deployed = healthy(), {"deployed": Sides(release=7)}
+    broker.release = 7
+    assert not broker.run("....F", after_s=2.0).diagnosis(of_names=deployed).notes
+    assert broker.run("....F", after_s=2.0).diagnosis(of_names=deployed).notes == (
+        "mail raised KeyError() in 2 of 10 runs of release 7 (before: 0 of 200)",
+    )

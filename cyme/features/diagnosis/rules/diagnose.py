@@ -114,6 +114,7 @@ RULES: Final[tuple[Rule, ...]] = (
     losses.unrouted,
     doubled_runs.doubled_schedules,
     failures.failing_tasks,
+    failures.doubts_about_releases,
     for_each_name(
         deviations.worker_differs,
         deviations.slower,

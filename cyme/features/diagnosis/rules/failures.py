@@ -18,8 +18,10 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Fallback, Note, unless_named
 from cyme.models.task_events import REFUSALS
 from cyme.monitoring.errors import turns
+from cyme.monitoring.errors.comparison import Weight, compare
 from cyme.monitoring.errors.evidence import ERRORS_MIN, STRONG, Count, evidence, presumed, total
 from cyme.monitoring.errors.kinds import LOST, REJECTED
 from cyme.monitoring.errors.record import Kind
@@ -44,6 +46,18 @@ def failing_tasks(facts: Facts) -> Iterator[Finding]:
         else:
             others.append(name)
     yield from _left_behind(facts, others)
+
+
+def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
+    """Yield a note on each new error of a release that has come again, and is no finding yet."""
+    for name in facts.names:
+        kinds, sides = name.errors.kinds.values(), name.deployed
+        recent = {each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S}
+        if sides and sides.release in recent:
+            for each in compare([name.errors], sides, facts.now):
+                is_open = each.is_new and each.weight in {Weight.OPEN, Weight.PENDING}
+                if is_open and each.usual.runs and len(each.errors) > 1:
+                    yield unless_named(Note(each.text(sides.release)), name.name)
 
 
 def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
