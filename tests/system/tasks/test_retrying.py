@@ -49,7 +49,7 @@ def test_failures_run_again_by_cause_by_group_and_without_events(post):
     assert "2 were sent again" in post.cyme(f"retry {members}")
     forecast = post.cyme(f"retry --failure {scales['id']} --dry-run")
     assert "6 would be sent again" in forecast
-    assert "Tasks that belong to a chord: 1." in forecast
+    assert "belong to a chord" not in forecast, "the retry reopens it"
     done = post.cyme(f"retry --failure {scales['id']} --rate 1.5 --yes")
     assert " of 6 sent; about " in done
     assert "6 were sent again" in done
@@ -57,7 +57,7 @@ def test_failures_run_again_by_cause_by_group_and_without_events(post):
     eventually(lambda: len(post.runs("weigh")) == 9, 30)
     assert post.branch.get(f"/cluster/tasks/{unheard}/")["name"] == "post.weigh"
     post.send("stamp", "last")
-    eventually(lambda: post.runs("stamp") == ["after", "last"], 30)
+    eventually(lambda: sorted(post.runs("stamp")) == ["after", "callback", "last"], 30)
 
 
 @pytest.mark.redis
