@@ -189,7 +189,7 @@ def _measures(
         return
     yield Period.failed, -inf
     if any(errors.tasks > errors.failed for errors in (each.of((key,)) for each in new)):
-        yield Period.raised, inf  # more retries are at most a doubt
+        yield Period.raised_at_first, inf  # more retries are at most a doubt
 
 
 def _kinds_in(periods: Iterable[Period]) -> set[str]:

@@ -49,6 +49,7 @@ class Period(Struct, array_like=True, gc=False):
     last_at: float
     succeeded: int = 0
     errors: dict[str, Errors] = field(default_factory=dict)
+    succeeded_at_retry: int = 0
 
     @property
     def runs(self) -> int:
@@ -61,6 +62,10 @@ class Period(Struct, array_like=True, gc=False):
         """Return how many of its tasks raised some kinds, also inside a retry."""
         errors = self.of(kinds)
         return Sample(self.first_at, self.last_at, errors.tasks, self.runs, errors.seconds)
+
+    def raised_at_first(self, kinds: Collection[str]) -> Sample:
+        """Leave out the retries that succeed, which may all go to the workers of one release."""
+        return self.raised(kinds)._replace(runs=self.runs - self.succeeded_at_retry)
 
     def failed(self, kinds: Collection[str]) -> Sample:
         """Return how many of the tasks that ended in it have failed with some kinds."""
@@ -85,6 +90,7 @@ def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list
             period = by_key[group] = Period(each.release, each.first_at, each.last_at)
         period.last_at = max(period.last_at, each.last_at)
         period.succeeded += each.succeeded
+        period.succeeded_at_retry += each.succeeded_at_retry
         for kind, errors in each.errors.items():
             period.errors[kind] = period.errors.get(kind, Errors()) + errors
     return list(by_key.values())

@@ -207,9 +207,11 @@ class ErrorRecord:
             record.queues.add(ending.queue)
         follows_success = bool(record.periods) and record.streak is None
         period = record.period_at(now, release)
+        was_retried = ending.uuid in self._retrying
         earlier = self._earlier_kind(record, ending, now)
         if not ending.exception:
             period.succeeded += 1
+            period.succeeded_at_retry += was_retried
             record.end_streak()
             if earlier:
                 period.errors.setdefault(earlier, Errors()).recovered += 1

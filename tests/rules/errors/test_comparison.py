@@ -134,6 +134,14 @@ def test_a_usual_retry_has_not_failed_wherever_it_succeeds():
     assert Story().old("c..." * 50).both("...", "cc." * 40).weight() == "DOUBT"
 
 
+def test_retries_that_all_go_to_an_old_worker_raise_no_doubt():
+    story = Story()
+    for number, first_try in enumerate([story.old] * 150 + [story.new] * 60):
+        first_try("c" if number % 3 else ".", uuid=str(number))
+        story.old("." if number % 3 else "", uuid=str(number))
+    assert story.weight() == "USUAL"
+
+
 def test_a_bug_inside_a_retry_counts_before_the_retry_is_due():
     assert healthy().new("k" * 8).weight() == "FAULT"
 
