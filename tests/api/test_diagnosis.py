@@ -38,9 +38,11 @@ def test_the_cause_comes_with_its_evidence_and_what_mends_it(client, branch):
     assert {"text": "5 messages in orders", "age_s": 0.0} in finding["evidence"]
 
 
-def test_a_task_that_a_worker_has_taken_and_not_begun_waits_too(client):
+def test_a_task_that_a_worker_has_taken_and_not_begun_waits_too(client, branch):
+    assert not client.get("/cluster/why/").json["findings"], "one task may wait behind a long one"
+    branch.queue_monitor.depths["orders"] = 1
     (finding,) = client.get("/cluster/why/").json["findings"]
-    assert finding["reason"] == "The only slot is busy with mail for 60 s, and 1 more waits."
+    assert finding["reason"] == "The only slot is busy with mail for 60 s, and 2 more wait."
     assert (finding["remedy"]["action"], finding["remedy"]["size"]) == ("scale", 2)
 
 

@@ -135,6 +135,9 @@ def test_every_cause_has_an_example_with_a_command_or_an_advice():
 @pytest.mark.usefixtures("shop")
 def test_a_branch_carries_out_the_command(cli, command):
     assert not re.search(r"\b(APP|INSTANCE)\b", command)
+    if "rollback" in command:
+        cli("deploy", "shop", "env.EDITION=2", "--nowait")
+        command += " --nowait"  # no driver runs here
     for each in command.split(" && "):
         # A terminal would ask, and no fake worker comes back for the next one's turn.
         confirmation = ["--yes", "--at-a-time", "all"] if "--all" in each else []
