@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 from cyme.api.diagnosis import DiagnosisReply, FindingReply
 from cyme.api.replies import encode, reply
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
+from cyme.features.diagnosis.rules.compatibility import findings_behind
 from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.models.alerts import Alert
 from tests.browser.conftest import wait_live
@@ -82,9 +83,8 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     queue = {"app": "shop", "name": "emails", "broker": "redis://", "depth": 12_345, "consumers": 0,
              "oldest_s": 90.0, "in_rate": 3.5, "out_rate": 0.0, "error": ""}  # fmt: skip
     queue |= {"waiting": 12_345, "age_s": 20.0}
-    facts = ClusterFacts(
-        now=0.0, alerts=tuple(Alert(**each | {"id": "", "since": 0.0}) for each in (alert, late))
-    )
+    alerts = [Alert(**each | {"id": "", "since": 0.0}) for each in (alert, late)]
+    facts = ClusterFacts(now=0.0, observed=tuple(findings_behind(alerts)))
     found = with_cluster(Diagnosis(), facts)
     findings = [reply(FindingReply, each, subjects=(), mutes=()) for each in found.findings]
     diagnosis = reply(
