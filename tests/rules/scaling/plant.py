@@ -87,11 +87,11 @@ class Plant:
             while len(running) < slots and (worker.reserved or queue):
                 sent_at, runtime_s = (worker.reserved or queue).popleft()
                 self.waits.append((sent_at, at - sent_at))
-                heapq.heappush(running, (at + runtime_s, self.fails()))
+                heapq.heappush(running, (at + runtime_s, at, self.fails()))
                 worker.begun += 1
             if not running or running[0][0] > self.now:
                 break
-            at, has_failed = heapq.heappop(running)
+            at, _, has_failed = heapq.heappop(running)
             self.outcomes[worker.queue].append(Outcome(at, Count(has_failed, 1)))
         while queue and len(worker.reserved) < self.prefetch * slots:
             worker.reserved.append(queue.popleft())
