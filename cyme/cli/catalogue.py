@@ -32,7 +32,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "create": Entry("Create an app, an instance, a queue, a schedule or a consumer."),
         "set": Entry("Change parameters of an app, an instance, a queue or a schedule."),
         "deploy": Entry("Roll out new code or settings; roll back if they fail."),
-        "rollback": Entry("Roll back the last release of an app.", "deploy"),
+        "rollback": Entry("Roll back the last release of an app."),
         "delete": Entry("Delete apps, instances, queues, schedules or consumers."),
         "scale": Entry("Set the number of instances of an app."),
         "autoscale": Entry("Show or set the limits of an instance's concurrency.", "scale"),

@@ -1,4 +1,4 @@
-"""``cyme deploy`` and ``cyme rollback``: start a release, and follow it."""
+"""``cyme deploy``: starts a release, and follows it."""
 
 from __future__ import annotations
 
@@ -14,13 +14,12 @@ from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together
 from cyme.cli.parameters import parameters_with_file, split_words
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
-from cyme.cli.rows import as_rows
 from cyme.cli.session import Session, present
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
 
-_COMMON = together(
+RELEASE_OPTIONS = together(
     option(
         "--at-a-time [N|N%|all]",
         "How many instances restart together after the first.",
@@ -84,7 +83,7 @@ _COMMON = together(
     "--allow-stranded-tasks",
     "Deploy although tasks then wait where no worker takes them, as in a move to another broker.",
 )
-@_COMMON
+@RELEASE_OPTIONS
 def deploy(
     session: Session,
     words: Sequence[str],
@@ -111,7 +110,7 @@ def deploy(
         changes = with_absolute_paths(session, parameters_with_file(parameters, before, env_file))
         members = {**changes, **rollout, "dry_run": dry_run}
         release = releases.start(session, app, members)
-        return _finish(session, release, "done", dry_run=dry_run)
+        return finish(session, release, "done", dry_run=dry_run)
     from cyme.cli.shipping import Shipping  # noqa: PLC0415 - it loads the readers of projects
 
     shipping = Shipping(session, app, source, env_file)
@@ -121,54 +120,11 @@ def deploy(
     release = shipping.start(
         parameters, {"requirements": requirements, "upgrade": upgrade}, rollout
     )
-    code = _finish(session, release, "done", dry_run=False)
+    code = finish(session, release, "done", dry_run=False)
     return shipping.put_to_work(take_over=take_over) if code == Exit.OK else code
 
 
-@command(
-    "rollback",
-    "Roll back the release that is under way. If there is none, undo the last completed release: "
-    "a new release restores the settings and the directory that the workers had before it. "
-    "After a release that has failed, nothing is left to take back, and --release must name the "
-    "release to undo.",
-    """
-    cyme rollback shop
-    cyme rollback shop --dry-run                what would be restored
-    cyme rollback shop --release 43             only if that undoes release 43
-    """,
-)
-@click.argument("app_name", metavar="APP", required=False, type=APP_NAME)
-@option("--release N", "Do nothing unless this is the release to undo.", type=click.IntRange(1))
-@_COMMON
-def rollback(
-    session: Session, app_name: str | None, release: int | None, part: str | None, dry_run: bool
-) -> int:
-    members = present({"release": release, "at_a_time": part, "dry_run": dry_run})
-    app = app_name or session.need_app()
-    latest = as_rows(session.client.apps.of(app).releases.all())[:1]
-    started = releases.start_rollback(session, app, members)
-    if started["ended_at"] and [started] == latest:
-        return _nothing_left(session, started)
-    if not releases.is_taken_back(started):
-        return _finish(session, started, "done", dry_run=dry_run)
-    will_be = "would be" if dry_run else "is"
-    session.info(f"Release {started['number']} {will_be} rolled back. {started['way_back']}")
-    goal = "failed" if started["ended_at"] else "reverted"
-    return _finish(session, started, goal, dry_run=dry_run)
-
-
-def _nothing_left(session: Session, failed: Row) -> int:
-    app = failed["app"]
-    session.info(
-        f"Nothing is left to take back. Release {failed['number']} has ended: {failed['reason']}"
-    )
-    history = session.client.apps.of(app).releases.all()
-    if last := next((each for each in as_rows(history) if each["can_go_back"]), None):
-        session.info(f"'cyme rollback {app} --release {last['number']}' undoes the one before it.")
-    return _finish(session, failed, failed["state"], dry_run=True)
-
-
-def _finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:
+def finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:
     waits = not (dry_run or session.given.nowait or session.given.local)
     if waits:
         release = releases.follow(session, release, session.given.wait_timeout_s)

@@ -1,0 +1,59 @@
+"""``cyme rollback``: takes a release back, and follows that."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from cyme.cli import releases
+from cyme.cli.commands.deploy import RELEASE_OPTIONS, finish
+from cyme.cli.options import APP_NAME, command, option
+from cyme.cli.rows import as_rows
+from cyme.cli.session import Session, present
+
+if TYPE_CHECKING:
+    from cyme.cli.text.tables import Row
+
+
+@command(
+    "rollback",
+    "Roll back the release that is under way. If there is none, undo the last completed release: "
+    "a new release restores the settings and the directory that the workers had before it. "
+    "After a release that has failed, nothing is left to take back, and --release must name the "
+    "release to undo.",
+    """
+    cyme rollback shop
+    cyme rollback shop --dry-run                what would be restored
+    cyme rollback shop --release 43             only if that undoes release 43
+    """,
+)
+@click.argument("app_name", metavar="APP", required=False, type=APP_NAME)
+@option("--release N", "Do nothing unless this is the release to undo.", type=click.IntRange(1))
+@RELEASE_OPTIONS
+def rollback(
+    session: Session, app_name: str | None, release: int | None, part: str | None, dry_run: bool
+) -> int:
+    members = present({"release": release, "at_a_time": part, "dry_run": dry_run})
+    app = app_name or session.need_app()
+    latest = as_rows(session.client.apps.of(app).releases.all())[:1]
+    started = releases.start_rollback(session, app, members)
+    if started["ended_at"] and [started] == latest:
+        return _nothing_left(session, started)
+    if not releases.is_taken_back(started):
+        return finish(session, started, "done", dry_run=dry_run)
+    will_be = "would be" if dry_run else "is"
+    session.info(f"Release {started['number']} {will_be} rolled back. {started['way_back']}")
+    goal = "failed" if started["ended_at"] else "reverted"
+    return finish(session, started, goal, dry_run=dry_run)
+
+
+def _nothing_left(session: Session, failed: Row) -> int:
+    app = failed["app"]
+    session.info(
+        f"Nothing is left to take back. Release {failed['number']} has ended: {failed['reason']}"
+    )
+    history = session.client.apps.of(app).releases.all()
+    if last := next((each for each in as_rows(history) if each["can_go_back"]), None):
+        session.info(f"'cyme rollback {app} --release {last['number']}' undoes the one before it.")
+    return finish(session, failed, failed["state"], dry_run=True)
