@@ -25,6 +25,8 @@ _GZIP = 31  # as zlib's ``wbits``
 _HEADERS = {"Content-Type": "application/octet-stream", "Content-Encoding": "gzip"}
 #: These parameters of a deploy take part in making its bundle.
 _OF_BUNDLE = ("env", "python", "workdir", "requirements", "upgrade")
+#: A branch of 0.4 refuses these, so they are sent only when they are given.
+_IF_GIVEN = ("extras", "groups", "build", "frozen")
 
 
 def upload(calls: Calls, project: Project) -> None:
@@ -61,6 +63,7 @@ def make_bundle(
     The archive must still exist, because another branch may need it.
     """
     members = {name: parameters[name] for name in _OF_BUNDLE if name in parameters}
+    members |= {it: parameters[it] for it in _IF_GIVEN if parameters.get(it) not in (None, False)}
     members["archive"] = project.digest
     deadline = time.monotonic() + RESOLUTION_S
 

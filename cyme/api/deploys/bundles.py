@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl
 
 from msgspec import Meta, Struct
 
-from cyme.api.inputs import Flag, WorkerParameters, whole
+from cyme.api.inputs import Flag, Text, Texts, WorkerParameters, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters
 from cyme.api.replies import reply
@@ -37,11 +37,19 @@ _UPLOAD = Parameters(UploadParameters)
 
 
 class BundleParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, call-arg] # derived
-    """An archive, and the settings that its deploy will change."""
+    """An archive, and the settings that its deploy will change.
+
+    The app keeps its ``extras``, ``groups`` and ``build`` unless they are given. ``frozen``
+    installs a lock even if it is stale.
+    """
 
     archive: Digest
     requirements: File | None = None
     upgrade: Flag = False
+    extras: Texts | None = None
+    groups: Texts | None = None
+    build: Text | None = None
+    frozen: Flag = False
 
 
 class ArchiveReply(Struct, frozen=True):
@@ -64,6 +72,15 @@ class BundleReply(Struct, frozen=True, kw_only=True):
     python: str | None
     detail: str
     log: str
+    python_origin: str
+    file_reason: str
+    extras: Sequence[str]
+    groups: Sequence[str]
+    build: str | None
+    unused_files: Sequence[str]
+    unused_extras: Sequence[str]
+    unused_groups: Sequence[str]
+    warnings: Sequence[str]
 
 
 class BuildReply(Struct, frozen=True, kw_only=True):
@@ -124,6 +141,8 @@ class BundlesResource(Resource):
         given = dict(req.given)
         archive, upgrade = _short(given.pop("archive")), given.pop("upgrade")
         requirements = given.pop("requirements", None)
+        for name in ("extras", "groups", "build", "frozen"):
+            given.pop(name, None)
         resolution = self._service.bundles.make(
             app,
             archive,

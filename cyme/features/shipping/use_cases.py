@@ -53,6 +53,15 @@ class Resolution:
     python: str | None = None
     detail: str = ""
     log: str = ""
+    python_origin: str = ""
+    file_reason: str = ""
+    extras: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    build: str | None = None
+    unused_files: tuple[str, ...] = ()
+    unused_extras: tuple[str, ...] = ()
+    unused_groups: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
