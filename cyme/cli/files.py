@@ -1,17 +1,18 @@
 """Reads text and environment variables from a file or from standard input.
 
-Each line of a variables file is ``NAME=value``, with shell quoting. A ``#`` starts a comment only
-at the start of a word. An ``export`` before the name is ignored.
+A project's ``.env`` has the format of ``importing.env_files``. The file that ``cyme export`` writes
+for ``cyme apply`` is for shells too, so ``read_variables`` follows their quoting.
 """
 
 from __future__ import annotations
 
-import io
 import re
 import shlex
 import sys
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from cyme.cli import environment
 from cyme.cli.exits import BadUsage
 from cyme.text.decoding import decoded
 
@@ -19,7 +20,6 @@ BYTES_MAX = 16 * 1024 * 1024
 
 _GAP = re.compile(r"(?:\s+|#[^\n]*)+")
 _WORD = re.compile(r"""(?:[^\s'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+""", re.DOTALL)
-_REFERENCE = re.compile(r"\$\{(\w+)\}")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 
 
@@ -75,22 +75,30 @@ def read_variables(path: str) -> dict[str, str]:
     return variables
 
 
-def read_dotenv(path: str) -> dict[str, str]:
-    """Return the variables of a ``.env`` file, in which ``${NAME}`` is one of its earlier ones."""
-    return dotenv_variables(read_text(path), path)
+def read_env_files(paths: Iterable[str], warn: Callable[[str], None]) -> dict[str, str]:
+    """Return the variables of ``.env`` files. A later file wins."""
+    return env_variables([(path, read_text(path)) for path in paths], warn)
 
 
-def dotenv_variables(text: str, path: str) -> dict[str, str]:
-    """Return the same for a file that has been read. ``path`` names it in errors."""
-    from dotenv.parser import parse_stream  # noqa: PLC0415 - few commands need it
+def env_variables(texts: Iterable[tuple[str, str]], warn: Callable[[str], None]) -> dict[str, str]:
+    """Return the same for files that have been read, each as its path and its text."""
+    from cyme.importing.env_files import EnvFiles  # noqa: PLC0415 - few commands need it
+    from cyme.importing.services import Unreadable  # noqa: PLC0415 - as above
 
-    variables: dict[str, str] = {}
-    for entry in parse_stream(io.StringIO(text, newline=None)):
-        if entry.error:
-            raise BadUsage(f"{path}, line {entry.original.line}: it must be NAME=value.")
-        if entry.key is None or entry.value is None:
-            continue
-        is_literal = entry.original.string.partition("=")[2].lstrip().startswith("'")
-        expanded = _REFERENCE.sub(lambda name: variables.get(name[1], name[0]), entry.value)
-        variables[entry.key] = entry.value if is_literal else expanded
-    return variables
+    files = EnvFiles(environment.whole())
+    for path, text in texts:
+        try:
+            files.read(text, path)
+        except Unreadable as exc:
+            raise _illegible(path, exc.detail) from exc
+        if files.faults:
+            raise BadUsage(f"{path}, line {files.faults[0][1]}: it must be NAME=value.")
+    # An empty value would replace the password that an app has.
+    if unset := files.unset():
+        raise BadUsage(
+            f"{unset[0]} Set it, write ${{NAME:-}} to allow an empty value, or put the value in "
+            "single quotes to keep it as it is."
+        )
+    for doubt in files.doubts:
+        warn(doubt)
+    return files.values

@@ -10,12 +10,13 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
+from cyme.cli import messages
 from cyme.cli.exits import BadUsage
-from cyme.cli.files import dotenv_variables, read_dotenv, read_text
+from cyme.cli.files import env_variables, read_env_files, read_text
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
@@ -51,13 +52,18 @@ def parameters_in(words: Sequence[str], before: Mapping[str, Any] | None = None)
     return _with_whole_broker(parameters, before or {})
 
 
-def parameters_with_file(
-    words: Sequence[str], before: Mapping[str, Any], env_file: str | None
+def parameters_with_files(
+    words: Sequence[str],
+    before: Mapping[str, Any],
+    env_files: Sequence[str],
+    warn: Callable[[str], None],
 ) -> dict[str, Any]:
-    """Return the parameters in words, over the variables of a ``.env`` file. Others stay."""
-    if env_file is None:
+    """Return the parameters in words, over the variables of ``.env`` files. Others stay."""
+    if not any(env_files):
         return parameters_in(words, before)
-    env = {**(before.get("env") or {}), **read_dotenv(env_file)}
+    if any(word.startswith("env=") for word in words):
+        warn("env= replaces all variables, so the env-file has no effect.")
+    env = {**(before.get("env") or {}), **read_env_files(filter(None, env_files), warn)}
     return {"env": env, **parameters_in(words, {**before, "env": env})}
 
 
@@ -144,7 +150,7 @@ def _value(name: str, text: str) -> Any:
 def _variables_in(path: str) -> str | dict[str, str]:
     """Return the variables of a ``.env`` file. The branch reads a JSON object itself."""
     text = read_text(path)
-    return text if text.lstrip().startswith("{") else dotenv_variables(text, path)
+    return text if text.lstrip().startswith("{") else env_variables([(path, text)], messages.warn)
 
 
 def _number(name: str, text: str) -> float:

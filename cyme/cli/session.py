@@ -11,7 +11,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from cyme.cli import environment
+from cyme.cli import environment, messages
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
@@ -162,10 +162,7 @@ class Session:
 
     def info(self, text: str, paint: Paint | None = None) -> None:
         """Write a message to standard error."""
-        colour = environment.takes_colour(sys.stderr)
-        sys.stdout.flush()
-        sys.stderr.write(painted(one_line(text), paint, colour=colour) + "\n")
-        sys.stderr.flush()
+        messages.info(text, paint)
 
     def warn(self, text: str) -> None:
         """Write a highlighted message to standard error."""

@@ -15,23 +15,23 @@ from cyme.cli.dev.project import Found, applications_of, find_application
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.last_queue import application_of
 from cyme.cli.local_paths import with_absolute_paths
-from cyme.cli.parameters import parameters_with_file
+from cyme.cli.parameters import parameters_with_files
+from cyme.cli.project.options import DeployOptions
+from cyme.cli.project.packing import report
 from cyme.cli.rows import as_row, as_rows
 from cyme.cli.text.clean import one_line
 from cyme.client import bundles
 from cyme.client.errors import ClientError, NotFound
-from cyme.client.packing import Project, packed
+from cyme.client.packing import Project
 from cyme.models.bundles import PLACE, subdirectory
 from cyme.models.names import check_name, is_stand_in
 from cyme.models.parameters import check_command
-from cyme.text.words import counted, first_few, listed
+from cyme.text.words import counted, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
     from cyme.cli.text.tables import Row
     from cyme.client import App
-
-LEFT_OUT_SHOWN_MAX = 10
 
 _CLEANUP = "celery.backend_cleanup"
 
@@ -40,8 +40,7 @@ _CLEANUP = "celery.backend_cleanup"
 class Shipping:
     session: Session
     app: str
-    source: str
-    env_file: str | None
+    options: DeployOptions
     _queues: Sequence[str] = field(default=(), init=False)  # that the project's Procfile names
 
     @property
@@ -83,24 +82,15 @@ class Shipping:
         return release
 
     def _changes(self, words: Sequence[str], app: Row) -> dict[str, Any]:
-        changes = parameters_with_file(words, app, self.env_file)
+        changes = parameters_with_files(words, app, self.options.env_files, self.session.warn)
         if changes.get("workdir"):
             changes["workdir"] = str(PurePosixPath(PLACE, changes["workdir"]))
         return with_absolute_paths(self.session, changes)
 
     @contextmanager
     def _packed(self) -> Iterator[Project]:
-        with packed(self.source, [Path(self.env_file)] if self.env_file else []) as project:
-            origin = f" of commit {project.commit[:10]}" if project.commit else ""
-            origin += " with uncommitted changes" if project.has_changes else ""
-            self.session.info(
-                f"Packed {counted(len(project.files), 'file')}{origin}: "
-                f"{project.size // 1024:,} KiB, digest {project.digest}."
-            )
-            left_out = [first_few(project.left_out, LEFT_OUT_SHOWN_MAX)] if project.left_out else []
-            left_out += ["the files that git ignores"] if project.is_checkout else []
-            if left_out:
-                self.session.info(f"Left out: {'; '.join(left_out)}.")
+        with self.options.packed() as project:
+            report(self.session, project, self.options.build)
             yield project
 
     def _with_application(

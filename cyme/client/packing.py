@@ -15,6 +15,8 @@ from pathlib import Path
 
 from cyme import archives
 from cyme.client.errors import InvalidRequest
+from cyme.client.omissions import needed_files
+from cyme.client.workspaces import workspace_root
 
 GIT_S = 120.0
 
@@ -24,6 +26,8 @@ _CACHES = frozenset({
     "__pycache__", "__MACOSX", ".DS_Store", ".mypy_cache", ".nox", ".pytest_cache", ".ruff_cache",
     ".tox",
 })  # fmt: skip
+_FOREIGN = "node_modules"
+_SUBMODULE_MODE = "160000"
 #: A directory with one of these is an environment, or has the secrets of a branch.
 _MARKERS = ("pyvenv.cfg", "conda-meta", "branch.id")
 
@@ -41,14 +45,30 @@ class Project:
     is_checkout: bool
     commit: str | None
     has_changes: bool
+    needed: tuple[str, ...] = ()  # files that git ignores, and that look needed
+    empty_submodules: tuple[str, ...] = ()
+    member: str = ""  # the directory of the source, if the root is that of its uv workspace
 
 
 @contextmanager
-def packed(source: str | os.PathLike[str], without: Collection[Path] = ()) -> Iterator[Project]:
-    """Pack a git checkout, another directory or an archive, or raise ``InvalidRequest``."""
+def packed(
+    source: str | os.PathLike[str],
+    without: Collection[Path] = (),
+    *,
+    include: Collection[str] = (),
+    workspace: bool = False,
+) -> Iterator[Project]:
+    """Pack a git checkout, another directory or an archive, or raise ``InvalidRequest``.
+
+    Args:
+        include: Paths or glob patterns of files to pack although git ignores them.
+        workspace: Pack the whole uv workspace if the source is a member of one.
+    """
+    patterns = [include] if isinstance(include, str) else include
     with tempfile.TemporaryDirectory(prefix="cyme-") as scratch:
         try:
-            project = _pack(Path(source).resolve(), Path(scratch).resolve(), without)
+            start = Path(source).resolve()
+            project = _pack(start, Path(scratch).resolve(), without, patterns, workspace=workspace)
         except archives.BadArchive as exc:
             raise InvalidRequest(str(exc)) from exc
         except OSError as exc:
@@ -57,11 +77,26 @@ def packed(source: str | os.PathLike[str], without: Collection[Path] = ()) -> It
         yield project
 
 
-def _pack(source: Path, scratch: Path, without: Collection[Path]) -> Project:
-    is_checkout = source.is_dir() and _is_checkout(source)
-    root = source if source.is_dir() else _unpacked(source, scratch / "project")
-    selection = _Selection(root, {each.resolve() for each in without})
-    selection.add(root, _not_ignored(root) if is_checkout else None)
+def _pack(
+    source: Path,
+    scratch: Path,
+    without: Collection[Path],
+    include: Collection[str],
+    *,
+    workspace: bool,
+) -> Project:
+    start = source if source.is_dir() else _unpacked(source, scratch / "project")
+    root = workspace_root(start) if workspace else start
+    is_checkout = source.is_dir() and _is_checkout(root)
+    matches = {pattern: _matches(pattern, start, root) for pattern in include}
+    included = {path for paths in matches.values() for path in paths}
+    selection = _Selection(root, {each.resolve() for each in without}, included)
+    selection.add(root, selection.not_ignored(root) if is_checkout else None)
+    shipped = _with_parents({root / name for name in selection.files}) if include else set()
+    for pattern, paths in matches.items():
+        if shipped.isdisjoint(paths):
+            never = " that Cyme ships; files of variables and environments stay here" * bool(paths)
+            raise InvalidRequest(f"include: {pattern!r} matches no file in {source}{never}.")
     if not selection.files:
         raise InvalidRequest(f"{source} has no files to ship.")
     archive = scratch / "project.tar"
@@ -78,7 +113,27 @@ def _pack(source: Path, scratch: Path, without: Collection[Path]) -> Project:
         is_checkout=is_checkout,
         commit=commit or None,
         has_changes=bool(commit and _git(root, "status", "--porcelain", "-unormal", ".")),
+        needed=needed_files(root, selection.files, selection.ignored),
+        empty_submodules=tuple(selection.empty_submodules),
+        member="/".join(start.relative_to(root).parts),
     )
+
+
+def _matches(pattern: str, start: Path, root: Path) -> set[Path]:
+    """Return the paths of a pattern. Without a slash it matches at any depth, as for git."""
+    if os.path.lexists(start / pattern):
+        found = [start / pattern]
+    else:
+        try:
+            found = list(start.glob(pattern.lstrip("/")) if "/" in pattern else root.rglob(pattern))
+        except ValueError as exc:
+            raise InvalidRequest(f"include: {pattern!r} is not a glob pattern.") from exc
+    paths = (Path(os.path.normpath(each)) for each in found)
+    return {
+        path
+        for path in paths
+        if root in path.parents and (_FOREIGN in pattern or _FOREIGN not in path.parts)
+    }
 
 
 def _unpacked(archive: Path, target: Path) -> Path:
@@ -93,11 +148,24 @@ def _unpacked(archive: Path, target: Path) -> Path:
 class _Selection:
     """The files that are shipped, in a fixed order."""
 
-    def __init__(self, root: Path, without: Collection[Path]) -> None:
+    def __init__(self, root: Path, without: Collection[Path], included: set[Path]) -> None:
         self.files: list[str] = []
         self.left_out: list[str] = []
+        self.ignored: list[str] = []
+        self.empty_submodules: list[str] = []
         self._root, self._without = root, without
+        self._included, self._toward_included = included, _with_parents(included)
         self._size = 0
+
+    def not_ignored(self, checkout: Path) -> set[Path]:
+        """Return the paths that git does not ignore, and note the submodules without files."""
+        for entry in _git(checkout, "ls-files", "-z", "--stage").split("\0"):
+            if entry.startswith(_SUBMODULE_MODE):
+                path = checkout / entry.partition("\t")[2]
+                if not (path / ".git").exists():
+                    self.empty_submodules.append(path.relative_to(self._root).as_posix())
+        listing = _git(checkout, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+        return _with_parents({checkout / name for name in listing.split("\0") if name})
 
     def add(self, directory: Path, allowed: Collection[Path] | None) -> None:
         """Add a directory. In a checkout, ``allowed`` has the paths that git does not ignore."""
@@ -105,14 +173,17 @@ class _Selection:
             name = path.relative_to(self._root).as_posix()
             if path.name in _CACHES:
                 continue
-            if path in self._without or archives.is_environment(name) or _is_private(path):
+            if path in self._without or archives.is_environment(name) or is_private(path):
                 self.left_out.append(name)
-            elif allowed is not None and path not in allowed:
-                continue
+            elif allowed is not None and not (path in allowed or path in self._toward_included):
+                self.ignored.append(name)
             elif path.is_symlink() or path.is_file():
                 self._add_file(path, name)
+            elif path.is_dir() and path in self._included:
+                self.add(path, None)
             elif path.is_dir():
-                self.add(path, _not_ignored(path) if (path / ".git").exists() else allowed)
+                is_own = (allowed is None or path in allowed) and (path / ".git").exists()
+                self.add(path, self.not_ignored(path) if is_own else allowed)
 
     def _add_file(self, path: Path, name: str) -> None:
         if path.is_symlink() and not archives.is_inside(path, self._root):
@@ -126,7 +197,7 @@ class _Selection:
         archives.check_size(self._size)
 
 
-def _is_private(path: Path) -> bool:
+def is_private(path: Path) -> bool:
     if path.name in _REPOSITORIES or _SECRETS.fullmatch(path.name):
         return True
     return any(os.path.lexists(path / each) for each in _MARKERS)
@@ -156,9 +227,7 @@ def _is_checkout(directory: Path) -> bool:
     return is_below and not _git(directory, "check-ignore", str(directory))
 
 
-def _not_ignored(directory: Path) -> set[Path]:
-    listing = _git(directory, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-    files = {directory / name for name in listing.split("\0") if name}
+def _with_parents(files: set[Path]) -> set[Path]:
     return files.union(*(each.parents for each in files))
 
 

@@ -12,10 +12,10 @@ from typing import Final
 
 from cyme.application.worker_commands import KNOWN_PROGRAMS, is_worker_command
 from cyme.importing import shell
+from cyme.importing.env_files import EnvFiles, imported_variables
 from cyme.importing.services import (
     UNKNOWN,
     VARIABLE,
-    Dollars,
     Service,
     Sources,
     Unreadable,
@@ -145,16 +145,17 @@ class _Reader:
             elif name in {"uv", "poetry"} and word in {"--directory", "-C"}:
                 call.workdir = absolute(following, call.workdir or "/")
             elif name == "uv" and word == "--env-file":
-                self._load(following, call, Dollars.COMPOSE)
+                self._load(following, call, as_compose=True)
         if name == "pipenv":
-            self._load(".env", call, Dollars.BRACED)
+            self._load(".env", call, as_compose=False)
         self._service.notes += notes_on(wrapper)
         is_one_word = " " in inner[0] and name in _OF_ONE_WORD
         yield from self.command(["sh", "-c", *inner] if is_one_word else inner, call, depth + 1)
 
-    def _load(self, path: str, call: Invocation, dollars: Dollars) -> None:
+    def _load(self, path: str, call: Invocation, *, as_compose: bool) -> None:
         if (file := self._file(path, call)) is not None:
-            call.env.update(self._sources.dotenv(file, call.env, dollars))
+            files = EnvFiles(call.env, as_compose=as_compose)
+            call.env.update(imported_variables(file, self._sources, files))
 
     def _shell(self, words: Sequence[str], call: Invocation, depth: int) -> Iterator[Invocation]:
         rest = [*words]

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from cyme.client.durations import seconds_in
 from cyme.importing.compose_files import ComposeFiles, Definition, listed, table
+from cyme.importing.env_files import EnvFiles, imported_variables
 from cyme.importing.services import REPLICAS_MAX, Service, Sources, Unreadable, absolute
 from cyme.text.sizes import bytes_in
 
@@ -70,7 +71,8 @@ def _set_environment(
             if entry.get("format") == "raw":
                 service.env |= _raw_variables(Path(file), sources)
             else:
-                service.env |= sources.dotenv(Path(file), {**service.env, **variables})
+                files = EnvFiles(variables, outer_wins=True, as_compose=True, values=service.env)
+                service.env = imported_variables(Path(file), sources, files)
         except Unreadable as exc:
             if entry.get("required") != "false":
                 service.notes.append(f"The variables of an env_file are missing: {exc.detail}.")

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import yaml
 
+from cyme.importing.env_files import EnvFiles, imported_variables
 from cyme.importing.services import Sources, Unreadable, absolute, interpolated
 
 _DEPTH_MAX: Final = 10
@@ -88,10 +89,10 @@ class ComposeFiles:
     ) -> dict[str, str]:
         """Return the variables of a project: the outer ones over those of its files or ``.env``."""
         default = directory / ".env"
-        from_files: dict[str, str] = {}
+        read = EnvFiles(outer, outer_wins=True, as_compose=True)
         for file in files or [default] * default.is_file():
-            from_files |= self._sources.dotenv(file, {**from_files, **outer})
-        return {**from_files, **outer}
+            imported_variables(file, self._sources, read)
+        return {**read.values, **outer}
 
     def definitions(
         self, paths: Sequence[Path], variables: Mapping[str, str]

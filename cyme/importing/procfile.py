@@ -1,21 +1,32 @@
-"""Reads a Procfile, with the ``.env`` beside it, as Heroku, honcho and foreman do."""
+"""Reads a Procfile, and the ``.env`` beside it."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from cyme.importing.services import Dollars, Service, Sources, absolute
+from cyme.importing.env_files import EnvFiles, imported_variables
+from cyme.importing.services import Service, Sources, absolute
 
 LINE: Final = re.compile(r"^[ \t]*([\w.-]+)[ \t]*:[ \t]*(\S.*)$", re.MULTILINE)
 
 
 def services(path: Path, sources: Sources) -> Iterator[Service]:
-    """Yield a service for each line."""
+    """Yield a service for each line, with the variables of ``.env``."""
     file = path.with_name(".env")
-    env = sources.dotenv(file, {}, Dollars.LITERAL) if file.is_file() else {}
+    env = imported_variables(file, sources, EnvFiles(sources.environ)) if file.is_file() else {}
+    return _services(path, sources, env)
+
+
+def lines(path: Path, sources: Sources) -> Iterator[Service]:
+    """Yield the same without ``.env``, for workers that get all of ``sources.environ`` anyway."""
+    named = {name: each for name, each in sources.environ.items() if name == "CELERY_APP"}
+    return _services(path, sources, named)
+
+
+def _services(path: Path, sources: Sources, env: Mapping[str, str]) -> Iterator[Service]:
     for name, command in LINE.findall(sources.text(path)):
         yield Service(
             origin=f"{path}: {name}",

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import io
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from enum import Enum, auto
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,14 +26,6 @@ UNKNOWN: Final = re.compile("\ue000(\\w*)\ue001")
 
 class Unreadable(CymeError):
     """A file or a service cannot be imported; the message is the reason."""
-
-
-class Dollars(Enum):
-    """What ``$`` means in a file of variables. That depends on the program that reads the file."""
-
-    COMPOSE = auto()  # $NAME and ${NAME}, outside of single quotes; $$ is $
-    BRACED = auto()  # ${NAME} alone, as in python-dotenv
-    LITERAL = auto()  # nothing, as in honcho, foreman and heroku local
 
 
 @dataclass(slots=True, kw_only=True)
@@ -95,32 +85,6 @@ class Sources:
         except (OSError, ValueError) as exc:
             raise Unreadable(f"{path} cannot be read: {getattr(exc, 'strerror', exc)}") from exc
 
-    def dotenv(
-        self, path: Path, known: Mapping[str, str], dollars: Dollars = Dollars.COMPOSE
-    ) -> dict[str, str]:
-        """Return the variables of a file such as ``.env``, which may refer to the known ones."""
-        from dotenv.parser import parse_stream  # noqa: PLC0415 - for such files alone
-
-        variables: dict[str, str] = {}
-        for line in parse_stream(io.StringIO(self.text(path))):
-            if line.error:
-                self.notes.append((str(path), f"Line {line.original.line} is not NAME=value."))
-            elif line.key is not None and line.value is not None:
-                written = line.original.string.partition("=")[2].lstrip()
-                variables[line.key] = _expanded(
-                    line.value, written, {**known, **variables}, dollars
-                )
-        self.private.update(variables.items())
-        return variables
-
-
-def _expanded(value: str, written: str, variables: Mapping[str, str], dollars: Dollars) -> str:
-    if dollars is Dollars.BRACED:
-        return substituted(_BRACED, lambda it: value_of(it, variables), value)
-    if dollars is Dollars.LITERAL or written.startswith("'"):
-        return value
-    return interpolated(value.replace("\\$", "$$") if written.startswith('"') else value, variables)
-
 
 def unknown(name: str = "") -> str:
     return f"\ue000{name}\ue001"
@@ -154,7 +118,6 @@ def substituted(pattern: re.Pattern[str], value: Callable[[re.Match[str]], str],
 _NESTED: Final = r"(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*+"
 #: ``$NAME``, ``${NAME}`` and ``${NAME:-default}``, as shells and Compose have them.
 REFERENCE: Final = re.compile(rf"\$(?:({VARIABLE})|\{{({VARIABLE})(?:(:?[-=+?])({_NESTED}))?\}})")
-_BRACED: Final = re.compile(rf"(?=\$\{{){REFERENCE.pattern}")
 _REFERENCE_OR_DOLLAR: Final = re.compile(rf"{REFERENCE.pattern}|\$\$")
 
 
@@ -165,13 +128,17 @@ def interpolated(text: str, variables: Mapping[str, str]) -> str:
     )
 
 
-def value_of(reference: re.Match[str], variables: Mapping[str, str]) -> str:
-    """Return the value of a match of ``REFERENCE``."""
+def value_of(
+    reference: re.Match[str],
+    variables: Mapping[str, str],
+    expand: Callable[[str, Mapping[str, str]], str] = interpolated,
+) -> str:
+    """Return the value of a match of ``REFERENCE``. ``expand`` reads the text of a default."""
     name, operator, other = reference[1] or reference[2], reference[3] or "", reference[4] or ""
     value = variables.get(name)
     is_set = bool(value) if operator.startswith(":") else value is not None
     if operator.endswith("+"):
-        return interpolated(other, variables) if is_set else ""
+        return expand(other, variables) if is_set else ""
     if operator.endswith(("-", "=")) and not is_set:
-        return interpolated(other, variables)
-    return unknown(name) if value is None else value
+        return expand(other, variables)
+    return unknown(name) if value is None or (operator == ":?" and not value) else value

@@ -10,7 +10,7 @@ import pytest
 
 from cyme import archives
 from cyme.cli.exits import BadUsage
-from cyme.cli.parameters import parameters_with_file
+from cyme.cli.parameters import parameters_with_files
 from cyme.client.errors import InvalidRequest
 from cyme.client.packing import packed
 
@@ -123,10 +123,12 @@ def test_a_file_of_variables_adds_to_those_of_the_app(tmp_path, encoding):
     path = tmp_path / ".env"
     lines = ("export A = two words # why", "B=${A}/x", "C='${A}'", 'D="1\r\n2"', "E=file")
     path.write_bytes("\r\n".join(lines).encode(encoding))
-    changes = parameters_with_file(["env.E=word"], {"env": {"A": "old", "F": "kept"}}, str(path))
+    changes = parameters_with_files(
+        ["env.E=word"], {"env": {"A": "old", "F": "kept"}}, [str(path)], print
+    )
     assert changes["env"] == {
         "A": "two words", "B": "two words/x", "C": "${A}", "D": "1\n2", "E": "word", "F": "kept",
     }  # fmt: skip
     path.write_text("A=1\nB='hush")
     with pytest.raises(BadUsage, match=r"line 2: it must be NAME=value\.$"):
-        parameters_with_file([], {}, str(path))
+        parameters_with_files([], {}, [str(path)], print)

@@ -141,12 +141,10 @@ def test_a_procfile_with_its_variables(imported, tmp_path):
     }
 
 
-@pytest.mark.parametrize(
-    ("wrapper", "value"), [("", "pa$$word $N ${N}"), ("pipenv run", "pa$$word $N 3")]
-)
-def test_dollars_mean_what_they_mean_to_the_reader_of_the_file(imported, wrapper, value):
+@pytest.mark.parametrize("wrapper", ["", "pipenv run"])
+def test_only_braces_make_a_reference_beside_a_procfile(imported, wrapper):
     files = {"Procfile": f"w: {wrapper} celery -A shop worker", ".env": 'N=3\nA="pa$$word $N ${N}"'}
-    assert imported(files).workers["w"]["env"]["A"] == value
+    assert imported(files).workers["w"]["env"]["A"] == "pa$$word $N 3"
 
 
 @pytest.mark.parametrize("names", [["supervisord.conf"], ["conf.d/a.conf", "conf.d/b.conf"]])

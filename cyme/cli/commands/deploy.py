@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -11,10 +11,11 @@ from cyme.cli import kinds, performance, releases
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together, wait_timeout
-from cyme.cli.parameters import parameters_with_file, split_words
+from cyme.cli.parameters import parameters_with_files, split_words
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
-from cyme.cli.session import Session, present
+from cyme.cli.session import Session
+from cyme.text.words import does
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -55,14 +56,33 @@ RELEASE_OPTIONS = together(
 @option(
     "--from PATH",
     "Ship this checkout, directory or archive to the branches, which build its environment. The "
-    "first deploy creates the app and a worker.",
+    "first deploy creates the app and a worker. [tool.cyme] in its pyproject.toml has the defaults "
+    "of these options.",
     name="source",
     type=click.Path(exists=True),
 )
 @option("--before COMMAND", "Run this once in the shipped code, before any worker restarts.")
-@option("--env-file FILE", "Set the app's variables from this file.", type=click.Path())
+@option(
+    "--env-file FILE",
+    "Set the app's variables from this file. Repeat it for several; a later file wins.",
+    name="env_files",
+    type=click.Path(),
+    multiple=True,
+)
 @option("--requirements FILE", "With --from: the project's file of dependencies.")
+@option("--extra NAME", "With --from: install this extra too.", name="extras", multiple=True)
+@option(
+    "--group NAME", "With --from: install this dependency group too.", name="groups", multiple=True
+)
+@option("--frozen", "With --from: install the project's lock even if it is stale.")
 @option("--upgrade", "With --from: resolve the versions anew that the project does not pin.")
+@option(
+    "--include PATTERN", "With --from: ship these files although git ignores them.", multiple=True
+)
+@option(
+    "--build COMMAND", "With --from: run this on each machine after the packages are installed."
+)
+@option("--no-config", "With --from: do not read [tool.cyme].")
 @option("--take-over", "With --from: send the periodic tasks. Stop Celery's beat first.")
 @option("--gate TASK", "A task without arguments that must succeed on the first worker.")
 @option(
@@ -90,38 +110,40 @@ def deploy(
     part: str | None,
     dry_run: bool,
     source: str | None,
-    env_file: str | None,
-    requirements: str | None,
-    upgrade: bool,
-    take_over: bool,
-    **options: str | float | None,
+    **given: Any,
 ) -> int:
+    from cyme.cli.project.options import OF_SHIPPING, deploy_options, flag_of  # noqa: PLC0415 - the help needs none
+
     names, parameters = split_words(words)
     if len(names) > 1:
         raise BadUsage(f"{names[1]!r} is not a parameter; write it as workdir=/srv/shop-43.")
     app = names[0] if names else session.need_app()
     # An earlier branch refuses a flag that it does not know, even if it is false.
-    given = {name: value for name, value in options.items() if value is not False}
-    rollout = present({**given, "at_a_time": part})
+    flags = {
+        name: value
+        for name, value in {**given, "at_a_time": part}.items()
+        if value is not False and value not in (None, ())
+    }
     if source is None:
-        if requirements or upgrade or take_over:
-            raise BadUsage("--requirements, --upgrade and --take-over need --from.")
+        env_files = flags.pop("env_files", ())
+        if misplaced := [flag_of(name) for name in flags if name in OF_SHIPPING and flags[name]]:
+            raise BadUsage(f"{does(misplaced, 'need')} --from.")
         before = row_of(session, kinds.APPS, app)
-        changes = with_absolute_paths(session, parameters_with_file(parameters, before, env_file))
-        members = {**changes, **rollout, "dry_run": dry_run}
+        changes = parameters_with_files(parameters, before, env_files, session.warn)
+        rollout = {name: value for name, value in flags.items() if name not in OF_SHIPPING}
+        members = {**with_absolute_paths(session, changes), **rollout, "dry_run": dry_run}
         release = releases.start(session, app, members)
         return finish(session, release, "done", dry_run=dry_run)
     from cyme.cli.shipping import Shipping  # noqa: PLC0415 - it loads the readers of projects
 
-    shipping = Shipping(session, app, source, env_file)
+    options = deploy_options(app, source, parameters, flags)
+    shipping = Shipping(session, app, options)
     if dry_run:
         shipping.list_files()
         return Exit.OK
-    release = shipping.start(
-        parameters, {"requirements": requirements, "upgrade": upgrade}, rollout
-    )
+    release = shipping.start(options.words, options.choices, options.rollout)
     code = finish(session, release, "done", dry_run=False)
-    return shipping.put_to_work(take_over=take_over) if code == Exit.OK else code
+    return shipping.put_to_work(take_over=options.take_over) if code == Exit.OK else code
 
 
 def finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:

@@ -33,7 +33,7 @@ IMPORT_S: Final = 30.0
 _SETTINGS: Final = "DJANGO_SETTINGS_MODULE"
 _SETTINGS_DEFAULT: Final = re.compile(rf"""{_SETTINGS}["']\]?\s*[,=]\s*["']([\w.]+)["']""")
 _PROCESS_FILES: Final = (
-    *("Procfile.dev", "Procfile"),
+    "Procfile",
     *("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"),
 )
 #: For each tool, the file that shows its use, and the arguments that print its environment.
@@ -71,21 +71,26 @@ class Found:
 
 
 def find_application(
-    directory: Path, named: str | None, environ: Mapping[str, str], command: str | None = None
+    directory: Path,
+    named: str | None,
+    environ: Mapping[str, str],
+    command: str | None = None,
+    *,
+    for_deploy: bool = False,
 ) -> Found:
     """Return the application that ``-A`` or a worker command names, or else the only one.
 
     Raises:
         BadUsage: The project has none, or several.
     """
-    started = _in_process_files(directory, environ)
+    started = _in_process_files(directory, environ, for_deploy=for_deploy)
     installed = _installed(directory, by_files(directory, environ))
     if command is not None:
         application = Found(
             celery_app=command, origin="--worker-command", workdir=directory, is_command=True
         )
     elif named is None:
-        application = _only(applications_of(directory, environ), directory)
+        application = _only(applications_of(directory, environ, for_deploy=for_deploy), directory)
     else:
         same = (each for each in (*started, *installed) if each.celery_app == named)
         given = next(same, None) or _located(named, directory, environ)
@@ -103,10 +108,12 @@ def find_application(
     return application
 
 
-def applications_of(directory: Path, environ: Mapping[str, str]) -> list[Found]:
+def applications_of(
+    directory: Path, environ: Mapping[str, str], *, for_deploy: bool = False
+) -> list[Found]:
     """Return the applications of a project, by the first kind of evidence that shows any."""
     return (
-        _in_process_files(directory, environ)
+        _in_process_files(directory, environ, for_deploy=for_deploy)
         or _installed(directory, by_files(directory, environ))
         or _in_modules(directory, environ)
         or _installed(directory, by_hints(directory, environ))
@@ -199,9 +206,11 @@ def _installed(
 # --- Procfiles and compose files -----------------------------------------------------------------
 
 
-def _in_process_files(directory: Path, environ: Mapping[str, str]) -> list[Found]:
+def _in_process_files(
+    directory: Path, environ: Mapping[str, str], *, for_deploy: bool
+) -> list[Found]:
     """Return the applications of the first file that starts any."""
-    for name in _PROCESS_FILES:
+    for name in _PROCESS_FILES if for_deploy else ("Procfile.dev", *_PROCESS_FILES):
         applications: dict[tuple[str, Path], Found] = {}
         for each in _started_by(directory / name, environ):
             key = each.name, each.workdir  # beat often has another spelling

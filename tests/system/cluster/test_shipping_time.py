@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cyme.cli.files import read_dotenv
+from cyme.cli.files import read_env_files
 from tests.system.clusters import show
 from tests.system.shipped import company as open_company
 
@@ -28,7 +28,7 @@ def timed(action, *arguments):
 def test_shipping_adds_at_most_five_seconds(tmp_path):
     with open_company(tmp_path) as company, ThreadPoolExecutor() as pool:
         machines = [company.add_machine(name) for name in ("m1", "m2", "m3")]
-        index = read_dotenv(company.project / ".env")["UV_DEFAULT_INDEX"]
+        index = read_env_files([company.project / ".env"], print)["UV_DEFAULT_INDEX"]
 
         def copy_to(machine):
             machine.output("rsync", "-a", "--checksum", f"{company.project}/", "code")

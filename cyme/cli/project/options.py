@@ -1,0 +1,132 @@
+"""The options of ``cyme deploy --from``: the command line over the project's ``[tool.cyme]``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Any, Final
+
+from cyme.cli.exits import BadUsage
+from cyme.cli.project.table import FILE, read_table
+from cyme.client.packing import Project, packed
+from cyme.client.workspaces import needs_workspace
+from cyme.errors import InvalidRequest
+from cyme.models.parameters import check_command
+
+_OF_BUNDLE: Final = ("requirements", "extras", "groups", "build", "frozen")
+_APPLICATION: Final = ("celery_app", "worker_command")
+_FLAGS: Final = {"env_files": "--env-file", "extras": "--extra", "groups": "--group"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeployOptions:
+    """None means that an option is not given, and an empty value that it is cleared.
+
+    Attributes:
+        words: The parameters of the app, as ``NAME=VALUE``.
+        rollout: The other options, as members of the request for a release.
+        tables: For each option that is from ``pyproject.toml``, the name of its table.
+    """
+
+    source: str
+    words: Sequence[str] = field(default=(), repr=False)
+    env_files: Sequence[str] = ()
+    requirements: str | None = None
+    upgrade: bool = False
+    frozen: bool = False
+    extras: Sequence[str] | None = None
+    groups: Sequence[str] | None = None
+    build: str | None = None
+    include: Sequence[str] = ()
+    take_over: bool = False
+    no_config: bool = False
+    rollout: Mapping[str, Any] = field(default_factory=dict)
+    tables: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def before(self) -> str | None:
+        return self.rollout.get("before")
+
+    @property
+    def choices(self) -> dict[str, Any]:
+        """The members of the request for a bundle. An earlier branch refuses unknown ones."""
+        given = {name: getattr(self, name) for name in _OF_BUNDLE}
+        chosen = {name: each for name, each in given.items() if each not in (None, False)}
+        return {"upgrade": self.upgrade, **chosen}
+
+    def origin(self, name: str) -> str:
+        """Return where a given option or parameter is from."""
+        is_flag = name in OF_SHIPPING or name in self.rollout
+        return self.tables.get(name) or (flag_of(name) if is_flag else "the command line")
+
+    def packed(self, app: Mapping[str, Any] | None = None) -> AbstractContextManager[Project]:
+        """Pack the project for an app with these parameters; a new app has none."""
+        return packed(
+            self.source,
+            [Path(each) for each in self.env_files],
+            include=self.include,
+            workspace=needs_workspace(self.source, app or {}, self.requirements),
+        )
+
+
+#: The options that are no members of the request for a release.
+OF_SHIPPING: Final = frozenset(each.name for each in fields(DeployOptions))
+
+
+def flag_of(name: str) -> str:
+    return _FLAGS.get(name) or f"--{name.replace('_', '-')}"
+
+
+def deploy_options(
+    app: str, source: str, words: Sequence[str], flags: Mapping[str, Any]
+) -> DeployOptions:
+    """Return the options of a deploy. ``flags`` has only those of the command line."""
+    named = {*flags, *(word.partition("=")[0].replace("-", "_") for word in words)}
+    if named.intersection(_APPLICATION):
+        named.update(_APPLICATION)
+    table = {} if flags.get("no_config") else _table_of(Path(source), app)
+    tables = {name: title for name, (_, title) in table.items() if name not in named}
+    values = {name: table[name][0] for name in tables} | dict(flags)
+    for name, value in values.items():
+        if isinstance(value, tuple):
+            parts = ",".join(value).split(",") if name in {"extras", "groups"} else value
+            values[name] = tuple(filter(None, map(str.strip, parts)))
+    if title := tables.get("env_files"):
+        values["env_files"] = tuple(_env_file(source, each, title) for each in values["env_files"])
+    for name in ("build", "before"):
+        _check_command(name, values.get(name), tables.get(name))
+    stored = [f"{name}={values.pop(name)}" for name in (*_APPLICATION, "workdir") if name in values]
+    own = {name: values.pop(name) for name in OF_SHIPPING.intersection(values)}
+    rollout = {name: each for name, each in values.items() if each != "" and each is not False}
+    return DeployOptions(
+        source=source, words=(*stored, *words), rollout=rollout, tables=tables, **own
+    )
+
+
+def _table_of(source: Path, app: str) -> dict[str, tuple[Any, str]]:
+    if source.is_dir():
+        return read_table(source / FILE, app)
+    with packed(source) as project:
+        return read_table(project.root / FILE, app)
+
+
+def _env_file(source: str, name: str, title: str) -> str:
+    path = Path(source if Path(source).is_dir() else "", name)
+    if not path.exists():
+        raise BadUsage(
+            f"{title} names the env-file {path}, which is missing. --env-file '' deploys with the "
+            "variables that the app already has."
+        )
+    return str(path)
+
+
+def _check_command(name: str, command: str | None, title: str | None) -> None:
+    try:
+        if command:
+            check_command(name, command)
+    except InvalidRequest as exc:
+        if title is None:
+            raise
+        raise BadUsage(f"{FILE}: {name} in {title} {exc.faults[0].detail}.") from None
