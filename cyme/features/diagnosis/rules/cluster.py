@@ -6,7 +6,7 @@ The findings here need no broker. Together with those of the brokers they are th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -25,6 +25,7 @@ from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.machines import behind_partitions, disks_first, if_isolated
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Fallback, Rule, statements
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 from cyme.text.words import duration, listed
@@ -49,6 +50,7 @@ class ClusterFacts:
         observed: The findings that the branches have made from their own observations.
         fenced: The id of that branch if it is fenced; else empty.
         silent: The branches that did not report those in time.
+        of_brokers: The findings of the brokers' event leaders.
     """
 
     now: float
@@ -61,10 +63,8 @@ class ClusterFacts:
     observed: tuple[Finding, ...] = ()
     fenced: str = ""
     silent: tuple[str, ...] = ()
+    of_brokers: tuple[Finding, ...] = ()
 
-
-#: A rule receives the facts and the findings so far, and yields the findings that those lack.
-ClusterRule = Callable[[ClusterFacts, Sequence[Finding]], Iterator[Finding]]
 
 _WAITING_FOR_BROKER: Final = frozenset({InstanceState.PENDING, InstanceState.UNKNOWN})
 _OUTAGES: Final = frozenset({Cause.BROKER_AWAY, Cause.BROKER_FULL})
@@ -73,9 +73,8 @@ _UNSENT: Final = frozenset({Cause.SCHEDULE_NOT_SENT, Cause.SCHEDULE_LATE})
 
 def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     """Return the diagnosis of the brokers with the findings of the cluster that it lacks."""
-    findings = brokers.findings
-    for rule in CLUSTER_RULES:
-        findings += tuple(rule(facts, findings))
+    made = statements(CLUSTER_RULES, replace(facts, of_brokers=brokers.findings))
+    findings = (*brokers.findings, *(each for each in made if isinstance(each, Finding)))
     gaps = (f"the alerts of {listed(facts.silent)} (no answer in time)",) if facts.silent else ()
     cluster = Diagnosis(findings=findings, unknown=gaps, is_whole=not gaps)
     whole = without_effects(together([brokers, cluster]))
@@ -91,7 +90,7 @@ def _unusable_brokers(findings: Sequence[Finding]) -> set[str]:
     return {each.broker for each in findings if each.cause in _OUTAGES and not each.queue}
 
 
-def silent_branches(facts: ClusterFacts, _found: Sequence[Finding] = ()) -> Iterator[Finding]:
+def silent_branches(facts: ClusterFacts) -> Iterator[Finding]:
     parted = _subjects(Cause.PARTITION, facts.observed)
     for branch in facts.branches:
         if branch.state in {BranchState.FAILED, BranchState.SUSPECT} and branch.id not in parted:
@@ -106,7 +105,7 @@ def silent_branches(facts: ClusterFacts, _found: Sequence[Finding] = ()) -> Iter
             )
 
 
-def _fenced(facts: ClusterFacts, _found: Sequence[Finding]) -> Iterator[Finding]:
+def _fenced(facts: ClusterFacts) -> Iterator[Finding]:
     if facts.fenced:
         yield Finding(
             cause=Cause.BRANCH_FENCED,
@@ -126,10 +125,11 @@ def _is_well(worker: WorkerFacts) -> bool:
     return worker.state is InstanceState.STOPPING
 
 
-def _instances_down(facts: ClusterFacts, found: Sequence[Finding]) -> Iterator[Finding]:
+def _instances_down(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield one finding for all instances of an app that are down in the same way."""
     alike: dict[object, list[WorkerFacts]] = {}
-    named, unusable = _subjects(Cause.INSTANCE_NOT_RUNNING, found), _unusable_brokers(found)
+    named = _subjects(Cause.INSTANCE_NOT_RUNNING, facts.of_brokers)
+    unusable = _unusable_brokers(facts.of_brokers)
     for worker in facts.instances:
         is_waiting = worker.state in _WAITING_FOR_BROKER and not worker.lost_branch
         is_effect = is_waiting and facts.instance_brokers.get(worker.instance) in unusable
@@ -142,17 +142,23 @@ def _instances_down(facts: ClusterFacts, found: Sequence[Finding]) -> Iterator[F
         yield replace(finding, evidence=finding.evidence + also, instances=(first.instance, *names))
 
 
-def _observed(facts: ClusterFacts, found: Sequence[Finding]) -> Iterator[Finding]:
+def _observed(facts: ClusterFacts) -> Iterator[Fallback]:
     """Yield each finding of the branches once, unless a fresh finding reports or explains it."""
+    found = facts.of_brokers
     unusable, brokers = _unusable_brokers(found), {each.broker for each in found if each.broker}
     for key, (first, *_) in by_alert(facts.observed).items():
         is_effect = first.cause in _UNSENT and facts.brokers.get(first.app) in unusable
         if not (is_effect or key.subject in brokers | _subjects(first.cause, found)):
             age = duration(max(0.0, facts.now - (first.since or facts.now)))
-            yield replace(first, evidence=(Evidence(f"the alert {key.kind} began {age} ago"),))
+            began = Evidence(f"the alert {key.kind} began {age} ago")
+            yield _unless_repeated(replace(first, evidence=(began,)), key.subject)
 
 
-CLUSTER_RULES: Final[tuple[ClusterRule, ...]] = (
+def _unless_repeated(finding: Finding, subject: str) -> Fallback:
+    return Fallback(finding, lambda it: it.cause is finding.cause and subject in subjects_of(it))
+
+
+CLUSTER_RULES: Final[tuple[Rule[ClusterFacts], ...]] = (
     silent_branches,
     _fenced,
     _instances_down,

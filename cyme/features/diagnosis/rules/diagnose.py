@@ -62,7 +62,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration
 
 #: A rule that yields a ``Fallback`` stands after the rules that can explain it.
-RULES: Final[tuple[Rule, ...]] = (
+RULES: Final[tuple[Rule[Facts], ...]] = (
     # Queues
     consuming.paused,
     for_each_queue(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from typing import TypeVar
 
 from cyme.features.diagnosis.rules.case import Case, Verdict, cases_of
 from cyme.features.diagnosis.rules.findings import Basis, Finding
@@ -46,10 +47,13 @@ class Fallback:
 
 
 Statement = Finding | Doubt | Question | Note | RuledOut
-Rule = Callable[[Facts], Iterable[Statement | Fallback]]
+
+#: The facts of a broker at its event leader, or those of the cluster at the asked branch.
+F = TypeVar("F")
+Rule = Callable[[F], Iterable[Statement | Fallback]]
 
 
-def statements(rules: Iterable[Rule], facts: Facts) -> list[Statement]:
+def statements(rules: Iterable[Rule[F]], facts: F) -> list[Statement]:
     """Apply rules in their order."""
     made: list[Statement] = []
     for rule in rules:
@@ -68,7 +72,7 @@ def unless_named(statement: Statement, *subjects: str) -> Fallback:
     return Fallback(statement, lambda it: not named.isdisjoint({it.queue, it.name}))
 
 
-def for_each_queue(*checks: Callable[[Case], Verdict]) -> Rule:
+def for_each_queue(*checks: Callable[[Case], Verdict]) -> Rule[Facts]:
     """Return the rule that checks each queue from which workers should consume."""
 
     def rule(facts: Facts) -> Iterator[Statement]:
@@ -79,7 +83,9 @@ def for_each_queue(*checks: Callable[[Case], Verdict]) -> Rule:
     return rule
 
 
-def for_each_name(*checks: Callable[[Facts, NameFacts, Case | None], Finding | None]) -> Rule:
+def for_each_name(
+    *checks: Callable[[Facts, NameFacts, Case | None], Finding | None],
+) -> Rule[Facts]:
     """Return the rule that checks each name of tasks, with the queue of its latest task."""
 
     def rule(facts: Facts) -> Iterator[Finding]:
