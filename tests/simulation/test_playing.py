@@ -117,3 +117,17 @@ def test_good_code_stays_and_broken_code_goes_back_with_an_alert():
     assert 0 < len(planted.runs) < 40
     assert {each.workdir for each in player.workers.values()} == {"/srv/good"}
     assert "release-failed" in {each.data["alert"] for each in branch.alerts()}
+
+
+def test_a_batch_that_takes_a_while_to_send_wakes_nobody_and_leaves_no_doubt():
+    batch = Burst(replace(KIND, name="shop.mail", median_s=0.5), 2000, Span(200, 240))
+    traffic = Traffic(seed=0, length_s=400, flows=(Flow(KIND, 1),), bursts=(batch,))
+    day = generate(0, workers=1, slots=4, queues=1, pool="prefork", prefetch_multiplier=4)
+    day = replace(day, traffic=traffic, faults=())
+    with virtual_time() as clock, running(Player(day, clock)) as branch:
+        answers = []
+        for at_s in range(210, 320, 10):
+            gevent.sleep(at_s - clock.now_s)
+            answers.append(branch.service.diagnoses.why())
+    assert not branch.alerts()
+    assert all(each.is_whole and not each.findings for each in answers[-3:])

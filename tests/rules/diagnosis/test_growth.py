@@ -43,3 +43,9 @@ def test_a_batch_that_is_still_being_sent_wakes_nobody_in_its_first_minute():
     shop = Shop().flow("digest", 8, 1)
     assert [each.may_pass for each in shop.run(40).looks[-1].findings] == [True]
     assert [each.may_pass for each in shop.run(40).looks[-1].findings] == [False]
+
+
+def test_a_batch_is_no_doubt_once_its_peak_has_passed():
+    shop = Shop(slots=4).flow("mail", 1, 0.1).run(240).flow("digest", 12, 1).run(40)
+    looks = shop.flow("digest", 0, 1).run(70).looks[-5:]
+    assert all(each.is_whole and not each.findings for each in looks)

@@ -61,6 +61,11 @@ class Backlog:
         counts = self.steps(step_s, 2)
         return bool(counts) and counts[0] < counts[1] < counts[2]
 
+    def falls(self, step_s: float) -> bool:
+        """Return whether it has fallen in two steps in a row. A group of ends causes one fall."""
+        counts = self.steps(step_s, 2)
+        return bool(counts) and counts[0] > counts[1] > counts[2]
+
     def has_grown(self, within_s: float) -> bool:
         """Return whether more tasks wait than at the first count of the last seconds."""
         recent = [count for at, count in self.counts if self.filled_at - at <= within_s]

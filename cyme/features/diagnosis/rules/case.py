@@ -156,6 +156,12 @@ class Case:
         return are_next or self._has_short_batch
 
     @property
+    def may_be_batch(self) -> bool:
+        """Whether a growing backlog may be a batch that its sender has not finished sending."""
+        # A deploy judges a backlog by itself, and must not wait for this.
+        return self.backlog_s < MINUTE_S and not self.queue.release
+
+    @property
     def largest_share(self) -> tuple[str, ...]:
         """The evidence of which name takes the slots; empty if no event shows that."""
         shares = Counter(self.progress.shares).most_common(1)

@@ -231,6 +231,7 @@ def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
         remedy=limit if name.app and facts.kind.has_limits else None,
         advice="A limit lets the other tasks pass. If the tasks are a mistake, stop their sender, "
         "and remove them with 'cyme cancel --name'.",
+        may_pass=case.may_be_batch and not is_rerouted,
     )
 
 

@@ -127,6 +127,8 @@ def piling_queue(case: Case) -> Doubt | Note | None:
     # The scaler answers a rise with more workers, and a deploy judges it by itself.
     if pile is None or not is_backlog or case.is_passing or case.may_grow or queue.release:
         return None
+    if case.progress.backlog.falls(PERIODS_S[0]):
+        return None  # its peak has passed
     if (age_s := case.facts.age(case.progress.backlog.since)) >= PASSING_S:
         return Note(f"{queue.name} has had a backlog for {duration(age_s)} ({case.waiting} wait)")
     return Doubt(f"whether the workers of {queue.name} keep up ({_rise(pile, 'tasks wait')})")

@@ -150,8 +150,7 @@ def _all_busy(case: Case) -> Verdict:
         advice=advice,
         instances=names(case.consuming),
         tasks=tuple(task.uuid for _, task in running[:SHOWN_MAX] if task.uuid),
-        # A batch looks the same for as long as its sender sends it. A deploy judges by itself.
-        may_pass=not (is_held_up or case.queue.release) and case.backlog_s < MINUTE_S,
+        may_pass=case.may_be_batch and not is_held_up,
     )
 
 
