@@ -94,7 +94,7 @@ def preload(run: Callable[[], object]) -> Any:
     apps = []
 
     def import_modules(context: Any, include: Sequence[str] | None = None, **_: object) -> None:
-        app = context.obj.app
+        app = _without_proxy(context.obj.app)
         if context.args:
             app.config_from_cmdline(context.args, namespace="worker")
         modules = app.loader.import_default_modules()
@@ -187,7 +187,15 @@ def _parse(name: str, options: Sequence[str]) -> Loaded:
         if exc.__context__ is not None and (option is None or option.name == "app"):
             raise _hidden_error(name, exc.__context__) from None
         raise UsageError(f"{exc.format_message()} (see the options and CELERY_ variables)") from exc
-    return Loaded(outer.obj.app, dict(inner.params))
+    return Loaded(_without_proxy(outer.obj.app), dict(inner.params))
+
+
+def _without_proxy(app: Any) -> Any:
+    """Return the application behind a proxy, such as ``celery.current_app``.
+
+    A proxy has another class, and may lead to another application in the next thread.
+    """
+    return app.loader.app
 
 
 def _hidden_error(name: str, error: BaseException) -> BaseException:

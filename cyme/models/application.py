@@ -137,11 +137,23 @@ class Application:
     #: name, and ``=`` if it has a default.
     signatures: tuple[tuple[str, str], ...] = field(default=(), repr=False, compare=False)
     workdir: str | None = field(default=None, compare=False)  # that it was loaded in
+    #: The entries of its ``beat_schedule``, each with the reason why Cyme cannot send it, if there
+    #: is one. None if they are not known.
+    beat_entries: tuple[tuple[str, str], ...] | None = field(
+        default=None, repr=False, compare=False
+    )
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
         return replace(
-            self, files=(), packages=(), arguments=(), targets=(), routes=(), signatures=()
+            self,
+            files=(),
+            packages=(),
+            arguments=(),
+            targets=(),
+            routes=(),
+            signatures=(),
+            beat_entries=None,
         )
 
     @property
@@ -173,7 +185,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         event_exchange=data["event_exchange"] or "",
         has_credential_provider=data.get("has_credential_provider", False),
     )
-    missing = data["missing_queue"]
+    missing, entries = data["missing_queue"], data.get("beat_entries")
     return Application(
         celery=data["celery"],
         broker_url=data["broker_url"] or None,
@@ -202,6 +214,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         autoscale=tuple(data.get("autoscale") or ()),
         beat_periods_s=tuple(sorted(data.get("beat_periods_s", {}).items())),
         single_beat_tasks=tuple(data.get("single_beat_tasks", ())),
+        beat_entries=None if entries is None else tuple(sorted(entries.items())),
         soft_shutdown_s=max(0.0, data.get("soft_shutdown_s") or 0.0),
         own_strategies=tuple(data.get("own_strategies", ())),
         missing_additions=tuple(sorted(data.get("missing_additions", {}).items())),

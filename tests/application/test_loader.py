@@ -473,3 +473,20 @@ def test_details_that_cannot_be_read_do_not_fail_the_load(project):
 def test_loads_on_a_python_without_files_in_memory(project, monkeypatch):
     monkeypatch.delattr(os, "memfd_create", raising=False)
     assert applications(project).load(source(project)).tasks == ("pay",)
+
+
+def test_entries_of_beat_are_judged_without_calling_a_router(project):
+    (project / "shop.py").write_text(f"""{SHOP}
+from celery.schedules import schedule
+class Holidays(schedule): pass
+app.conf.task_routes = [lambda *_, **__: open("routed", "w")]
+app.conf.beat_schedule = dict(
+    good=dict(task="pay", schedule=5),
+    odd=dict(task="pay", schedule=Holidays(5)),
+    wrong=dict(task="pay", schedule=5, args=[1]),
+)""")
+    entries = dict(applications(project).load(source(project)).beat_entries)
+    assert entries["good"] == ""
+    assert "Holidays" in entries["odd"]
+    assert "takes 0 positional arguments" in entries["wrong"]
+    assert not (project / "routed").exists()

@@ -23,6 +23,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.releases.groups import loading
 from cyme.features.releases.rules.changes import Changes, between
 from cyme.features.releases.rules.fleet import CodeCheck
+from cyme.features.releases.rules.periodic_tasks import unsent_entries
 from cyme.features.releases.rules.report import named
 from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
@@ -169,7 +170,9 @@ class CodeChecker(UseCases):
     def _changes(
         self, old: App, spec: WorkerSpec, earlier: Application, application: Application
     ) -> Changes:
-        changes = between(earlier, application, self._records.schedules_of(old.name))
+        schedules = self._records.schedules_of(old.name)
+        unsent = tuple(unsent_entries(old, earlier, application, schedules))[:LOST_MAX]
+        changes = replace(between(earlier, application, schedules), unsent=unsent)
         before = self._broker_with(old, earlier)
         after = self._broker_with(replace(old, spec=spec), application)
         if not earlier.tasks or shares_queues(before, after, self._namespace_of):

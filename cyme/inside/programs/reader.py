@@ -314,6 +314,14 @@ def single_beat_tasks(app: Any) -> list[str]:
     return sorted(each for each in tasks if tasks.count(each) == 1)
 
 
+def beat_entries(app: Any) -> dict[str, str]:
+    if not app.conf.beat_schedule:
+        return {}
+    from cyme.inside.programs.sender.beat import refusals  # noqa: PLC0415 - its imports are slow
+
+    return refusals(app)
+
+
 def has_children() -> bool:
     try:
         return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
@@ -373,6 +381,7 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "needs_cold_start": bool(loaded.ports) or has_children(),
         "beat_periods_s": detail(beat_periods_s, app, {}),
         "single_beat_tasks": detail(single_beat_tasks, app, []),
+        "beat_entries": detail(beat_entries, app, None),
         "routes": detail(routes, app, {}),
         **task_arguments(app),
         "packages": detail(own_packages, {str(each.__module__) for each in app.tasks.values()}, []),

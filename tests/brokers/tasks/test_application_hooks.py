@@ -262,3 +262,10 @@ def test_a_row_of_django_is_sent_through_the_hooks_with_its_own_options(load, dj
     assert (lock, message["queue"], message["a"]) == ("lock", "rows", 1)
     assert message["argsrepr"] == "[datetime.date(2027, 1, 2)]"
     assert (message["periodic_task_name"], bool(message["expires"])) == ("row", True)
+
+
+def test_an_application_behind_current_app_has_the_same_entries(load):
+    entries = entries_of(beat(load(SHOP + "from celery import current_app as app\n")))
+    assert not [each.why for each in entries.values() if each.why]
+    assert has_body(entries["plain"].message)
+    assert not plan_of(entries["plain"].message).hook

@@ -1,7 +1,8 @@
 """Compares the routes, queues, broker and signatures of new code with those of the running code.
 
-Every change gets a sentence. Two kinds fail a deploy before its first restart, because no trial is
-needed to see the harm: a task loses its last consumer, or no longer takes a schedule's arguments.
+Every change gets a sentence. Three kinds fail a deploy before its first restart, because no trial
+is needed to see the harm: a task loses its last consumer, a task no longer takes a schedule's
+arguments, or Cyme can no longer send a periodic task.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from dataclasses import dataclass
 from inspect import Parameter, Signature
 from typing import Final
 
+from cyme.features.releases.rules.periodic_tasks import UnsentEntry
 from cyme.models.application import Application
 from cyme.models.records import Release, ReleaseKind, Schedule
 from cyme.models.releases import COMPARISON, STRANDING
@@ -62,6 +64,7 @@ class Changes:
     consumed: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
     brokers: tuple[str, ...] = ()  # the masked URLs before and after; empty if they are one broker
     misfits: tuple[Misfit, ...] = ()
+    unsent: tuple[UnsentEntry, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,6 +154,12 @@ def objection(release: Release, every: Sequence[Changes], consumers: Consumers) 
             f"{misfit.task} would refuse the arguments of the schedule {misfit.schedule}: "
             f"{misfit.why}. Pause that schedule, and change it after the deploy"
         )
+    dropped = [each for changes in every for each in changes.unsent if each.is_dropped]
+    if STRANDING not in waived and dropped:
+        return (
+            f"Cyme could no longer send the periodic task {dropped[0].name}: {dropped[0].why}. "
+            f"{ON_PURPOSE}"
+        )
     return ""
 
 
@@ -178,6 +187,9 @@ def sentences(every: Sequence[Changes], consumers: Consumers) -> tuple[str, ...]
         lines += [
             f"The new {it.task} refuses the arguments of the schedule {it.schedule}: {it.why}."
             for it in changes.misfits
+        ]
+        lines += [
+            f"Cyme will not send the periodic task {it.name}: {it.why}." for it in changes.unsent
         ]
     return tuple(dict.fromkeys(lines))[:SENTENCES_MAX]
 

@@ -21,8 +21,8 @@ from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from cyme.inside.programs.sender.beat_hooks import beat_hooks
-from cyme.inside.programs.sender.hooks import backend_class, is_stock
-from cyme.inside.programs.sender.recording import TaskCall, written_down
+from cyme.inside.programs.sender.hooks import backend_class, hooks_of, is_stock
+from cyme.inside.programs.sender.recording import TaskCall, check_arguments, written_down
 from cyme.inside.programs.sender.results import plain
 from cyme.inside.programs.zone_names import name_of_zone
 
@@ -60,6 +60,28 @@ def entries_of(app: Any, *, declares: bool, besides: Collection[str] = ()) -> li
         for name, fields in configured_entries(app).items()
         if name not in besides
     ]
+
+
+def refusals(app: Any) -> dict[str, str]:
+    """Return each entry of the code with the reason why Cyme cannot send it, or an empty text.
+
+    It builds no message, because that calls the application's routers and serializers.
+    """
+    return {
+        str(name): _refusal(app, name, fields) for name, fields in app.conf.beat_schedule.items()
+    }
+
+
+def _refusal(app: Any, name: str, fields: Any) -> str:
+    try:
+        call, schedule, _, _ = _entry(app, name, fields, {})
+        _times_of(schedule, app)
+        hooks = [*hooks_of(app, call.task, call.options), *beat_hooks()]
+        if not any(each.may_change_arguments for each in hooks):
+            check_arguments(app.tasks.get(call.task), call)
+    except Exception as exc:  # noqa: BLE001 - one unreadable entry must not fail the others
+        return str(exc) or type(exc).__name__
+    return ""
 
 
 def _entry(app: Any, name: str, fields: Any, last_runs: dict[str, Any]) -> Entry:

@@ -65,7 +65,7 @@ def written_down(
         hooks.append(_LAZY)
     message = None
     try:
-        _check_arguments(app.tasks.get(call.task), call)
+        check_arguments(app.tasks.get(call.task), call)
         if all(each.is_optional for each in hooks):
             message = _recorded(app, call, declares=declares)
     except _refusals():
@@ -84,7 +84,7 @@ def _refusals() -> tuple[type[Exception], ...]:
     return TypeError, EncodeError
 
 
-def _check_arguments(task: Any, call: TaskCall) -> None:
+def check_arguments(task: Any, call: TaskCall) -> None:
     if task is not None and task.typing and hasattr(task, "__header__"):
         task.__header__(*call.args, **call.kwargs)
 

@@ -1,0 +1,43 @@
+"""Finds the periodic tasks that nobody would send after a release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from cyme.features.schedules.rules.beat_entries import names_of
+from cyme.models.application import Application
+from cyme.models.records import App, Schedule
+from cyme.worker_protocol.built_in_tasks import is_built_in
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnsentEntry:
+    """An entry of ``beat_schedule`` that Cyme will not send."""
+
+    name: str
+    why: str
+    is_dropped: bool = False  # whether Cyme sends it now, and the new code still asks for it
+
+
+def unsent_entries(
+    app: App, old: Application, new: Application, schedules: Iterable[Schedule]
+) -> Iterator[UnsentEntry]:
+    if new.beat_entries is None:
+        return
+    refusals = dict(new.beat_entries)
+    if not app.follows_beat:
+        # An application that had entries before has its own beat, or its owner knows of them.
+        why = f"it needs a beat, or 'cyme take-over {app.name}'"
+        if old.beat_entries == ():
+            yield from (UnsentEntry(name=entry, why=why) for entry in refusals)
+        return
+    names = names_of(list(refusals))
+    sent = {each.name: each for each in schedules if each.source and each.is_enabled}
+    for entry, why in refusals.items():
+        if why:
+            yield UnsentEntry(name=entry, why=why, is_dropped=names[entry] in sent)
+    for name in sorted(sent.keys() - names.values()):
+        # A row of django-celery-beat outlasts its entry, and Celery adds its own cleanup.
+        if sent[name].source == "application" and not is_built_in(sent[name].task):
+            yield UnsentEntry(name=name, why="the new code no longer has it")
