@@ -20,6 +20,7 @@ from cyme.errors import (
     StartupError,
     StorageUnavailable,
 )
+from cyme.repetitions import repetitions
 from cyme.settings import Loaded, read_settings, worker_environment
 
 PROGRAM = "cyme-branch"
@@ -112,6 +113,8 @@ def _dispatch(arguments: list[str]) -> int:
 
 
 def _call(command: click.Command, arguments: list[str], name: str) -> int:
+    for warning in repetitions(command, arguments):
+        click.echo(f"{PROGRAM}: warning: {warning}", err=True)
     returned: object = command.main(arguments, prog_name=name, standalone_mode=False)
     return returned if isinstance(returned, int) else 0
 

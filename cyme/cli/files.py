@@ -50,8 +50,12 @@ def _illegible(name: str, why: object) -> BadUsage:
     return BadUsage(f"{'Standard input' if name == '-' else name} cannot be read: {why}.")
 
 
-def read_variables(path: str) -> dict[str, str]:
-    """Return the variables in a file. Error messages never contain a value."""
+def read_variables(*paths: str) -> dict[str, str]:
+    """Return the variables in some files; a later one wins. No error contains a value."""
+    return {name: each for path in paths if path for name, each in _assignments(path).items()}
+
+
+def _assignments(path: str) -> dict[str, str]:
     text = read_text(path)
     variables = {}
     end = 0

@@ -10,12 +10,14 @@ from contextlib import suppress
 
 import click
 
+from cyme.cli import messages
 from cyme.cli.environment import takes_colour, wants_tracebacks
 from cyme.cli.exits import Exit, error_text, exit_of
 from cyme.cli.root import COMPLETE_VARIABLE, PROGRAM, root
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.errors import CymeError
+from cyme.repetitions import repetitions
 
 #: Output errors: the reader closed the pipe, or the device is full or broken.
 _UNWRITABLE = frozenset({errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO})
@@ -60,6 +62,8 @@ def _dispatch(arguments: Sequence[str]) -> int:
         from click.shell_completion import shell_complete  # noqa: PLC0415 - only for completion
 
         return shell_complete(root, {}, PROGRAM, COMPLETE_VARIABLE, asked)
+    for warning in repetitions(root, arguments):
+        messages.warn(warning)
     with root.make_context(PROGRAM, list(arguments)) as ctx:
         returned = root.invoke(ctx)
     return returned if isinstance(returned, int) else Exit.OK

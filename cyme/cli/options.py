@@ -22,7 +22,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from cyme.cli import messages
 from cyme.cli.exits import BadUsage
+from cyme.repetitions import OnlyOnce, last_counts
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -152,10 +154,16 @@ def _at_a_time(text: str) -> int:
     return int(text)
 
 
+def _joined(_ctx: click.Context, _option: click.Parameter, texts: Sequence[str]) -> str | None:
+    return ",".join(filter(None, dict.fromkeys(texts))) if texts else None
+
+
 def option(spelling: str, text: str, *, name: str | None = None, **settings: Any) -> Decorator:
     """Return an option that is spelled as the help shows it: ``-n, --limit N``.
 
     Without a value it is a flag, unless it has a type; ``SECONDS`` may be a duration such as 5m.
+    ``NAMES`` and ``KINDS`` have commas, and their repetitions add up. With ``instead``, a
+    repetition is refused.
     """
     *flags, last = spelling.split(", ")
     last, _, metavar = last.partition(" ")
@@ -165,6 +173,10 @@ def option(spelling: str, text: str, *, name: str | None = None, **settings: Any
         settings["is_flag"] = True
     if metavar == "SECONDS":
         settings.setdefault("type", _seconds)
+    if metavar in {"NAMES", "KINDS"}:
+        settings |= {"multiple": True, "callback": _joined}
+    if "instead" in settings:
+        settings["cls"] = OnlyOnce
     return click.option(*flags, last, *([name] if name else []), help=text, **settings)
 
 
@@ -254,11 +266,13 @@ def selector(text: str) -> Decorator:
     """Return the option ``labels``, which the function gets as a mapping."""
 
     def labels_in(_ctx: click.Context, _option: click.Parameter, texts: Sequence[str]) -> Any:
-        labels = {}
+        labels: dict[str, str] = {}
         for part in ",".join(texts).split(","):
             name, equals, value = part.strip().partition("=")
             if name and not equals:
                 raise BadUsage(f"The label {name!r} has no value; write {name}=VALUE.")
+            if labels.get(name, value) != value:
+                messages.warn(last_counts(f"The label {name}"))
             if name:
                 labels[name] = value
         return labels

@@ -209,7 +209,7 @@ class _Reader:
     def _is_builtin(self, words: Sequence[str], call: Invocation) -> bool:
         """Apply a command that changes the shell itself; return whether it is one."""
         match words:
-            case ["cd", directory]:
+            case [*assigned, "cd", directory] if all(map(_ASSIGNMENT.match, assigned)):
                 call.workdir = absolute(directory, call.workdir or "/")
                 if UNKNOWN.search(directory):
                     call.workdir = None

@@ -28,7 +28,7 @@ from cyme.importing.services import (
 )
 
 _BRACED: Final = re.compile(rf"(?=\$\{{){REFERENCE.pattern}")
-_BARE: Final = re.compile(rf"\$(?=\w\w)({VARIABLE})")
+_BARE: Final = re.compile(rf"\$(?!_\b)({VARIABLE})")
 
 
 @dataclass(slots=True)
@@ -107,5 +107,6 @@ def imported_variables(path: Path, sources: Sources, files: EnvFiles) -> dict[st
     """Read one more file of an import, and return the variables so far."""
     files.read(sources.text(path), str(path))
     sources.notes += [(file, f"Line {line} is not NAME=value.") for file, line in files.faults]
+    sources.notes += [(str(path), each.removeprefix(f"{path}, ")) for each in files.doubts]
     sources.private.update(files.values.items())
     return files.values

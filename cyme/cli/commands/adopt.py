@@ -56,7 +56,8 @@ not the machine on which you run it. --branch limits the search to one machine."
 @option("--branch BRANCH", "The branch that adopts the worker.", type=BRANCH)
 @option(
     "--env-file FILE",
-    "Further variables for the twin, as NAME=value.",
+    "Further variables for the twin, as NAME=value. Of several files, a later one wins.",
+    multiple=True,
     type=click.Path(dir_okay=False),
 )
 @option("--dry-run", "Only show the twin. The branch loads the application for that.")
@@ -68,7 +69,7 @@ def adopt(
     workers: Sequence[str],
     name: str | None,
     branch: str | None,
-    env_file: str | None,
+    env_file: Sequence[str],
     dry_run: bool,
 ) -> int:
     if not workers:
@@ -78,7 +79,7 @@ def adopt(
         return Exit.OK
     if name and len(workers) > 1:
         raise BadUsage("--name names one instance; adopt the workers one at a time.")
-    env = None if env_file is None else read_variables(env_file)
+    env = read_variables(*env_file) if env_file else None
     shared = present({"app": session.given.app, "name": name, "branch": branch, "env": env})
     requests = [
         {**shared, **({"pid": int(each)} if each.isdecimal() else {"node": each})}

@@ -20,6 +20,8 @@ from cyme.text.words import does
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
 
+_JOIN = "join the commands as in \"sh -c 'one && two'\""
+
 RELEASE_OPTIONS = together(
     option(
         "--at-a-time [N|N%|all]",
@@ -61,7 +63,11 @@ RELEASE_OPTIONS = together(
     name="source",
     type=click.Path(exists=True),
 )
-@option("--before COMMAND", "Run this once in the shipped code, before any worker restarts.")
+@option(
+    "--before COMMAND",
+    "Run this once in the shipped code, before any worker restarts.",
+    instead=_JOIN,
+)
 @option(
     "--env-file FILE",
     "Set the app's variables from this file. Repeat it for several; a later file wins.",
@@ -69,7 +75,11 @@ RELEASE_OPTIONS = together(
     type=click.Path(),
     multiple=True,
 )
-@option("--requirements FILE", "With --from: the project's file of dependencies.")
+@option(
+    "--requirements FILE",
+    "With --from: the project's file of dependencies.",
+    instead="name a file with a line '-r FILE' for each",
+)
 @option("--extra NAME", "With --from: install this extra too.", name="extras", multiple=True)
 @option(
     "--group NAME", "With --from: install this dependency group too.", name="groups", multiple=True
@@ -80,7 +90,9 @@ RELEASE_OPTIONS = together(
     "--include PATTERN", "With --from: ship these files although git ignores them.", multiple=True
 )
 @option(
-    "--build COMMAND", "With --from: run this on each machine after the packages are installed."
+    "--build COMMAND",
+    "With --from: run this on each machine after the packages are installed.",
+    instead=_JOIN,
 )
 @option("--no-config", "With --from: do not read [tool.cyme].")
 @option("--take-over", "With --from: send the periodic tasks. Stop Celery's beat first.")
@@ -137,6 +149,8 @@ def deploy(
     from cyme.cli.shipping import Shipping  # noqa: PLC0415 - it loads the readers of projects
 
     options = deploy_options(app, source, parameters, flags)
+    for line in options.remembered:
+        session.info(line)
     shipping = Shipping(session, app, options)
     if dry_run:
         shipping.list_files()

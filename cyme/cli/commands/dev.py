@@ -34,16 +34,23 @@ you save a file.""",
     "The port of the page; 0 picks any.  [default: the first free one from 8800]",
     type=click.IntRange(0, 65535),
 )
-@option("-Q, --queues NAMES", "Further queues to consume from, with commas.", multiple=True)
+@option("-Q, --queues NAMES", "Further queues to consume from, with commas.")
+@option(
+    "--env-file FILE",
+    "Variables for the worker. Repeat it for several files, or give '' for none.  [default: .env]",
+    type=click.Path(dir_okay=False),
+    multiple=True,
+)
 @option("--debug", "Run one task at a time, with this terminal as its input and output.")
 def dev(
     session: Session,
     celery_app: str | None,
     python: str | None,
     port: int | None,
-    queues: Sequence[str],
+    queues: str | None,
     debug: bool,
     worker_command: str | None = None,
+    env_file: Sequence[str] = (),
 ) -> None:
     from cyme.cli.dev.foreground import run_dev  # noqa: PLC0415 - the help needs none of it
 
@@ -51,7 +58,7 @@ def dev(
         raise BadUsage("-a names an app of a branch. Name the Celery application with -A.")
     if worker_command is not None:
         check_worker_command(worker_command, celery_app)
-    names = [name for each in ",".join(queues).split(",") if (name := each.strip())]
+    names = [name for each in (queues or "").split(",") if (name := each.strip())]
     run_dev(
         session,
         celery_app=celery_app,
@@ -60,6 +67,7 @@ def dev(
         queues=names,
         debug=debug,
         worker_command=worker_command,
+        env_files=env_file,
     )
 
 

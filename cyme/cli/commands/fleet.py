@@ -31,12 +31,14 @@ _WANTED = together(
         "-f, --file FILE",
         "The fleet file; - is standard input.",
         required=True,
+        instead="run the command for each file",
         type=click.Path(dir_okay=False, allow_dash=True),
     ),
     option(
         "--env-file FILE",
         "A file of variables that the fleet file refers to, as 'export' writes it. They take "
-        "precedence over the environment.",
+        "precedence over the environment. Of several files, a later one wins.",
+        multiple=True,
         type=click.Path(dir_okay=False),
     ),
     option(
@@ -60,7 +62,7 @@ _WANTED = together(
 )
 @_WANTED
 @OUTPUT
-def diff(session: Session, file: str, env_file: str | None, prune: str | None) -> int:
+def diff(session: Session, file: str, env_file: Sequence[str], prune: str | None) -> int:
     plan = _plan(session, file, env_file, prune, to_apply=False)
     _show(session, plan)
     return Exit.FAILED if plan else Exit.OK
@@ -92,7 +94,7 @@ def diff(session: Session, file: str, env_file: str | None, prune: str | None) -
 def apply(
     session: Session,
     file: str,
-    env_file: str | None,
+    env_file: Sequence[str],
     prune: str | None,
     dry_run: bool,
     rolling: bool,
@@ -181,10 +183,10 @@ def export(
 
 
 def _plan(
-    session: Session, file: str, env_file: str | None, prune: str | None, *, to_apply: bool
+    session: Session, file: str, env_file: Sequence[str], prune: str | None, *, to_apply: bool
 ) -> Plan:
     """Return the plan. If any part would be refused, print all faults and fail."""
-    environ = {**environment.whole(), **(read_variables(env_file) if env_file else {})}
+    environ = {**environment.whole(), **read_variables(*env_file)}
     faults: list[FleetFault] = []
     wanted_fleet: Fleet | None
     try:

@@ -11,17 +11,20 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 from cyme.branch import registry
 from cyme.cli import environment
 from cyme.cli.dev.branch import STOP_TIMEOUT_S, DevBranch
 from cyme.cli.dev.loop import DevLoop
-from cyme.cli.dev.project import find_application, find_python
+from cyme.cli.dev.project import Found, find_application, find_python
 from cyme.cli.dev.saves import Saves
 from cyme.cli.dev.transcript import Transcript
+from cyme.cli.dev.variables import Variables, variables_in
 from cyme.cli.exits import BadUsage
 from cyme.cli.session import Session
 from cyme.client.client import Client
+from cyme.text.words import listed
 
 _ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 _WITHOUT_ROOT_WARNING: Final = "ignore:You're running the worker with superuser privileges"
@@ -38,15 +41,41 @@ def run_dev(
     queues: Sequence[str],
     debug: bool,
     worker_command: str | None = None,
+    env_files: Sequence[str] = (),
 ) -> None:
     """Run the project in the current directory until a signal ends the command."""
     environ, project = environment.whole(), Path.cwd()
     terminal = _terminal() if debug else None
-    saves = Saves(project)
+    files = [project / each for each in env_files or [".env"] if each]
+    if missing := [each for each in env_files if each and not Path(each).is_file()]:
+        raise BadUsage(f"--env-file: {missing[0]} is not a file.")
+    saves = Saves(project, files)
     saves.look()
-    application = find_application(project, celery_app, environ, worker_command)
-    python, why = find_python(project, python, environ)
-    variables, is_root = {**environ, **application.env}, os.geteuid() == 0
+    while True:  # the worker inherits its variables, so new ones need a new branch
+        known = {**environ, **variables_in(files, environ).values}
+        application = find_application(project, celery_app, known, worker_command)
+        if not env_files and (inner := application.workdir / ".env") not in files:
+            files.append(inner)
+            continue
+        interpreter = find_python(project, python, environ)
+        port = _run_branch(session, application, interpreter, files, saves, port, queues, terminal)
+
+
+def _run_branch(
+    session: Session,
+    application: Found,
+    interpreter: tuple[str, str],
+    files: Sequence[Path],
+    saves: Saves,
+    port: int | None,
+    queues: Sequence[str],
+    terminal: str | None,
+) -> int | None:
+    """Run a branch until the variables in the files change, and return the port of its page."""
+    environ, project, (python, why) = environment.whole(), Path.cwd(), interpreter
+    read = variables_in(files, environ)
+    variables, is_root = {**environ, **read.values, **application.env}, os.geteuid() == 0
+    signals: list[int] = []
     if is_root:  # the banner has this warning once, and Celery would repeat it at each save
         filters = (variables.get("PYTHONWARNINGS"), _WITHOUT_ROOT_WARNING)
         variables["PYTHONWARNINGS"] = ",".join(filter(None, filters))
@@ -57,9 +86,10 @@ def run_dev(
         stack.enter_context(_signals_interrupting())
         if terminal:
             stack.enter_context(_modes_restored())
-        stack.callback(_stop, branch, transcript, is_patient=not debug)
+        stack.callback(_stop, branch, transcript, signals, is_patient=not terminal)
         transcript.fact("application", f"{application.celery_app} (from {application.origin})")
         transcript.fact("python", f"{python} ({why})")
+        _show_sources(transcript, read, application, has_pool=not terminal)
         if is_root:
             transcript.fact("mind", "tasks run as root, and every local user can send them")
         branch.renew_file(terminal)
@@ -76,7 +106,23 @@ def run_dev(
             queues=queues,
             terminal=terminal,
             shows_password=environment.is_terminal(sys.stdout),
+            has_new_variables=lambda: variables_in(files, environ) != read,
         ).run()
+    if signals:
+        raise KeyboardInterrupt
+    return urlsplit(str(running.url)).port
+
+
+def _show_sources(transcript: Transcript, read: Variables, found: Found, *, has_pool: bool) -> None:
+    if read.summary:
+        transcript.fact("variables", read.summary)
+    for warning in read.warnings:
+        transcript.fact("mind", warning)
+    if has_pool and found.pool:
+        options = " ".join(f"{name}={each}" for name, each in found.pool.items())
+        transcript.fact("worker", f"{options} (from the Procfile)")
+    if differing := sorted({name for each in found.pools for name in each} - found.pool.keys()):
+        transcript.fact("mind", f"one worker serves all lines, without their {listed(differing)}")
 
 
 def _terminal() -> str:
@@ -93,9 +139,10 @@ def _state_dir(session: Session) -> Path:
     return state
 
 
-def _stop(branch: DevBranch, transcript: Transcript, *, is_patient: bool) -> None:
+def _stop(
+    branch: DevBranch, transcript: Transcript, signals: list[int], *, is_patient: bool
+) -> None:
     """Stop everything. Another signal ends the wait for tasks, and not the clearing up."""
-    signals: list[int] = []
     for number in _ENDING:
         signal.signal(number, lambda received, _frame: signals.append(received))
     explain_at = [time.monotonic() + _QUICK_STOP_S]

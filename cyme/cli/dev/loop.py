@@ -83,6 +83,7 @@ class DevLoop:
     queues: Sequence[str]
     terminal: str | None
     shows_password: bool
+    has_new_variables: Callable[[], bool]
 
     _facts: dict[str, str] = field(default_factory=dict)
     _request: futures.Future[Any] | None = None
@@ -110,7 +111,7 @@ class DevLoop:
         return f"dev-{self._count}"
 
     def run(self) -> None:
-        """Run until an exception ends it, such as ``KeyboardInterrupt``."""
+        """Run until a save changes the variables, or until an exception such as Ctrl-C."""
         self._began = time.monotonic()
         parameters = app_parameters(self.found, self.python, self.terminal)
         self.client.apps.write(self.app, parameters)
@@ -120,6 +121,8 @@ class DevLoop:
                 self._wait_until(lambda: False)
             except _Saved as saved:
                 self.transcript.note(f"{saved} changed; reloading")
+                if self.has_new_variables():
+                    return
                 self._stop()
 
     def _stop(self) -> None:
@@ -291,15 +294,19 @@ class DevLoop:
 
 
 def app_parameters(found: Found, python: str, terminal: str | None) -> Mapping[str, object]:
+    limits = [f"{name}={each}" for name, each in found.pool.items() if name.startswith("-")]
+    pool = {name: each for name, each in found.pool.items() if not name.startswith("-")}
+    if "max_concurrency" not in pool:
+        pool.pop("min_concurrency", None)
     return {
         "worker_command" if found.is_command else "celery_app": found.celery_app,
         "workdir": str(found.workdir),
         "python": python,
         "show_arguments": True,
         "preload": True,
-        "arguments": f"--include={MODULE} --without-mingle -E",
+        "arguments": " ".join([f"--include={MODULE} --without-mingle -E", *limits]),
         # A debugger needs the terminal for itself, and the main thread.
-        **({"pool": "solo", "max_concurrency": 1} if terminal else {}),
+        **({"pool": "solo", "max_concurrency": 1} if terminal else pool),
     }
 
 

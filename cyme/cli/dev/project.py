@@ -21,10 +21,12 @@ from cyme.application.worker_commands import program_name
 from cyme.cli.dev.products import Product, by_files, by_hints
 from cyme.cli.dev.saves import files_in
 from cyme.cli.exits import BadUsage, CommandFailed
+from cyme.client.packing import is_private
+from cyme.importing import procfile
 from cyme.importing.files import services_in
 from cyme.importing.services import UNKNOWN, Sources, Unreadable, absolute
-from cyme.importing.workers import processes_of
-from cyme.models.command_lines import app_name
+from cyme.importing.workers import Process, processes_of
+from cyme.models.command_lines import WORKER, app_name
 
 #: An application's module is at most this many directories below the project's.
 DEPTH_MAX: Final = 3
@@ -36,6 +38,7 @@ _PROCESS_FILES: Final = (
     "Procfile",
     *("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"),
 )
+_OF_POOL: Final = re.compile(r"pool|m.._concurrency|--.*(time-limit|per-child|prefetch-multiplier)")
 #: For each tool, the file that shows its use, and the arguments that print its environment.
 _TOOLS: Final = {
     "Poetry": ("poetry.lock", "env", "info", "--path"),
@@ -58,6 +61,8 @@ class Found:
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     queues: Sequence[str] = ()
     is_command: bool = False
+    #: The pool and the limits of each worker line of a Procfile.
+    pools: Sequence[Mapping[str, object]] = ()
 
     @property
     def name(self) -> str:
@@ -65,9 +70,25 @@ class Found:
         return app_name(program_name(self.celery_app) if self.is_command else self.celery_app)
 
     @property
+    def pool(self) -> dict[str, object]:
+        """The parameters and options that all of those lines have."""
+        first = (pair for pool in self.pools[:1] for pair in pool.items())
+        return dict(pair for pair in first if all(pair in each.items() for each in self.pools))
+
+    @property
     def option(self) -> str:
         """The option of ``cyme dev`` that chooses it."""
         return f"{'--worker-command' if self.is_command else '-A'} {shlex.quote(self.celery_app)}"
+
+
+class ShippedSources(Sources):
+    """Keeps the developer's ``.env`` from a line such as ``pipenv run celery``."""
+
+    def text(self, path: Path) -> str:
+        if not is_private(path):
+            return super().text(path)
+        self.notes.append(("", f"A line reads {path.name}, which counts only with --env-file."))
+        return ""
 
 
 def find_application(
@@ -212,21 +233,24 @@ def _in_process_files(
     """Return the applications of the first file that starts any."""
     for name in _PROCESS_FILES if for_deploy else ("Procfile.dev", *_PROCESS_FILES):
         applications: dict[tuple[str, Path], Found] = {}
-        for each in _started_by(directory / name, environ):
+        sources = ShippedSources(environ) if for_deploy and name == "Procfile" else Sources(environ)
+        for each in _started_by(directory / name, sources):
             key = each.name, each.workdir  # beat often has another spelling
-            first = applications.get(key, each)
+            first = applications.get(key, replace(each, pools=()))
             applications[key] = replace(
-                first, queues=[*dict.fromkeys([*first.queues, *each.queues])]
+                first,
+                queues=[*dict.fromkeys([*first.queues, *each.queues])],
+                pools=[*first.pools, *each.pools],
             )
         if applications:
             return list(applications.values())
     return []
 
 
-def _started_by(path: Path, environ: Mapping[str, str]) -> Iterator[Found]:
-    sources = Sources(environ)
+def _started_by(path: Path, sources: Sources) -> Iterator[Found]:
     try:
-        services = services_in([path], sources) if path.is_file() else []
+        is_procfile = path.name.startswith("Procfile")
+        services = [*procfile.lines(path, sources)] if is_procfile else services_in([path], sources)
     except Unreadable:  # the modules may still show the application
         return
     for service in services:
@@ -234,7 +258,8 @@ def _started_by(path: Path, environ: Mapping[str, str]) -> Iterator[Found]:
             processes = processes_of(service, sources, {})
         except Unreadable:
             continue
-        for parameters in (each.parameters for each in processes):
+        for process in processes:
+            parameters, is_worker = process.parameters, process.command.action == WORKER
             workdir = Path(parameters.get("workdir") or path.parent)
             # The variables of a container name hosts and paths that exist only there.
             env = parameters.get("env", {}) if service.mounts is None else {}
@@ -245,13 +270,15 @@ def _started_by(path: Path, environ: Mapping[str, str]) -> Iterator[Found]:
                     is_command="worker_command" in parameters,
                     origin=path.name,
                     workdir=workdir if workdir.is_dir() else path.parent,
-                    env={
-                        name: value
-                        for name, value in env.items()
-                        if name not in environ and not UNKNOWN.search(value)
-                    },
+                    env={name: value for name, value in env.items() if not UNKNOWN.search(value)},
                     queues=parameters.get("queues", ()),
+                    pools=[_pool_of(process)] if is_procfile and is_worker else [],
                 )
+
+
+def _pool_of(worker: Process) -> dict[str, object]:
+    given = {**worker.parameters, **worker.command.options}
+    return {name: each for name, each in given.items() if _OF_POOL.fullmatch(name)}
 
 
 # --- modules -------------------------------------------------------------------------------------

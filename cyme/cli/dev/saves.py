@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -56,8 +56,8 @@ def _is_dotenv(name: str) -> bool:
 class Saves:
     """Compares the files of a project with those at the previous look."""
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
+    def __init__(self, directory: Path, others: Sequence[Path] = ()) -> None:
+        self._directory, self._others = directory, others
         self._seen: dict[str, tuple[int, int]] | None = None
         self._look_at = 0.0
 
@@ -67,7 +67,7 @@ class Saves:
         if began < self._look_at:
             return ""
         now = {}
-        for path in files_in(self._directory):
+        for path in (*files_in(self._directory), *map(str, self._others)):
             with suppress(OSError):
                 status = os.stat(path)  # noqa: PTH116 - thousands of them
                 now[path] = status.st_mtime_ns, status.st_size

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, fields
@@ -17,6 +18,7 @@ from cyme.models.parameters import check_command
 
 _OF_BUNDLE: Final = ("requirements", "extras", "groups", "build", "frozen")
 _APPLICATION: Final = ("celery_app", "worker_command")
+_PARAMETERS: Final = (*_APPLICATION, "workdir")
 _FLAGS: Final = {"env_files": "--env-file", "extras": "--extra", "groups": "--group"}
 
 
@@ -28,6 +30,7 @@ class DeployOptions:
         words: The parameters of the app, as ``NAME=VALUE``.
         rollout: The other options, as members of the request for a release.
         tables: For each option that is from ``pyproject.toml``, the name of its table.
+        remembered: For each such table, a line with those options as a command line has them.
     """
 
     source: str
@@ -44,6 +47,7 @@ class DeployOptions:
     no_config: bool = False
     rollout: Mapping[str, Any] = field(default_factory=dict)
     tables: Mapping[str, str] = field(default_factory=dict)
+    remembered: Sequence[str] = ()
 
     @property
     def before(self) -> str | None:
@@ -97,12 +101,34 @@ def deploy_options(
         values["env_files"] = tuple(_env_file(source, each, title) for each in values["env_files"])
     for name in ("build", "before"):
         _check_command(name, values.get(name), tables.get(name))
-    stored = [f"{name}={values.pop(name)}" for name in (*_APPLICATION, "workdir") if name in values]
+    remembered = [
+        f"From {title}: {_spelled({key: values[key] for key in tables if tables[key] == title})}"
+        for title in dict.fromkeys(tables.values())
+    ]
+    stored = [f"{name}={values.pop(name)}" for name in _PARAMETERS if name in values]
     own = {name: values.pop(name) for name in OF_SHIPPING.intersection(values)}
     rollout = {name: each for name, each in values.items() if each != "" and each is not False}
     return DeployOptions(
-        source=source, words=(*stored, *words), rollout=rollout, tables=tables, **own
+        source=source,
+        words=(*stored, *words),
+        rollout=rollout,
+        tables=tables,
+        remembered=remembered,
+        **own,
     )
+
+
+def _spelled(values: Mapping[str, Any]) -> str:
+    words = []
+    for name, value in values.items():
+        if name in _PARAMETERS:
+            words.append(f"{name}={value}")
+        elif isinstance(value, bool):
+            words += [flag_of(name)] * value
+        else:
+            for each in (value or [""]) if isinstance(value, tuple) else [value]:
+                words += [flag_of(name), f"{each:g}" if isinstance(each, float) else each]
+    return shlex.join(words) or "no option"
 
 
 def _table_of(source: Path, app: str) -> dict[str, tuple[Any, str]]:

@@ -10,9 +10,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from cyme.application.worker_commands import program_name
-from cyme.cli.dev.project import Found
+from cyme.cli.dev.project import Found, ShippedSources
 from cyme.cli.exits import BadUsage
-from cyme.client.packing import is_private
 from cyme.errors import InvalidRequest
 from cyme.importing import procfile
 from cyme.importing.services import UNKNOWN, Service, Sources, Unreadable
@@ -56,23 +55,13 @@ class Procfile:
     unused: Sequence[str] = ()
 
 
-class _ShippedSources(Sources):
-    """Keeps the developer's ``.env`` from a line such as ``pipenv run celery``."""
-
-    def text(self, path: Path) -> str:
-        if not is_private(path):
-            return super().text(path)
-        self.notes.append((FILE, f"A line reads {path.name}, which counts only with --env-file."))
-        return ""
-
-
 def read_procfile(root: Path, application: Found, env: Mapping[str, str]) -> Procfile:
     """Read the Procfile at or above an application's directory. ``env`` is that of the app."""
     places = (application.workdir, *application.workdir.parents)
     files = (each / FILE for each in places if each.is_relative_to(root))
     if (path := next(filter(Path.is_file, files), None)) is None:
         return Procfile()
-    name, sources = str(path.relative_to(root)), _ShippedSources(env)
+    name, sources = str(path.relative_to(root)), ShippedSources(env)
     try:
         services = {each.name: each for each in procfile.lines(path, sources)}
     except Unreadable as exc:

@@ -64,11 +64,12 @@ def test_django_gets_the_settings_of_manage_py_unless_others_are_chosen(tmp_path
     assert not find_application(tmp_path, None, {}).env
 
 
-def test_a_procfile_gives_queues_and_variables(tmp_path):
-    lines = "a: celery -A shop worker -Q mails\nb: celery -A shop worker -Q reports"
-    write(tmp_path, {"Procfile": lines, ".env": "COLOUR=red\nSIZE=1"})
-    found = find_application(tmp_path, None, {"SIZE": "2"})
+def test_a_procfile_gives_queues_variables_and_what_its_pools_share(tmp_path):
+    worker = "COLOUR=red celery -A shop worker -P threads --time-limit $LIMIT"
+    write(tmp_path, {"Procfile": f"a: {worker} -Q mails -c 2\nb: {worker} -Q reports"})
+    found = find_application(tmp_path, None, {"LIMIT": "9", "COLOUR": "blue"})
     assert (found.queues, found.env) == (["mails", "reports"], {"COLOUR": "red"})
+    assert found.pool == {"pool": "threads", "--time-limit": "9"}
 
 
 def test_the_variables_of_a_container_are_left_out(tmp_path):

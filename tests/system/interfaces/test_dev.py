@@ -141,6 +141,20 @@ def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
 
 
 @pytest.mark.rare
+def test_the_worker_has_the_saved_variables_and_the_pool_of_a_procfile(dev):
+    lazy = "import os, threading\nVALUE = os.environ['PW'], threading.current_thread().name"
+    dev.start({"shop.py": SHOP, "lazy.py": lazy, ".env": "PW=a$b-${UNSET:-c}"})
+    dev.shows(r"variables +1 from .env(.*\n)*.*ready")
+    dev.send("shop.late")
+    dev.shows(r"'a\$b-c', 'MainThread'")
+    dev.save({"Procfile": "w: celery -A shop worker -P threads -c 2", ".env": "PW=new"})
+    dev.shows(r"pool=threads(.*\n)*.*ready")
+    dev.send("shop.late")
+    dev.shows("'new', 'ThreadPool")
+    dev.interrupt()
+
+
+@pytest.mark.rare
 def test_a_second_command_is_refused_and_a_hanging_task_ends_with_the_first(dev):
     dev.start({"shop.py": SHOP})
     dev.shows("ready")

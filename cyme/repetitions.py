@@ -1,0 +1,53 @@
+"""Finds the options that a command line repeats. Click keeps only their last value, in silence.
+
+That value still wins, because a script may override its own defaults in this way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from copy import copy
+from typing import Any
+
+import click
+
+
+class OnlyOnce(click.Option):
+    """An option whose dropped value would do harm. ``instead`` is the way to have several."""
+
+    def __init__(self, *args: Any, instead: str, **settings: Any) -> None:
+        super().__init__(*args, **settings)
+        self.instead = instead
+
+
+def repetitions(command: click.Command, arguments: Sequence[str]) -> Iterator[str]:
+    """Yield a warning for each option that loses a value, or raise ``click.UsageError``."""
+    values: dict[tuple[str | None, str], set[object]] = {}
+    for option, given in _given(command, list(arguments)):
+        flag = max(option.opts, key=len)
+        values.setdefault((option.name, flag), set()).update(given)
+        if isinstance(option, OnlyOnce) and len(set(given)) > 1:
+            raise click.UsageError(f"{flag} takes one value. Give it once, or {option.instead}.")
+    yield from (last_counts(flag) for (_, flag), each in values.items() if len(each) > 1)
+
+
+def last_counts(name: str) -> str:
+    return f"{name} is given more than once, and only its last value counts."
+
+
+def _given(command: click.Command, words: list[str]) -> Iterator[tuple[click.Option, list[object]]]:
+    """Yield all values of the single-valued options of a command and of its subcommand."""
+    ctx = click.Context(command, resilient_parsing=True, **command.context_settings)
+    options = [copy(each) for each in command.params if isinstance(each, click.Option)]
+    single = [each for each in options if not (each.multiple or each.is_flag or each.count)]
+    for each in single:
+        each.multiple = True
+    values, rest, _ = click.Command(None, params=[*options]).make_parser(ctx).parse_args(words)
+    yield from ((each, values.get(each.name or "", [])) for each in single)
+    if isinstance(command, click.Group) and rest:
+        try:
+            _, inner, rest = command.resolve_command(ctx, rest)
+        except click.UsageError:  # the real parse reports it, with the usage
+            return
+        if inner is not None:
+            yield from _given(inner, rest)

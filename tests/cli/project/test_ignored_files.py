@@ -1,0 +1,65 @@
+import pytest
+
+from cyme.cli.project.options import DeployOptions
+from cyme.cli.project.packing import warnings_on
+from cyme.client.errors import InvalidRequest
+from tests.cli.dev.projects import write
+from tests.client.test_packing import git
+
+pytestmark = pytest.mark.processes
+
+MO, PO = "locale/de/LC_MESSAGES/shop.mo", "locale/de/LC_MESSAGES/shop.po"
+CODE = "from local_settings import *\nopen('etc/rates.json'), open('db.sqlite3'), open('.env')"
+IGNORED = "*.mo local_*.py etc lib build node_modules uv.lock *.sqlite3 .env"
+
+
+@pytest.fixture
+def root(tmp_path):
+    names = (
+        f"{MO} {PO} local_settings.py local_try.py etc/rates.json etc/other.json shop/lib/tax.py "
+        "build/lib/shop/__init__.py node_modules/a/a.mo uv.lock db.sqlite3 .env"
+    )
+    write(tmp_path, dict.fromkeys(names.split(), ""))
+    git(tmp_path, "init")
+    return write(tmp_path, {"shop/__init__.py": CODE, ".gitignore": IGNORED.replace(" ", "\n")})
+
+
+def pack(source, *include, **app):
+    with DeployOptions(source=str(source), include=include).packed(app) as project:
+        return project
+
+
+def test_the_files_that_look_needed_are_named_until_they_are_included(root):
+    plain = pack(root)
+    assert plain.needed == ("etc/rates.json", "local_settings.py", MO, "shop/lib", "uv.lock")
+    assert "--include '*.mo'" in next(warnings_on(plain, None))
+    more = pack(root, "*.mo", "etc/r*", "./shop/lib/")
+    assert {*more.files} - {*plain.files} == {MO, "etc/rates.json", "shop/lib/tax.py"}
+    assert more.needed == ("local_settings.py", "uv.lock")
+
+
+@pytest.mark.parametrize("pattern", ["*.missing", ".env", "..", "/", "a**/b"])
+def test_a_pattern_that_ships_nothing_is_refused(root, pattern):
+    with pytest.raises(InvalidRequest, match="include"):
+        pack(root, pattern)
+
+
+def test_what_a_fresh_clone_lacks_is_named(root):
+    (root / MO).unlink()
+    git(root, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},vendor/tax")
+    pointer = "version https://git-lfs.example/spec/v1\noid sha256:00\n"
+    write(root, {".gitattributes": "*.bin filter=lfs", "model.bin": pointer})
+    write(root, {"shop/pyproject.toml": "[tool.cyme]"})
+    text = " ".join(warnings_on(pack(root), None))
+    for name in (PO, "vendor/tax", "model.bin", "shop/pyproject.toml"):
+        assert name in text
+
+
+def test_a_member_brings_its_workspace_unless_the_app_runs_it_alone(tmp_path):
+    table = "[tool.uv.workspace]\nmembers = ['.', 'apps/*']\nexclude = ['apps/old']"
+    write(tmp_path, {"pyproject.toml": table, "apps/old/pyproject.toml": ""})
+    shop = write(tmp_path / "apps/shop", {"pyproject.toml": ""})
+    assert (pack(shop).root, pack(shop).member) == (tmp_path, "apps/shop")
+    assert pack(shop, bundle="a", workdir="/bundle/apps/shop/src").root == tmp_path
+    assert pack(shop, bundle="a").root == shop
+    assert not pack(tmp_path / "apps/old").member

@@ -1,0 +1,66 @@
+import pytest
+
+from cyme.cli.dev.project import find_application
+from cyme.cli.project.procfile import read_procfile
+from tests.cli.dev.projects import write
+
+
+@pytest.fixture
+def read(tmp_path):
+    def procfile(*lines, **env):
+        local = {
+            ".env": "N=9\nDJANGO_SETTINGS_MODULE=dev",
+            "Procfile.dev": "w: celery -A dev worker",
+        }
+        write(tmp_path, {"Procfile": "\n".join(lines), "src/shop.py": "", **local})
+        application = find_application(tmp_path, None, env, for_deploy=True)
+        assert "DJANGO_SETTINGS_MODULE" not in application.env
+        return read_procfile(tmp_path, application, env)
+
+    return procfile
+
+
+def test_each_line_keeps_its_options_and_variables(read):
+    found = read(
+        "mail: DATA=$PWD/data ROLE=mail celery -A shop worker -Q mail -P threads -c $N",
+        "pdf: DATA=$PWD/data celery -A shop worker --autoscale 4,2 --time-limit 60",
+        N="3",
+    )
+    mail, pdf = found.workers
+    assert (mail.name, mail.queues, found.unused) == ("mail", ["mail"], [])
+    assert mail.parameters == {
+        "pool": "threads",
+        "min_concurrency": 3,
+        "max_concurrency": 3,
+        "env": {"ROLE": "mail"},
+    }
+    assert pdf.parameters == {
+        "min_concurrency": 2,
+        "max_concurrency": 4,
+        "arguments": "--time-limit=60",
+    }
+    assert found.app_parameters == {"env": {"DATA": "/bundle/data"}}
+
+
+def test_the_variable_of_a_line_wins_over_that_of_the_app(read):
+    found = read("w: ROLE=worker celery -A shop worker", ROLE="web")
+    assert (found.workers[0].parameters, found.app_parameters) == ({"env": {"ROLE": "worker"}}, {})
+
+
+def test_all_that_has_no_effect_is_named(read):
+    found = read(
+        "release: one && two",
+        "web: gunicorn shop",
+        "beat: celery -A shop beat -S django",
+        "w: ID=$DYNO pipenv run celery -A shop worker -c $N --purge",
+    )
+    assert (found.release, found.has_beat) == ("sh -c 'one && two'", True)
+    assert found.app_parameters == {"extra_config": "beat_scheduler=django"}
+    assert found.workers[0].parameters == {}
+    for word in ("web", "DYNO", "$N", "--purge", "--env-file"):
+        assert word in " ".join(found.unused)
+
+
+def test_a_variable_before_cd_does_not_hide_the_directory(read, tmp_path):
+    read("w: A=1 cd src && celery -A shop worker")
+    assert find_application(tmp_path, None, {}, for_deploy=True).workdir == tmp_path / "src"
