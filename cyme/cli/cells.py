@@ -129,7 +129,8 @@ def change_text(change: Row) -> str:
 
 
 def release_changes(release: Row) -> str:
-    return "; ".join(map(change_text, release["changes"])) or "new code in the same place"
+    unchanged = "nothing" if release.get("shipment") else "new code in the same place"
+    return "; ".join(map(change_text, release["changes"])) or unchanged
 
 
 def event_data(row: Row, name: str) -> str:

@@ -219,6 +219,7 @@ RELEASES = ResourceKind("releases", "release", ("rel", "r"), "number", (
     state(),
     column("by"),
     age("created_at"),
+    Column("CODE", lambda row: row.get("code_state") or ""),
     Column("CHANGES", cells.release_changes, flexible=True, folds=True),
     column("kind", wide=True),
     column("gate", wide=True, flexible=True),

@@ -83,6 +83,8 @@ def start(session: Session, app: str, members: Mapping[str, Any]) -> Row:
 def start_rollback(session: Session, app: str, members: Mapping[str, Any]) -> Row:
     """Take a release back, or start the release that undoes it and show what that changes."""
     release = session.client.apps.of(app).releases.rollback_with(members)
+    if release.number == members.get("to"):  # the app has it already
+        return as_row(release)
     return _announced(session, app, as_row(release), dry_run=bool(members.get("dry_run")))
 
 
@@ -90,6 +92,8 @@ def _announced(session: Session, app: str, release: Row, *, dry_run: bool) -> Ro
     if is_taken_back(release):
         return release
     undoes = f", to undo release {release['undoes']}" if release["undoes"] else ""
+    if release.get("restores"):
+        undoes = f", to return to release {release['restores']}"
     begins = "would begin" if dry_run else "begins"
     session.info(f"Release {release['number']} of {app} {begins}{undoes}.")
     for change in release["changes"]:

@@ -75,6 +75,9 @@ class Release(Model):
     doubts: Field[tuple[str, ...]] = Field("The evidence that was too thin to fail it.", names)
     unseen: Field[tuple[str, ...]] = Field("The tasks that had not run on it at its end.", names)
     way_back: Field[str] = Field("The settings that a rollback restores.")
+    code_state: Field[str | None] = Field(
+        "``current``, ``kept``, ``in-place`` or ``gone``; None unless it is done."
+    )
     shipment: Field[Info | None] = Field(
         "The ``commit``, the ``builds`` and the command ``before``."
     )
@@ -223,14 +226,20 @@ class Releases:
         return make_bundle(self._calls, self._app, project, parameters, on_waiting)
 
     def rollback(
-        self, release: int | None = None, *, at_a_time: int | str | None = None
+        self,
+        release: int | None = None,
+        *,
+        at_a_time: int | str | None = None,
+        to: int | None = None,
     ) -> Release:
         """Roll back the release that is under way, or start a release that undoes the last one.
 
         If the latest release has failed, return it: nothing is left to take back. With ``release``,
-        raise ``Conflict`` unless that is the number of the release to undo.
+        raise ``Conflict`` unless that is the number of the release to undo. With ``to``, restore
+        the code and the settings of that release.
         """
-        return self.rollback_with({"release": release, "at_a_time": at_a_time})
+        target = {} if to is None else {"to": to}  # an earlier branch refuses the member
+        return self.rollback_with({"release": release, "at_a_time": at_a_time, **target})
 
     def rollback_with(self, parameters: Mapping[str, Any]) -> Release:
         """Roll back as ``rollback`` does, and send only these parameters of the HTTP API."""

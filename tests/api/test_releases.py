@@ -261,3 +261,19 @@ def test_an_app_that_gets_its_application_lists_no_change_of_the_default_broker(
         given = {"celery_app": "shop", **dict.fromkeys(broker, "")}
         release = ask("POST", f"/{app}/releases/", headers=ADMIN, json=given).json
         assert [each["parameter"] for each in release["changes"]] == expected
+
+
+def test_a_rollback_returns_to_the_release_that_it_names(shop):
+    for name in ("w1", "w2"):
+        shop.ask("PUT", f"/shop/instances/{name}/", is_enabled=False)
+    first, _, _ = (shop.ask("POST", "/shop/releases/", workdir=f"/srv/{n}").json for n in "abc")
+    to = first["number"]
+    shown = shop.get(f"/shop/releases/{to}")
+    assert (shown["code_state"], shown["restore_role"]) == ("in-place", "admin")
+    assert shop.ask("POST", "/shop/rollback", OPERATOR, to=to).status_code == 403
+    assert shop.ask("POST", "/shop/rollback", to=to, release=to).status_code == 400
+    assert shop.ask("POST", "/shop/rollback", to=99).status_code == 404
+    assert shop.ask("POST", "/shop/rollback", to=to).json["restores"] == to
+    assert shop.get("/shop/")["workdir"] == "/srv/a"
+    again = shop.ask("POST", "/shop/rollback", to=to)
+    assert (again.status_code, again.json["code_state"]) == (200, "current")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Annotated, Any
 
 from msgspec import Meta, Struct
@@ -25,11 +26,22 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import cooperatively, path_of, reply
 from cyme.api.workers import BrokerReply, app_changes, spec_shown
 from cyme.application.locations import with_targets
+from cyme.errors import InvalidRequest
 from cyme.models import releases
-from cyme.models.access import Caller, Clearance
+from cyme.models.access import Caller, Clearance, Role
 from cyme.models.changes import what_changed
+from cyme.models.parameters import role_needed
 from cyme.models.records import Broker, Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import COMPARISON, OPEN, SAME_CODE, STRANDING, RolloutOptions, read_part
+from cyme.models.releases import (
+    COMPARISON,
+    OPEN,
+    SAME_CODE,
+    STRANDING,
+    CodeState,
+    History,
+    RolloutOptions,
+    read_part,
+)
 
 Part = Annotated[
     Annotated[int, Meta(ge=1)] | Annotated[str, Meta(max_length=16)],
@@ -68,9 +80,10 @@ class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, ca
 
 
 class RollbackParameters(Struct, kw_only=True):
-    """The release that the caller expects to undo, and how many instances restart at a time."""
+    """The release that the caller expects to undo, or else the one to return ``to``."""
 
     release: Annotated[int, whole(1, 2**53 - 1)] | None = None
+    to: Annotated[int, whole(1, 2**53 - 1)] | None = None
     at_a_time: Part | None = None
     dry_run: Flag = False
 
@@ -115,6 +128,10 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     their workers still took tasks with the earlier code. ``shipment`` is null for code in place.
     ``doubts`` has the evidence that was too thin to fail it, and ``unseen`` the tasks that had not
     run on it when it was done.
+
+    ``code_state`` is null unless it is done. ``can_restore`` is whether a rollback can return to
+    it, and ``restores`` names the release that it has returned to. ``go_back_role`` and
+    ``restore_role`` are the roles that those two rollbacks need; null if they are not possible.
     """
 
     number: int
@@ -144,6 +161,11 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     created_at: datetime
     ended_at: datetime | None
     shipment: ShipmentReply | None
+    restores: int | None
+    code_state: CodeState | None
+    can_restore: bool
+    go_back_role: str | None
+    restore_role: str | None
 
 
 class ReleasesResource(Resource):
@@ -213,19 +235,26 @@ class ReleasesResource(Resource):
 
         If the latest release has failed, nothing is left to take back, and the reply is that
         release with the status 200. ``release`` can still name the last completed release.
+
+        With ``to``, return to that release. If the app has it already, it is the reply, with 200.
         """
-        part = req.given.get("at_a_time")
-        release = self._service.releases.roll_back(
-            app,
-            number=req.given.get("release"),
-            at_a_time=read_part(part) if part else None,
-            dry_run=req.given["dry_run"],
-            **req.call,
+        part, number, to = map(req.given.get, ("at_a_time", "release", "to"))
+        if to and number:
+            raise InvalidRequest.of("to", "cannot be combined with release")
+        use_cases = self._service.releases
+        roll_back = (
+            partial(use_cases.restore, app, to)
+            if to
+            else partial(use_cases.roll_back, app, number=number)
+        )
+        release = roll_back(
+            at_a_time=read_part(part) if part else None, dry_run=req.given["dry_run"], **req.call
         )
         return self._started(req, release)
 
     def _started(self, req: ApiRequest, release: Release) -> ReleaseReply:
-        if req.given["dry_run"] or releases.is_undone(release):
+        is_earlier = releases.is_undone(release) or release.number == req.given.get("to")
+        if req.given["dry_run"] or is_earlier:
             req.resp.status = 200
         else:
             req.resp.set_header("Location", path_of(release.app, "releases", release.name))
@@ -233,19 +262,20 @@ class ReleasesResource(Resource):
 
     def _shown(self, req: ApiRequest, app: str, shown: Sequence[Release]) -> list[ReleaseReply]:
         names = self._service.instances.names(app)
-        app_releases = self._service.releases.all(app)
-        undoable = self._service.releases.undoable(app)
-        latest = app_releases[0].number if app_releases else 0
+        history = self._service.releases.history(app)
+        undoable = releases.undoable(history.latest_first)
+        latest = history.latest_first[0].number if history.latest_first else 0
         return [
             _release_reply(
                 releases.superseded(each) if each.number < latest else each,
                 names,
                 req.caller,
+                history,
                 default_broker=self._service.parts.default_broker,
                 away=self._service.releases.out_of_reach(each) if each.number == latest else (),
                 can_go_back=each == undoable and releases.can_go_back(each),
             )
-            for each in shown
+            for each in cooperatively(shown)
         ]
 
 
@@ -253,11 +283,13 @@ def _release_reply(
     release: Release,
     instances: Sequence[str],
     caller: Caller,
+    history: History,
     *,
     default_broker: Broker | None,
     away: Collection[str],
     can_go_back: bool,
 ) -> ReleaseReply:
+    can_restore = history.can_restore(release)
     return reply(
         ReleaseReply,
         release,
@@ -279,7 +311,21 @@ def _release_reply(
         can_go_back=can_go_back,
         driver=release.stamp.origin,
         ended_at=None if release.state in OPEN else release.updated_at,
+        code_state=history.code_state(release),
+        can_restore=can_restore,
+        go_back_role=_role_to_undo(release) if can_go_back else None,
+        restore_role=_role_to_undo(history.since(release)) if can_restore else None,
     )
+
+
+def _role_to_undo(release: Release) -> str:
+    before = release.before.spec
+    names = what_changed(before, release.after.spec)
+    try:
+        role, _ = role_needed({name: getattr(before, name) for name in names})
+    except InvalidRequest:  # a newer Cyme wrote these options
+        role = Role.ADMIN
+    return role.label
 
 
 def code_replies(revision: Revision | None) -> list[CodeReply]:

@@ -21,23 +21,33 @@ if TYPE_CHECKING:
     "Roll back the release that is under way. If there is none, undo the last completed release: "
     "a new release restores the settings and the directory that the workers had before it. "
     "After a release that has failed, nothing is left to take back, and --release must name the "
-    "release to undo.",
+    "release to undo. A deploy that changed nothing is skipped.",
     """
     cyme rollback shop
     cyme rollback shop --dry-run                what would be restored
+    cyme rollback shop --to 40                  'cyme get releases' shows whose code is kept
     cyme rollback shop --release 43             only if that undoes release 43
     """,
 )
 @click.argument("app_name", metavar="APP", required=False, type=APP_NAME)
 @option("--release N", "Do nothing unless this is the release to undo.", type=click.IntRange(1))
+@option("--to N", "Return to the code and the settings of this release.", type=click.IntRange(1))
 @RELEASE_OPTIONS
 def rollback(
-    session: Session, app_name: str | None, release: int | None, part: str | None, dry_run: bool
+    session: Session,
+    app_name: str | None,
+    release: int | None,
+    to: int | None,
+    part: str | None,
+    dry_run: bool,
 ) -> int:
-    members = present({"release": release, "at_a_time": part, "dry_run": dry_run})
+    members = present({"release": release, "to": to, "at_a_time": part, "dry_run": dry_run})
     app = app_name or session.need_app()
     latest = as_rows(session.client.apps.of(app).releases.all())[:1]
     started = releases.start_rollback(session, app, members)
+    if started["number"] == to:
+        session.info(f"The app {app} has the code and the settings of release {to} already.")
+        return finish(session, started, "done", dry_run=True)
     if started["ended_at"] and [started] == latest:
         return _nothing_left(session, started)
     if not releases.is_taken_back(started):

@@ -210,7 +210,7 @@ COMMAND_RUN = RowFormat(CommandRun)
 SHIPMENT = RowFormat(Shipment, builds=listed(BUILD.type, PAIRS_MAX))
 RELEASE = RowFormat(
     Release,
-    appended=12,
+    appended=13,
     name=text(15, r"\A[1-9][0-9]*\Z"),
     at_a_time=text(8, r"\A[1-9][0-9]*%?\Z"),
     watch_s=_duration,

@@ -21,13 +21,14 @@ from cyme.features.releases.rules.rollout import next_step
 from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.shipping.rules import keeping
 from cyme.features.shipping.shipments import Shipments
 from cyme.models import releases
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import spec_with, what_changed
 from cyme.models.parameters import check_changes
 from cyme.models.records import App, Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import STRANDING, CodeLocations, RolloutOptions
+from cyme.models.releases import STRANDING, CodeLocations, History, RolloutOptions
 from cyme.models.trust import changed_connections
 from cyme.peers.remote import remote
 
@@ -54,6 +55,11 @@ class Releases(UseCases):
 
     def get(self, app: str, number: str) -> Release:
         return self._release_writer.get(app, number)
+
+    def history(self, app: str) -> History:
+        record, latest_first = self._find.app(app), self.all(app)
+        kept = keeping.kept(record, latest_first, self._records.instances_of(app))
+        return History(latest_first, releases.current(record, self._records.release(app)), kept)
 
     def out_of_reach(self, release: Release) -> set[str]:
         """Return the instances that a release has not reached, because their branches are away."""
@@ -270,6 +276,61 @@ class Releases(UseCases):
             step = releases.taken_back(undone, caller.name, at_a_time)
             return step if dry_run else self._release_writer.take_step(app, undone, step, deadline)
 
+    def restore(
+        self,
+        app: str,
+        number: int,
+        *,
+        at_a_time: str | None = None,
+        dry_run: bool = False,
+        caller: Caller,
+        timeout_s: float,
+    ) -> Release:
+        """Start a release that returns to an earlier one. Return that one if the app has it."""
+        require(caller, Role.OPERATOR, "roll back")
+        try:
+            return self._at_driver(
+                self._find.app(app),
+                self.restore_here,
+                number=number,
+                at_a_time=at_a_time,
+                dry_run=dry_run,
+                caller=caller,
+                timeout_s=timeout_s,
+            )
+        except NotSupported as exc:
+            raise Conflict(
+                "The branch that drives the app's releases needs Cyme 0.5 for --to. Upgrade it, or "
+                f"deploy the earlier code with 'cyme deploy {app} bundle=NAME'."
+            ) from exc
+
+    @remote(writes=True)
+    def restore_here(
+        self,
+        app: App,
+        *,
+        number: int,
+        at_a_time: str | None,
+        dry_run: bool,
+        caller: Caller,
+        timeout_s: float,
+    ) -> Release:
+        deadline = self._deadlines.after(timeout_s)
+        self._owners.merge([app])
+        target = self.get(app.name, str(number))
+        names = what_changed(app.spec, target.after.spec)
+        self._applications.learn_serializers(app.name, None, names, caller.role)
+        with self._writes.holding_app(app.name, deadline, alone=True):
+            app, history = self._find.app(app.name), self.history(app.name)
+            history.check(target)
+            if not history.can_restore(target):
+                return target
+            undone = history.since(target)
+            release = self._rollback(app, undone, at_a_time or undone.at_a_time, caller)
+            release = replace(release, restores=number)
+            self._check(app, release, caller)
+            return release if dry_run else self._deploy(app, release, deadline)
+
     def undoable(self, app: str) -> Release | None:
         """Return the release that a rollback would take back now."""
         return releases.undoable(self.all(app))
@@ -292,7 +353,9 @@ class Releases(UseCases):
         release = self._release_writer.new(
             app, revisions, ReleaseKind.ROLLBACK, caller.name, options
         )
-        return replace(release, undoes=undone.number, warnings=releases.not_undone(undone) or None)
+        since = (it for it in releases.completed(self.all(app.name)) if it.number >= undone.number)
+        warnings = dict.fromkeys(line for each in since for line in releases.not_undone(each))
+        return replace(release, undoes=undone.number, warnings=tuple(warnings) or None)
 
     def _at_driver(
         self, app: App, perform: Callable[..., Release], *, timeout_s: float, **arguments: object

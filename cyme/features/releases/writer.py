@@ -9,6 +9,7 @@ from cyme.application.launch import effective_spec, pool_of
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
+from cyme.features.shipping.rules import keeping
 from cyme.models import releases
 from cyme.models.changes import next_version, what_changed
 from cyme.models.records import (
@@ -23,7 +24,7 @@ from cyme.models.records import (
 from cyme.models.releases import OPEN, RolloutOptions, Writer
 from cyme.models.status import InstanceState
 
-#: Each app keeps this many releases.
+#: Each app keeps this many releases, and those of its kept bundles.
 KEPT_MAX = 50
 #: In these states an instance has a worker that a change could break.
 _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
@@ -83,7 +84,8 @@ class ReleaseWriter(UseCases):
     def start(self, app: App, release: Release, deadline: float, *more: Record) -> Release:
         """Write a new release, and other records with it."""
         records = releases.starting(app, self._records.release(app.name), release, self._writer())
-        too_old = self._records.releases_of(app.name)[KEPT_MAX - 1 :]
+        stored, lasting = self._records.releases_of(app.name), keeping.lasting(self.all(app.name))
+        too_old = [each for each in stored[KEPT_MAX - 1 :] if each not in lasting]
         self._writes.commit([*more, *map(self._writes.tombstone, too_old), *records], deadline)
         for record in records[:-1]:  # the last is the release itself
             self._record_step(record, release)
@@ -168,7 +170,7 @@ class ReleaseWriter(UseCases):
 
 def _purpose(release: Release) -> str:
     if release.undoes:
-        return f"undoes release {release.undoes}"
+        return releases.rollback_purpose(release)
     if names := what_changed(release.before.spec, release.after.spec):
         return f"changes {', '.join(names)}"
     return "deploys new code"

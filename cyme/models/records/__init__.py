@@ -393,7 +393,7 @@ class Release:
     app_created_at: float  # distinguishes its app from a deleted one of the same name
     app_stamp: Stamp  # of the app's record as this release last read or wrote it
     is_declared: bool = False  # whether that record has the settings of ``after``
-    undoes: int = 0  # the release that a rollback undoes
+    undoes: int = 0  # a rollback undoes this release, and all since
     gate: str | None = None  # a task that must succeed on the first worker
     at_a_time: str = "1"  # a number of instances, or a percentage such as ``25%``
     watch_s: float = 0.0  # the first worker's tasks are compared for at most this long
@@ -427,6 +427,7 @@ class Release:
     unseen: tuple[str, ...] | None = None  # the tasks that had not run on it when it was done
     failed_once: tuple[str, ...] | None = None  # instances whose new worker has failed
     recovered: tuple[str, ...] | None = None  # those of them that have run well since
+    restores: int | None = None  # the release that a rollback returns to, if its caller named one
     unknown: UnknownFields | None = unknown_fields()
 
     @property

@@ -3,7 +3,7 @@
 A release has two revisions, ``before`` and ``after``, and admits instances to ``after`` step by
 step. ``cyme.features.releases`` chooses the steps. This package defines what the record means
 (``meaning``), how a release starts and what it writes into its app (``steps``), and what a rollback
-restores (``undoing``). Other packages import all names from here.
+restores (``undoing``, ``restoring``). Other packages import all names from here.
 
 Laws:
 
@@ -53,8 +53,10 @@ from cyme.models.releases.meaning import (
     released,
     restarts_workers,
     revision_for,
+    rollback_purpose,
     why_changed,
 )
+from cyme.models.releases.restoring import CodeState, History
 from cyme.models.releases.steps import (
     BUILDING,
     LOADING,
@@ -70,11 +72,14 @@ from cyme.models.releases.steps import (
 )
 from cyme.models.releases.undoing import (
     can_go_back,
+    completed,
     is_undone,
+    last_change,
     moved_links,
     not_undone,
     rolled_back,
     undoable,
+    undone_by,
     way_back,
 )
 from cyme.models.releases.values import (
@@ -141,4 +146,10 @@ __all__ = [
     "moved_links",
     "way_back",
     "not_undone",
+    "completed",
+    "last_change",
+    "undone_by",
+    "rollback_purpose",
+    "CodeState",
+    "History",
 ]

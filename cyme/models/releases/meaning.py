@@ -72,8 +72,14 @@ def why_changed(release: Release | None, instance: str) -> str:
     return {
         ReleaseKind.DEPLOY: f"release {release.number} is deployed",
         ReleaseKind.CHANGE: f"its settings changed in release {release.number}",
-        ReleaseKind.ROLLBACK: f"release {release.number} undoes release {release.undoes}",
+        ReleaseKind.ROLLBACK: f"release {release.number} {rollback_purpose(release)}",
     }[release.kind]
+
+
+def rollback_purpose(release: Release) -> str:
+    if release.restores:
+        return f"returns to release {release.restores}"
+    return f"undoes release {release.undoes}"
 
 
 def released(app: App, release: Release | None, instance: str) -> App:

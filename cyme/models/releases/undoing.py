@@ -19,11 +19,46 @@ from cyme.models.releases.values import by_name
 
 
 def undoable(latest_first: Sequence[Release]) -> Release | None:
-    """Return the release that a rollback can revert."""
+    """Return the release that a rollback can revert. It skips deploys that changed nothing."""
     latest = next(iter(latest_first), None)
     if latest is not None and (latest.state in OPEN or is_blocked(latest)):
         return latest
-    return next((each for each in latest_first if each.state is ReleaseState.DONE), None)
+    return last_change(latest_first)
+
+
+def completed(releases: Sequence[Release]) -> list[Release]:
+    return [each for each in releases if each.state is ReleaseState.DONE]
+
+
+def last_change(latest_first: Sequence[Release]) -> Release | None:
+    """Return the last completed release, or the one that it has only repeated."""
+    done = completed(latest_first)
+    change = next((each for each in done if not _is_repetition(each)), None)
+    # A digest covers only Python files. So code in place must leave its directory to go back.
+    if change is not None and (change.after.spec.bundle or _moves_code(change)):
+        return change
+    return next(iter(done), None)
+
+
+def _is_repetition(release: Release) -> bool:
+    before, after = release.before, release.after
+    if before.spec != after.spec or moved_links(release):
+        return False
+    return after.spec.bundle is not None or has_same_digest(before, after)
+
+
+def _moves_code(release: Release) -> bool:
+    return release.before.spec.workdir != release.after.spec.workdir or bool(moved_links(release))
+
+
+def has_same_digest(one: Revision, other: Revision) -> bool:
+    ours, theirs = ({code.digest for code in it.deployed or ()} - {""} for it in (one, other))
+    return bool(ours) and ours == theirs
+
+
+def undone_by(release: Release) -> range:
+    """Return the numbers of the releases that a rollback undoes."""
+    return range(release.undoes or release.number, release.number)
 
 
 def is_undone(release: Release) -> bool:
@@ -36,7 +71,7 @@ def can_go_back(release: Release) -> bool:
     """Return whether reverting a release would change anything."""
     if release.state is ReleaseState.DONE:
         has_changed = release.before.spec != release.after.spec or bool(moved_links(release))
-        return has_changed and not _ships_first_code(release)
+        return has_changed and not ships_first_code(release)
     return release.state is not ReleaseState.REVERTING
 
 
@@ -46,7 +81,7 @@ def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revisi
     Raises:
         Conflict: That release changed nothing that can be restored.
     """
-    if _ships_first_code(undone):
+    if ships_first_code(undone):
         raise Conflict(
             f"Release {undone.number} shipped the app's first code, so there is none to go back to."
         )
@@ -69,7 +104,7 @@ def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revisi
     return running, replace(running, spec=spec, links=kept, deployed=code)
 
 
-def _ships_first_code(release: Release) -> bool:
+def ships_first_code(release: Release) -> bool:
     """Workers without the application would discard its tasks."""
     before, after = release.before.spec, release.after.spec
     return after.bundle is not None and not (before.bundle or before.application_name)
@@ -109,6 +144,10 @@ def way_back(release: Release) -> str:
         f"A rollback runs the code in {old} again; keep that directory."
         for old in sorted({old for old, _ in moved_links(release)})
     ]
+    if release.after.spec.bundle and _is_repetition(release):
+        sentences.append(
+            "The code and the settings stay the same, so a rollback skips this release."
+        )
     if release.is_in_place:
         sentences.append(
             "Workers restart in the same directory. A rollback cannot restore files there."

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cyme.models.records import Release, ReleaseState
-from cyme.models.releases import is_admitted
+from cyme.models.releases import completed, is_admitted, undone_by
 from cyme.monitoring.performance.runs import FIRST_CODE
 
 _ADVANCING = frozenset({ReleaseState.FIRST, ReleaseState.RUNNING})
@@ -34,7 +34,7 @@ def release_at(moment: float, instance: str, releases: Sequence[Release]) -> int
 def withdrawn(releases: Sequence[Release]) -> frozenset[int]:
     """Return the releases that have gone back, or that a rollback has undone."""
     reverted = {each.number for each in releases if each.state is ReleaseState.REVERTED}
-    undone = {each.undoes for each in releases if each.undoes and each.state is ReleaseState.DONE}
+    undone = {number for each in completed(releases) for number in undone_by(each)}
     return frozenset(reverted | undone)
 
 

@@ -20,7 +20,7 @@ from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.models import releases
 from cyme.models.application import Application
-from cyme.models.records import Release, ReleaseState
+from cyme.models.records import Release
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.turns import fails_now_and_then
 from cyme.monitoring.outcomes import Outcomes
@@ -175,7 +175,7 @@ class OutcomeFactFinder(UseCases):
 def _deployed(latest_first: Sequence[Release]) -> Sides | None:
     """Return the release that all workers of an app run, if a rollback would undo it."""
     release = releases.undoable(latest_first)
-    if release is None or release.state is not ReleaseState.DONE:
+    if release is None or release not in releases.completed(latest_first)[:1]:
         return None
     if release.undoes or not releases.can_go_back(release):
         return None

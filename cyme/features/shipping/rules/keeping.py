@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from cyme.models.branches import BranchInfo
-from cyme.models.records import App, Instance, Release, ReleaseState, WorkerSpec
-from cyme.models.releases import OPEN
+from cyme.models.records import App, Instance, Release, WorkerSpec
+from cyme.models.releases import OPEN, completed, last_change
 
-#: The bundles of this many completed releases of an app stay.
+#: This many different bundles of an app's completed releases stay.
 KEPT_MAX = 5
 
 
@@ -32,17 +32,22 @@ def needed(
     # An earlier bundle is built with today's variables, because an index's password may be new.
     specs += [
         replace(app.spec, bundle=each.before.spec.bundle)
-        for each in (*releases[:1], *_completed(releases)[:1])
+        for each in filter(None, (*releases[:1], last_change(releases)))
     ]
     return [each for each in specs if each.bundle is not None]
 
 
 def kept(app: App, releases: Sequence[Release], instances: Iterable[Instance]) -> set[str]:
     """Return the bundles of an app that stay, even if no process uses them."""
-    completed = dict.fromkeys(each.after.spec.bundle for each in _completed(releases))
-    specs = [*needed(app, releases, instances), *(each.after.spec for each in releases[:1])]
-    return set(filter(None, [*list(completed)[:KEPT_MAX], *(each.bundle for each in specs)]))
+    specs = needed(app, releases, instances)
+    specs += [each.after.spec for each in (*releases[:1], *lasting(releases))]
+    return {each.bundle for each in specs if each.bundle}
 
 
-def _completed(releases: Sequence[Release]) -> list[Release]:
-    return [each for each in releases if each.state is ReleaseState.DONE]
+def lasting(releases: Sequence[Release]) -> list[Release]:
+    """Return the releases that name the kept bundles, which stay however old they are."""
+    by_bundle: dict[str | None, Release] = {}
+    for each in completed(releases):
+        by_bundle.setdefault(each.after.spec.bundle, each)
+    chosen = (*list(by_bundle.values())[:KEPT_MAX], last_change(releases))
+    return [each for each in chosen if each and each.after.spec.bundle]
