@@ -19,6 +19,7 @@ from cyme.api.browsers import BrowserGuard, is_browser
 from cyme.api.comparisons import ComparisonsResource
 from cyme.api.consumers import ConsumersResource
 from cyme.api.deploys.bundles import BundlesResource
+from cyme.api.deploys.commands import CommandsResource
 from cyme.api.deploys.releases import ReleasesResource
 from cyme.api.diagnosis import DiagnosisResource
 from cyme.api.dry_runs import DryRunsResource
@@ -85,6 +86,7 @@ _RESOURCES = (
     QueuedUrlsResource,
     ReleasesResource,
     BundlesResource,
+    CommandsResource,
     ScalingResource,
     SchedulesResource,
     LimitsResource,

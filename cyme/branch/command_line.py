@@ -56,6 +56,7 @@ Other commands (each has a --help of its own):
   cyme-branch init                           start a cluster of several machines on this one
   cyme-branch join TOKEN                     join this machine to a cluster
   cyme-branch leave                          take this machine out of its cluster
+  cyme-branch exec APP -- COMMAND            run a command in an app's code, with this terminal
   cyme-branch shutdown                       stop the branch and its workers, after their tasks
   cyme-branch token create|list|revoke       tokens for the HTTP API
   cyme-branch broker status|stop             the embedded broker
@@ -105,6 +106,10 @@ def _dispatch(arguments: list[str]) -> int:
         from cyme.branch.setup.leaving import leave  # noqa: PLC0415 - as above
 
         return _call(leave, others, f"{PROGRAM} {name}")
+    if name == "exec":
+        from cyme.branch.terminal import execute  # noqa: PLC0415 - as above
+
+        return _call(execute, others, f"{PROGRAM} {name}")
     if name == "shutdown":
         from cyme.branch.shutdown import shutdown  # noqa: PLC0415 - it imports Celery
 

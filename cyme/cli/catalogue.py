@@ -32,7 +32,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "create": Entry("Create an app, an instance, a queue, a schedule or a consumer."),
         "set": Entry("Change parameters of an app, an instance, a queue or a schedule."),
         "deploy": Entry("Roll out new code or settings; roll back if they fail."),
-        "rollback": Entry("Roll back the last release of an app."),
+        "rollback": Entry("Roll back the last release of an app, or return to an earlier one."),
         "delete": Entry("Delete apps, instances, queues, schedules or consumers."),
         "scale": Entry("Set the number of instances of an app."),
         "autoscale": Entry("Show or set the limits of an instance's concurrency.", "scale"),
@@ -42,6 +42,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
     },
     "Run": {
         "dev": Entry("Run the project in this directory, and reload it at each save."),
+        "exec": Entry("Run a command in the code and the variables of an app.", "execute"),
         "start": Entry("Start instances.", "run"),
         "stop": Entry("Stop instances; they stay stopped until they are started.", "run"),
         "restart": Entry("Restart the workers of instances, gracefully.", "run"),

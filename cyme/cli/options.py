@@ -313,7 +313,12 @@ class Group(Command, click.Group):
 
 
 def command(
-    name: str, description: str, examples: str = "", *, group: click.Group | None = None
+    name: str,
+    description: str,
+    examples: str = "",
+    *,
+    group: click.Group | None = None,
+    cls: type[Command] = Command,
 ) -> Callable[[Callable[..., Any]], click.Command]:
     """Make a command, optionally in a group, from a function that takes the session first."""
 
@@ -325,7 +330,7 @@ def command(
             session.learn_branches()
             return result
 
-        made = click.command(name, cls=Command, help=description, examples=examples)(called)
+        made = click.command(name, cls=cls, help=description, examples=examples)(called)
         if group is not None:
             group.add_command(made)
         return made

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from cyme.client.apps import App, Apps
     from cyme.client.branches import Branch, ClusterTokens, Move, Token, Tokens
     from cyme.client.client import Client
+    from cyme.client.commands import Command, CommandResult, Commands
     from cyme.client.errors import (
         BadReply,
         BrokerRefused,
@@ -56,6 +57,7 @@ __all__ = [
     "Schedule", "Schedules", "NextRun", "PastRun", "Release", "Releases", "SettingChange",
     "Branch", "ClusterTokens", "Move", "Token", "Tokens", "Task", "TaskResult",
     "Scaling", "GroupScaling", "Code", "Limit", "Limits", "Written",
+    "Command", "CommandResult", "Commands",
     "Event", "EventStream", "Row", "LogStream", "Info", "plain",
     "Reply", "Request", "Transport",
     "ClientError", "BadReply", "BrokerRefused", "Conflict", "ConnectionFailed", "Fault",
@@ -73,6 +75,7 @@ _MODULES = {
     "info": ("Info", "plain"),
     "instances": ("Instance", "Instances"),
     "limits": ("Limit", "Limits"),
+    "commands": ("Command", "CommandResult", "Commands"),
     "logs": ("LogStream",),
     "messages": ("Reply", "Request", "Transport"),
     "queues": ("Consumers", "Queue", "Queues"),

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Self, Unpack
 
 from cyme.client.arguments import UrlOptions
+from cyme.client.commands import Commands
 from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limits
@@ -55,6 +56,11 @@ class App(RunsWorkers):
     def releases(self) -> Releases:
         """The app's releases; ``add`` deploys and ``rollback`` rolls back."""
         return Releases(self._calls, self.name)
+
+    @property
+    def commands(self) -> Commands:
+        """One-off commands in the app's code; ``start`` runs one."""
+        return Commands(self._calls, self.name)
 
     @property
     def scaling(self) -> Scaling:

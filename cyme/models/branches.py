@@ -79,6 +79,11 @@ class BranchInfo:
         """Whether its version can keep a release with a doubt, or refuse it for one."""
         return self.ships and not self.version.startswith("0.4.")
 
+    @property
+    def runs_one_off_commands(self) -> bool:
+        """Whether its version knows ``cyme exec``."""
+        return self.knows_doubts
+
     def can_use(self, kind: BrokerKind) -> bool:
         """Return whether its version can run and watch the workers on a kind of broker."""
         return self.relays or not kind.needs_local_channel

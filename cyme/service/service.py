@@ -82,6 +82,8 @@ from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.commands import ReleaseCommands
 from cyme.features.shipping.directories import BundleDirectories
 from cyme.features.shipping.duty import Builder
+from cyme.features.shipping.one_off.runner import CommandRunner
+from cyme.features.shipping.one_off.use_cases import OneOffCommands
 from cyme.features.shipping.shipments import Shipments
 from cyme.features.shipping.transfer import Transfers
 from cyme.features.shipping.use_cases import Bundles
@@ -352,6 +354,10 @@ class Service:
         self._release_commands = ReleaseCommands(
             context, parts.interpreter, directories, root / "commands"
         )
+        self._command_runner = CommandRunner(
+            context, parts.interpreter, directories, self.applications
+        )
+        self.commands = OneOffCommands(context, self._command_runner)
         self._shipments = Shipments(context, self.builder, self._release_commands)
 
     def _build_releases(self, parts: Parts, context: Context) -> None:
@@ -518,7 +524,7 @@ class Service:
             *(self.task_retries, self.task_cancelling),
             *(self.limits, self.task_limits),
             *(self.tasks, self.task_sending),
-            *(self.builder, self._transfers, self._release_commands),
+            *(self.builder, self._transfers, self._release_commands, self._command_runner),
         ]
         return [*controller, *monitoring, *reports, *features]
 
@@ -527,6 +533,7 @@ class Service:
         self.draining.stop()
         self.bundles.stop(timeout_s)
         self._release_commands.stop(timeout_s)
+        self._command_runner.stop(timeout_s)
         self.own_serializers.stop(timeout_s)
         self.application_runs.stop(timeout_s)
         self.task_retries.stop(timeout_s)

@@ -62,7 +62,8 @@ def role_meant(verb, template):
     if template.startswith(TOKENS) or is_alert_target or template == "/cluster/invitations":
         return "admin"
     adopts = "/adoptions" in template and (verb == "POST" or "candidates" in template)
-    if adopts or template in {"/cluster/archives/{digest}", "/{app}/bundles"}:
+    runs_commands = template.startswith(("/{app}/commands", "/{app}/invocations"))
+    if adopts or runs_commands or template in {"/cluster/archives/{digest}", "/{app}/bundles"}:
         return "admin"  # which chooses code, or reads the processes of the machine
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"

@@ -7,9 +7,7 @@ it has restarted in between, and the command has ended with it.
 from __future__ import annotations
 
 import logging
-import os
 import shlex
-import sys
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -17,21 +15,20 @@ from pathlib import Path
 import msgspec
 from gevent.pool import Group
 
-from cyme.application.launch import source_of
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError
 from cyme.features.shipping import programs
 from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.invocations import invocation_of, note_of_written
 from cyme.features.shipping.programs import BuildFailed, Output, failure_of
 from cyme.features.shipping.rules.progress import NOT_REPEATED, open_command
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 from cyme.models import bundles
 from cyme.models.bundles import CommandRun, StepState
-from cyme.models.records import App, Release, ReleaseState, WorkerSpec, env_map
+from cyme.models.records import App, Release, ReleaseState
 from cyme.peers.remote import remote
 from cyme.store.files import flush, replace_file
-from cyme.text.words import listed
 
 logger = logging.getLogger(__name__)
 
@@ -113,21 +110,21 @@ class ReleaseCommands(UseCases):
     def _run(self, release: Release, running: _Running) -> None:
         note, state, detail = running.note, StepState.FAILED, ""
         spec = bundles.localized(release.after.spec, self._records.branch_dir)
-        program, *arguments = shlex.split(note.run.command)
-        python = spec.python or sys.executable
         try:
+            invocation = invocation_of(shlex.split(note.run.command), spec, self._interpreter)
             self._store(release, note)
             programs.run(
                 self._interpreter,
-                [python if program in {"python", "python3"} else program, *arguments],
+                invocation.command,
                 what="it",
-                env=self._variables(spec, python),
-                cwd=Path(str(spec.workdir)),
+                env=invocation.env,
+                cwd=invocation.cwd,
                 check=lambda: self._check_wanted(release),
                 output=running.output,
             )
             state = StepState.DONE
-            self._warn_of_written(release, running.output)
+            if written := self._bundle_directories.written_in(str(spec.bundle)):
+                running.output.add_note(note_of_written(written))
         except (CymeError, OSError) as exc:
             detail = failure_of(exc).detail
         except Exception:  # the top of a greenlet; the release must not wait for ever
@@ -137,21 +134,6 @@ class ReleaseCommands(UseCases):
         with suppress(OSError):  # the first note still prevents a second run
             self._store(release, replace(note, run=outcome))
         note.run = outcome
-
-    def _warn_of_written(self, release: Release, output: Output) -> None:
-        """Name the files that only this directory has, such as a migrated SQLite database."""
-        if written := self._bundle_directories.written_in(str(release.after.spec.bundle)):
-            names = listed([ascii(each) for each in written])
-            output.add_note(
-                f"the command has written {names} into the shipped directory. Other machines and "
-                "later releases do not get that, so keep data outside of the project."
-            )
-
-    def _variables(self, spec: WorkerSpec, python: str) -> dict[str, str]:
-        source = source_of(spec, python)
-        variables = self._interpreter.environment(dict(source.env) if source else env_map(spec))
-        path = f"{Path(python).parent}{os.pathsep}{variables.get('PATH', os.defpath)}"
-        return {"PYTHONUNBUFFERED": "1", **variables, "PATH": path}
 
     def _check_wanted(self, release: Release) -> None:
         """End the command only at a caller's request. Half a migration is worse than a whole."""

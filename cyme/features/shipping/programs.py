@@ -1,4 +1,4 @@
-"""Runs the programs of a build, and the command before a release. They end with the branch."""
+"""Runs the programs of a build, and the commands of users. They end with the branch."""
 
 from __future__ import annotations
 
@@ -6,15 +6,16 @@ import os
 import shutil
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 import gevent.os
 
 from cyme.errors import CymeError
 from cyme.interpreter.children import spawn
-from cyme.interpreter.programs import KILL_AFTER_S, Interpreter
+from cyme.interpreter.programs import KILL_AFTER_S, Interpreter, Program
 from cyme.text.masking import masked_text, secrets_of
 
 #: A program may run for this many seconds.
@@ -98,24 +99,10 @@ def run(
         check: Is called while the program runs, and ends it by raising.
     """
     output, deadline = output or Output(), time.monotonic() + PROGRAM_S
-    name, *arguments = map(str, command)
-    path = shutil.which(str(cwd / name) if "/" in name else name, path=env.get("PATH"))
-    if path is None:
-        raise BuildFailed(f"there is no program {name!r} that the branch may execute")
     check()
-    with ExitStack() as stack:
-        source, sink = os.pipe()
-        stack.callback(os.close, source)
-        try:
-            child = spawn([path, *arguments], env=env, cwd=str(cwd), output_fd=sink, error_fd=sink)
-        finally:
-            os.close(sink)
-        program = interpreter.watch(child)
-        os.set_blocking(source, False)
-        reader = gevent.spawn(output.read, source, secrets_of(env))
-        stack.callback(reader.kill)
-        stack.callback(reader.join, KILL_AFTER_S)
-        stack.callback(program.end)
+    with started(
+        interpreter, command, env, cwd, [partial(output.read, secrets=secrets_of(env))]
+    ) as program:
         while (
             status := program.ended.wait(PROGRAM_END_POLL_S)
         ) is None and time.monotonic() < deadline:
@@ -125,3 +112,39 @@ def run(
     if status != 0:
         how = f"with exit code {status}" if status > 0 else f"by signal {-status}"
         raise BuildFailed(f"{what} ended {how}", str(output))
+
+
+@contextmanager
+def started(
+    interpreter: Interpreter,
+    command: Sequence[str | Path],
+    env: Mapping[str, str],
+    cwd: Path,
+    readers: Sequence[Callable[[int], None]],
+) -> Iterator[Program]:
+    """Yield a program, which ends with the block, or raise ``BuildFailed`` or ``OSError``.
+
+    Each reader gets a pipe. The first has standard output, and the last has standard error.
+    """
+    name, *arguments = map(str, command)
+    path = shutil.which(str(cwd / name) if "/" in name else name, path=env.get("PATH"))
+    if path is None:
+        raise BuildFailed(f"there is no program {name!r} that the branch may execute")
+    with ExitStack() as stack:
+        with ExitStack() as until_spawned:
+            sinks = []
+            for read in readers:
+                source, sink = os.pipe()
+                stack.callback(os.close, source)
+                until_spawned.callback(os.close, sink)
+                sinks.append(sink)
+                os.set_blocking(source, False)
+                reader = gevent.spawn(read, source)
+                stack.callback(reader.kill)
+                stack.callback(reader.join, KILL_AFTER_S)
+            child = spawn(
+                [path, *arguments], env=env, cwd=str(cwd), output_fd=sinks[0], error_fd=sinks[-1]
+            )
+        program = interpreter.watch(child)
+        stack.callback(program.end)
+        yield program

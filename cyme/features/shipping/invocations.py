@@ -1,0 +1,60 @@
+"""How a user's command starts in the code of an app, for ``--before`` and ``exec``."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from cyme.application.launch import source_of
+from cyme.application.locations import LOCATION_VARIABLE, location_of
+from cyme.interpreter import as_user
+from cyme.interpreter.programs import Interpreter, check_paths
+from cyme.models.records import WorkerSpec, env_map
+from cyme.text.words import listed
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation:
+    command: Sequence[str]
+    env: Mapping[str, str] = field(repr=False)
+    cwd: Path
+
+    def as_user(self, user: str, group: str) -> Invocation:
+        if not (user or group):
+            return self
+        wrapper = sys.executable, "-IS", as_user.__file__, user, group
+        return replace(self, command=[*wrapper, *self.command])
+
+
+def invocation_of(command: Sequence[str], spec: WorkerSpec, interpreter: Interpreter) -> Invocation:
+    """Return how a command starts, for a spec with the directories of this branch.
+
+    Raises:
+        WorkerStartFailed: This machine lacks the interpreter or the directory.
+    """
+    python, workdir = spec.python or sys.executable, interpreter.directory(spec.workdir)
+    check_paths(python, workdir)
+    source, location = source_of(spec, python), location_of(workdir, python)
+    variables = interpreter.environment(dict(source.env) if source else env_map(spec))
+    env = {
+        "PYTHONUNBUFFERED": "1",
+        **variables,
+        "PATH": f"{Path(python).parent}{os.pathsep}{variables.get('PATH', os.defpath)}",
+        # The branch keeps a bundle that this variable names, wherever the process goes.
+        LOCATION_VARIABLE: json.dumps([location.workdir, location.environment]),
+    }
+    program = python if command[0] in {"python", "python3"} else command[0]
+    return Invocation([program, *command[1:]], env, Path(workdir))
+
+
+def note_of_written(files: Sequence[str]) -> str:
+    """Name the files that only one shipped directory has, such as a migrated SQLite database."""
+    names = listed([ascii(each) for each in files])
+    return (
+        f"the command has written {names} into the shipped directory. Other machines and "
+        "later releases do not get that, so keep data outside of the project."
+    )

@@ -1,0 +1,191 @@
+"""Runs the one-off commands of this branch. They end with it, and it never starts one again."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import signal
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from gevent.pool import Pool
+
+from cyme.application.launch import BROKER_VARIABLE
+from cyme.application.released import in_revision, wanted_spec
+from cyme.brokers.urls import settled
+from cyme.controller.applications import Applications
+from cyme.controller.use_cases import UseCases
+from cyme.errors import Conflict, CymeError, NotFound, Overloaded, WorkerStartFailed
+from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.invocations import Invocation, invocation_of, note_of_written
+from cyme.features.shipping.one_off.run import NOT_STARTED, CommandOutput, Run
+from cyme.features.shipping.programs import failure_of
+from cyme.features.shipping.rules.one_off import title_of, user_of
+from cyme.interpreter.programs import Interpreter
+from cyme.latest import Latest
+from cyme.models import releases
+from cyme.models.records import App, Instance, Release, WorkerSpec
+from cyme.peers.remote import remote
+
+logger = logging.getLogger(__name__)
+
+#: A branch runs this many commands at a time, and keeps the output of as many ended ones.
+RUNS_MAX = 16
+#: A read waits this many seconds for output.
+OUTPUT_WAIT_S = 5.0
+#: A start waits this many seconds for the application to load. Its caller then asks again.
+LOAD_WAIT_S = 5.0
+TIME_LIMIT_S = 86_400.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CommandRequest:
+    command: tuple[str, ...] = field(repr=False)
+    instance: str | None = None  # whose own settings apply
+    is_merged: bool = False  # whether standard error goes to standard output
+    time_limit_s: float = TIME_LIMIT_S
+
+
+@dataclass(frozen=True, slots=True)
+class _Prepared:
+    invocation: Invocation
+    title: str
+    bundle: str | None
+
+
+def branch_of(command_id: str) -> str:
+    return command_id.rpartition(".")[0]
+
+
+class CommandRunner(UseCases):
+    _interpreter: Interpreter
+    _directories: BundleDirectories
+    _applications: Applications
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._pool = Pool(RUNS_MAX)
+        self._running: dict[tuple[str, str], Run] = {}  # by app and id
+        self._ended: Latest[tuple[str, str], Run] = Latest(RUNS_MAX)
+
+    def stop(self, timeout_s: float) -> None:
+        self._pool.kill(timeout=timeout_s)
+
+    @remote(writes=True)
+    def start_command_here(
+        self, app: App, release: Release | None, request: CommandRequest, by: str
+    ) -> str:
+        """Start a command, and return its id. The records are the latest that the caller knows."""
+        self._owners.merge([app, release] if release else [app])
+        prepared = self._prepared(app.name, request)
+        if self._pool.full():
+            raise Overloaded(f"Branch {self._peers.here!r} runs {RUNS_MAX} commands already.")
+        command_id = f"{self._peers.here}.{secrets.token_hex(6)}"
+        self._running[app.name, command_id] = Run()
+        self._pool.spawn(self._run, app.name, command_id, request, prepared, by)
+        return command_id
+
+    def for_terminal(self, app: str, request: CommandRequest, by: str) -> Invocation:
+        """Return how a caller on this machine starts a command itself."""
+        prepared = self._prepared(app, request)
+        reason = f"{by} runs '{prepared.title}' in a terminal of branch {self._peers.here}"
+        self._journal.record("command.started", reason, app=app, by=by)
+        return prepared.invocation
+
+    @remote(writes=False)
+    def command_output_here(
+        self, app: str, command_id: str, stdout_offset: int, stderr_offset: int
+    ) -> CommandOutput:
+        return self._get(app, command_id).read(stdout_offset, stderr_offset, OUTPUT_WAIT_S)
+
+    @remote(writes=True)
+    def signal_command_here(self, app: str, command_id: str, name: str) -> None:
+        self._get(app, command_id).send_signal(signal.Signals[f"SIG{name}"])
+
+    def _get(self, app: str, command_id: str) -> Run:
+        run = self._running.get((app, command_id)) or self._ended.get((app, command_id))
+        if run is None:
+            advice = "It has ended long ago, or with a restart of its branch."
+            raise NotFound.of("command", command_id, advice)
+        return run
+
+    # --- preparing ------------------------------------------------------------------------------
+
+    def _prepared(self, name: str, request: CommandRequest) -> _Prepared:
+        self._check_unfenced()  # old records would name old code
+        app = self._find.app(name)
+        instance = self._find.instance(request.instance, name) if request.instance else None
+        spec = self._spec(app, instance)
+        try:
+            invocation = invocation_of(request.command, spec, self._interpreter)
+        except WorkerStartFailed as exc:
+            raise Conflict(f"The command cannot run on {self._peers.here}. {exc.detail}") from exc
+        invocation = replace(
+            invocation, env={**invocation.env, **self._broker(app, instance, spec)}
+        )
+        instances = () if instance else self._records.instances_of(name)
+        user = user_of(spec, (each.spec for each in instances))
+        title = title_of(request.command, spec.secrets)
+        return _Prepared(invocation.as_user(*user), title, spec.bundle)
+
+    def _spec(self, app: App, instance: Instance | None) -> WorkerSpec:
+        if instance is not None:
+            return wanted_spec(self._records, instance, app)
+        revision = releases.current(app, self._records.release(app.name))
+        spec = in_revision(self._records, revision.spec, revision)
+        if not (spec.workdir or spec.python or spec.application_name):
+            raise Conflict(
+                f"The app {app.name!r} has no code yet. Deploy it first, or name an instance that "
+                "has its own code with --instance."
+            )
+        return spec
+
+    def _broker(self, app: App, instance: Instance | None, spec: WorkerSpec) -> dict[str, str]:
+        """Return the variable that leads the command's tasks to the broker of the workers."""
+        if spec.broker is None and spec.application_name is not None:
+            with suppress(WorkerStartFailed):  # the command may be the repair
+                self._applications.insist_on(app, LOAD_WAIT_S)
+            application = self._find_application(instance, app)
+            if application is None or application.broker is not None:
+                return {}
+        return {BROKER_VARIABLE: settled(spec.broker or self._default_broker).url}
+
+    # --- running --------------------------------------------------------------------------------
+
+    def _run(
+        self, app: str, command_id: str, request: CommandRequest, prepared: _Prepared, by: str
+    ) -> None:
+        run = self._running[app, command_id]
+        record = partial(self._journal.record, app=app, by=by, command=command_id)
+        record("command.started", f"{by} runs '{prepared.title}' as command {command_id}")
+        exit_code, detail = 128 + signal.SIGKILL, "the command was killed, because its branch stops"
+        try:
+            exit_code, detail = self._perform(run, request, prepared)
+        except (CymeError, OSError) as exc:
+            exit_code, detail = NOT_STARTED, failure_of(exc).detail
+        except Exception:  # the top of a greenlet
+            logger.exception("the command %s of %s failed", command_id, app)
+            detail = "internal error; see the branch's log"
+        finally:
+            run.end(exit_code, detail)
+            self._ended[app, command_id] = self._running.pop((app, command_id))
+            reason = f"command {command_id} ('{prepared.title}') ended with exit code {exit_code}"
+            record("command.ended", reason, exit_code=exit_code)
+
+    def _perform(self, run: Run, request: CommandRequest, prepared: _Prepared) -> tuple[int, str]:
+        before = self._written(prepared.bundle)
+        exit_code, detail = run.perform(
+            self._interpreter,
+            prepared.invocation,
+            is_merged=request.is_merged,
+            time_limit_s=request.time_limit_s,
+        )
+        if not detail and (written := self._written(prepared.bundle) - before):
+            detail = note_of_written(sorted(written))
+        return exit_code, detail
+
+    def _written(self, bundle: str | None) -> set[str]:
+        with suppress(OSError):  # a note must not change the outcome
+            return set(self._directories.written_in(bundle) if bundle else ())
+        return set()

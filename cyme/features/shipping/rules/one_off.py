@@ -1,0 +1,43 @@
+"""As whom a one-off command runs, and how much of it an event shows."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Sequence
+
+from cyme.errors import Conflict
+from cyme.models.records import WorkerSpec, env_map
+from cyme.models.worker_options import read_arguments
+from cyme.text.masking import masked_text
+
+#: A program, its script or module, and a command of Django. Zero bytes end the words.
+_NAME = re.compile(
+    r"[\w./+-]+\0"
+    r"(?:[\w./-]+\.(?:py|sh)\0|(?:(?<=python\0)|(?<=python3\0))-m\0[\w.]+\0)?"
+    r"(?:(?:(?<=manage\.py\0)|(?<=django-admin\0))\w+\0)?"
+)
+
+
+def title_of(command: Sequence[str], secrets: Collection[str]) -> str:
+    """Return a command without its arguments. Viewers read it, and any argument may be secret."""
+    name = _NAME.match("".join(f"{word}\0" for word in command))
+    count = name[0].count("\0") if name else 0
+    return masked_text(" ".join([*command[:count], *(["..."] if command[count:] else [])]), secrets)
+
+
+def user_of(spec: WorkerSpec, instances: Iterable[WorkerSpec]) -> tuple[str, str]:
+    """Return the ``--uid`` and ``--gid`` of a spec, or else those of its instances."""
+    if any(own := _user_in(spec)):
+        return own
+    users = {_user_in(each.over(spec)) for each in instances}
+    if len(users) > 1:
+        raise Conflict("The app's instances run as different users. Choose one with --instance.")
+    return next(iter(users), own)
+
+
+def _user_in(spec: WorkerSpec) -> tuple[str, str]:
+    options, env = dict(read_arguments(spec.arguments or "").options), env_map(spec)
+    return (
+        options.get("--uid") or env.get("CELERY_WORKER_UID", ""),
+        options.get("--gid") or env.get("CELERY_WORKER_GID", ""),
+    )
