@@ -23,7 +23,7 @@ import psutil
 
 from cyme.application.locations import location_of_worker
 from cyme.features.shipping import disk
-from cyme.features.shipping.dependencies import recode_tables
+from cyme.features.shipping.dependencies.reading import recode_tables
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.tools import Lock, Tools
 from cyme.greenlets.threads import in_thread

@@ -14,7 +14,7 @@ from uv import find_uv_bin
 
 from cyme import archives
 from cyme.features.shipping import programs
-from cyme.features.shipping.dependencies import (
+from cyme.features.shipping.dependencies.reading import (
     INDIRECT_LOGIN,
     Dependencies,
     Format,

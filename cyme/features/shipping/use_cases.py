@@ -21,7 +21,7 @@ from cyme.errors import (
     TooLarge,
 )
 from cyme.features.shipping.blobs import Blobs
-from cyme.features.shipping.dependencies import read_dependencies, recode_tables
+from cyme.features.shipping.dependencies.reading import read_dependencies, recode_tables
 from cyme.features.shipping.directories import BundleDirectories
 from cyme.features.shipping.programs import BuildFailed, failure_of
 from cyme.features.shipping.tools import Lock, Tools

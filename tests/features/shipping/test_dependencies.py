@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cyme.cli.shipping import _has_src_layout
-from cyme.features.shipping.dependencies import read_dependencies
+from cyme.features.shipping.dependencies.reading import read_dependencies
 from cyme.features.shipping.programs import BuildFailed
 
 PROJECT = '[project]\nname = "shop"\n'

@@ -13,7 +13,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from cyme.features.shipping import foreign_locks
+from cyme.features.shipping.dependencies import poetry
 from cyme.features.shipping.programs import BuildFailed
 from cyme.text.decoding import decoded
 
@@ -134,11 +134,11 @@ def _read(root: Path, path: Path, into: Dependencies) -> None:
     elif path.match("pylock*.toml"):
         _read_lock(path, Format.PYLOCK, into)
     elif path.name == "poetry.lock":
-        _add(foreign_locks.of_poetry(_table(path), project), into)
+        _add(poetry.of_poetry(_table(path), project), into)
         into.is_pinned = True
     elif path.name == "Pipfile.lock":
         lock = _table(path)
-        _add(foreign_locks.of_pipenv(lock), into)
+        _add(poetry.of_pipenv(lock), into)
         into.python = lock["_meta"].get("requires", {}).get("python_version", "")
         into.is_pinned = True
     elif path.name == "Pipfile":
@@ -238,7 +238,7 @@ def _python(directories: list[Path], of_lock: str) -> str:
     project = _project(directories[0])
     of_poetry = project.get("tool", {}).get("poetry", {}).get("dependencies", {}).get("python", "")
     required = project.get("project", {}).get("requires-python")
-    return str(required or of_lock or foreign_locks.python_range(of_poetry))
+    return str(required or of_lock or poetry.python_range(of_poetry))
 
 
 def _inside(root: Path, path: Path) -> Path:
