@@ -35,6 +35,9 @@ FILES_MAX = 50_000
 #: A digest is this many hexadecimal digits of a SHA-256.
 DIGEST_DIGITS = 16
 
+#: Describes the commit of an archive, for the build tools that take a version from git.
+GIT_ARCHIVAL = ".git_archival.txt"
+
 _LINK_BYTES_MAX = 4096
 #: zipfile raises RuntimeError for an encrypted member, and tarfile KeyError for a broken hard link.
 _DAMAGE = (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
 import stat
@@ -15,6 +16,7 @@ from pathlib import Path
 
 from cyme import archives
 from cyme.client.errors import InvalidRequest
+from cyme.client.git_versions import archival_files
 from cyme.client.omissions import needed_files
 from cyme.client.workspaces import workspace_root
 
@@ -100,9 +102,10 @@ def _pack(
     if not selection.files:
         raise InvalidRequest(f"{source} has no files to ship.")
     archive = scratch / "project.tar"
-    _write(archive, root, selection.files)
-    archives.check_size(archive.stat().st_size)
     commit = _git(root, "rev-parse", "--verify", "--quiet", "HEAD").strip() if is_checkout else ""
+    made = archival_files(root, selection.files, _git) if commit else {}
+    _write(archive, root, selection.files, made)
+    archives.check_size(archive.stat().st_size)
     return Project(
         root=root,
         archive=archive,
@@ -203,10 +206,14 @@ def is_private(path: Path) -> bool:
     return any(os.path.lexists(path / each) for each in _MARKERS)
 
 
-def _write(archive: Path, root: Path, files: list[str]) -> None:
+def _write(archive: Path, root: Path, files: list[str], made: dict[str, bytes]) -> None:
     # Uncompressed, because the versions of zlib compress the same content differently.
     with tarfile.open(archive, "w", format=tarfile.GNU_FORMAT, encoding="utf-8") as tar:
-        for name in files:
+        for name, content in made.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            tar.addfile(member, io.BytesIO(content))
+        for name in (each for each in files if each not in made):
             path, member = root / name, tarfile.TarInfo(name)
             if path.is_symlink():
                 member.type, member.linkname = tarfile.SYMTYPE, path.readlink().as_posix()

@@ -84,6 +84,11 @@ class BranchInfo:
         """Whether its version knows ``cyme exec``."""
         return self.knows_doubts
 
+    @property
+    def knows_build_options(self) -> bool:
+        """Whether its version knows the extras, the groups and the build command of a bundle."""
+        return self.knows_doubts
+
     def can_use(self, kind: BrokerKind) -> bool:
         """Return whether its version can run and watch the workers on a kind of broker."""
         return self.relays or not kind.needs_local_channel

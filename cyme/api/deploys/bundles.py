@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 import zlib
 from collections.abc import Iterator, Sequence
-from typing import Annotated
+from typing import Annotated, Any
 from urllib.parse import parse_qsl
 
 from msgspec import Meta, Struct
@@ -18,6 +18,7 @@ from cyme.api.workers import app_changes
 from cyme.archives import DIGEST_DIGITS
 from cyme.errors import InvalidRequest
 from cyme.features.shipping.blobs import PIECE_BYTES
+from cyme.features.shipping.resolving import Choices
 from cyme.models.access import Caller, Role
 from cyme.models.bundles import StepState
 from cyme.models.records import Release
@@ -139,18 +140,17 @@ class BundlesResource(Resource):
     def make_bundle(self, req: ApiRequest, app: str) -> BundleReply:
         """Resolve the dependencies of an archive. Repeat the request while the status is 202."""
         given = dict(req.given)
-        archive, upgrade = _short(given.pop("archive")), given.pop("upgrade")
-        requirements = given.pop("requirements", None)
-        for name in ("extras", "groups", "build", "frozen"):
-            given.pop(name, None)
-        resolution = self._service.bundles.make(
-            app,
-            archive,
-            app_changes(self._service, app, given),
-            requirements=requirements,
-            upgrade=upgrade,
-            caller=req.caller,
+        archive = _short(given.pop("archive"))
+        # An empty value arrives as None. It clears a choice, which an absent one keeps.
+        empty: dict[str, Any] = {"extras": (), "groups": (), "build": ""}
+        choices = Choices(
+            requirements=given.pop("requirements", None),
+            upgrade=given.pop("upgrade"),
+            frozen=given.pop("frozen"),
+            **{name: given.pop(name) or empty[name] for name in empty if name in given},
         )
+        changes = app_changes(self._service, app, given)
+        resolution = self._service.bundles.make(app, archive, changes, choices, caller=req.caller)
         if resolution.state is StepState.RUNNING:
             req.resp.status = 202
         return reply(BundleReply, resolution)

@@ -219,6 +219,8 @@ class ReleaseDriver(UseCases):
         return replace(step, tried=release.tried, trial=release.trial)
 
     def _write(self, app: App, release: Release, step: Release) -> None:
+        if step.state is not release.state:
+            step = self._shipments.explained(step)
         deadline = self._deadlines.after(WRITE_TIMEOUT_S)
         with self._writes.holding_app(app.name, deadline, alone=True):
             if self._is_unchanged(app, release):

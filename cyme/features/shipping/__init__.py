@@ -1,7 +1,7 @@
 """Brings the code of an app to every branch, and builds its environment there.
 
 1. A caller uploads an archive to one branch (``blobs``).
-2. That branch resolves the dependencies once (``dependencies``, ``use_cases``). The archive and the
+2. That branch resolves the dependencies once (``dependencies``, ``resolving``). The archive and the
    resulting lock are a bundle (``cyme.models.bundles``).
 3. A release names the bundle. Every branch that could run the app fetches it (``transfer``) and
    builds it (``directories``), with or without the release's driver (``duty``).

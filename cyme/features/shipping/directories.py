@@ -4,6 +4,7 @@ Laws:
 
 * Code and environment are built elsewhere, flushed, and then renamed. The environment comes last,
   and a worker cannot start without it. So no worker runs a part of a bundle.
+* A build command begins with the shipped files, and with an environment that shares no file.
 * A bundle is renamed before it is removed.
 * A file that was written after the build is moved to ``written``, and never removed. That
   does not cover the environment and Python's caches.
@@ -13,8 +14,9 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
@@ -23,9 +25,11 @@ import psutil
 
 from cyme.application.locations import location_of_worker
 from cyme.features.shipping import disk
-from cyme.features.shipping.dependencies.reading import recode_tables
+from cyme.features.shipping.dependencies.files import recode_tables
+from cyme.features.shipping.dependencies.values import Format
+from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed
-from cyme.features.shipping.tools import Lock, Tools
+from cyme.features.shipping.tools import OWN_MINOR, Tools
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 from cyme.models import bundles
@@ -36,6 +40,8 @@ CACHE_BYTES_MAX = 1024**3
 
 #: The size and the time of each file of a bundle, at the end of its build.
 _INVENTORY = ".cyme-files.json"
+#: Exists until the build command has succeeded, so no task has written anything there.
+_UNFINISHED = ".cyme-unfinished"
 
 
 class BundleDirectories:
@@ -76,30 +82,68 @@ class BundleDirectories:
 
     # --- building -------------------------------------------------------------------------------
 
-    def build(self, bundle: str, archive: Path, lock: Lock | None, tools: Tools) -> None:
-        """Prepare a bundle, or raise ``BuildFailed``."""
+    def build(
+        self, bundle: str, archive: Path, lock: Lock | None, tools: Tools, python: str | None = None
+    ) -> None:
+        """Prepare a bundle, or raise ``BuildFailed``. ``python`` is the app's own interpreter."""
         code = self.root / bundle
+        if (code / _UNFINISHED).exists():
+            code.rename(tools.scratch / "unfinished")
         if not code.exists():
-            unpacked = tools.unpack(archive)
-            if lock is not None:
-                recode_tables(unpacked / lock.directory)
-            in_thread(lambda: _take_inventory(unpacked))
-            tools.flush()
-            unpacked.rename(code)
+            self._unpack(bundle, archive, lock, tools, Path(python or sys.executable))
         if lock is None:
             return
-        is_untouched = lock.has_local and not self.written_in(bundle)
-        self._install(bundle, lock, tools)
-        if is_untouched:  # the installation of the project writes its metadata beside the code
-            in_thread(lambda: _take_inventory(code))
+        if lock.format is Format.NONE:  # it only marks the bundle as ready
+            tools.create_environment(OWN_MINOR)
+        else:
+            self._complete(bundle, lock, tools)
         tools.flush()
         disk.remove(code / ENVIRONMENT)  # it exists if its interpreter was removed from the machine
         tools.environment.rename(code / ENVIRONMENT)
 
+    def _unpack(
+        self, bundle: str, archive: Path, lock: Lock | None, tools: Tools, python: Path
+    ) -> None:
+        unpacked = tools.unpack(archive)
+        (unpacked / _UNFINISHED).unlink(missing_ok=True)
+        if lock is not None and lock.format is Format.NONE:
+            # With its own interpreter, a worker can start as soon as the code is in place.
+            tools.run_build(lock, unpacked, self._variables(bundle, unpacked, tools), python)
+        elif lock is not None:
+            recode_tables(unpacked / lock.directory)
+            if lock.build:
+                (unpacked / _UNFINISHED).touch()
+        in_thread(lambda: _take_inventory(unpacked))
+        tools.flush()
+        unpacked.rename(self.root / bundle)
+
+    def _complete(self, bundle: str, lock: Lock, tools: Tools) -> None:
+        code = self.root / bundle
+        # The installation of the project writes its metadata beside the code.
+        writes = lock.has_local or lock.build
+        written = set(self.written_in(bundle) if writes else ())
+        self._install(bundle, lock, tools)
+        if lock.build:
+            variables = self._variables(bundle, code, tools)
+            tools.run_build(lock, code, variables, tools.environment / "bin/python")
+        if writes:
+            in_thread(lambda: _take_inventory(code, written))
+        (code / _UNFINISHED).unlink(missing_ok=True)
+
+    def _variables(self, bundle: str, code: Path, tools: Tools) -> dict[str, str]:
+        """Return the app's variables with the places that a bundle has during its build."""
+        final = self.root / bundle
+        return {
+            name: bundles.local_path(value, bundle, str(self.root.parent))
+            .replace(str(final / ENVIRONMENT), str(tools.environment))
+            .replace(str(final), str(code))
+            for name, value in tools.variables.items()
+        }
+
     def _install(self, bundle: str, lock: Lock, tools: Tools) -> None:
-        is_cloned = self._clone(bundle, tools)
+        is_cloned = not lock.build and self._clone(bundle, tools)
         if not is_cloned:
-            tools.create_environment(lock.python)
+            tools.create_environment(lock.python, wish=lock.wished_python)
         if lock.has_local or not is_cloned:
             tools.install(lock, self.root / bundle)
 
@@ -156,13 +200,15 @@ def _version(status: os.stat_result) -> str:
     return f"{status.st_size} {status.st_mtime_ns}"
 
 
-def _take_inventory(code: Path) -> None:
-    inventory = {name: _version(status) for name, status in _files(code)}
+def _take_inventory(code: Path, written: Collection[str] = ()) -> None:
+    inventory = {name: _version(status) for name, status in _files(code) if name not in written}
     (code / _INVENTORY).unlink(missing_ok=True)  # the archive may have a link of this name
     (code / _INVENTORY).write_text(json.dumps(inventory))
 
 
 def _written(code: Path) -> list[str]:
+    if (code / _UNFINISHED).exists():
+        return []
     try:
         inventory = json.loads((code / _INVENTORY).read_bytes())
     except (OSError, ValueError):

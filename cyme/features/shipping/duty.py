@@ -16,10 +16,11 @@ from cyme.application.known import KnownApplications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, WorkerStartFailed
 from cyme.features.shipping.blobs import Blobs
+from cyme.features.shipping.dependencies import offers
 from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed, failure_of
 from cyme.features.shipping.rules import keeping
-from cyme.features.shipping.tools import Lock
 from cyme.features.shipping.transfer import Transfers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models import bundles
@@ -115,6 +116,19 @@ class Builder(UseCases):
             except OSError as exc:
                 logger.warning("old bundles stay for now: %s", exc)
 
+    def with_advice(self, error: str, bundle: str | None) -> str:
+        """Return an error, with the extra or the group that has the module that it misses."""
+        _, digest = bundles.parts_of(bundle or "")
+        if not digest or not offers.MISSING.search(error):
+            return error
+        try:
+            self._transfers.fetch(digest, patience_s=0.0)
+            lock = Lock.read(self._blobs.path(digest))
+        except (CymeError, OSError):
+            return error
+        advice = offers.advice(error, lock.other_extras, lock.other_groups)
+        return error if advice in error else f"{error.rstrip('.')}. {advice}"
+
     def failed_builds(self) -> Iterator[tuple[str, str]]:
         """Yield the apps that cannot be taken over, and why. An instance here reports its own."""
         here = self._peers.info(self._peers.here)
@@ -183,7 +197,7 @@ class Builder(UseCases):
         with self._turns, self._directories.tools(env_map(spec)) as tools:
             attempt.build = Build(here, StepState.BUILDING)
             locked = Lock.read(self._blobs.path(lock)) if lock else None
-            self._directories.build(bundle, self._blobs.path(archive), locked, tools)
+            self._directories.build(bundle, self._blobs.path(archive), locked, tools, spec.python)
 
     def _fail(self, app: App, bundle: str, attempt: _Attempt, failure: BuildFailed) -> None:
         detail = failure.detail[:DETAIL_CHARS_MAX]

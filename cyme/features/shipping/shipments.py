@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotSupported
@@ -77,6 +78,11 @@ class Shipments(UseCases):
         if run is not None and progress.is_built(release):
             return progress.with_command(release, self._report_of(run, app, release))
         return progress.with_builds(release, self._builds(app, release))
+
+    def explained(self, release: Release) -> Release:
+        """Return a release whose reason names the extra or the group with a missing module."""
+        reason = self._builder.with_advice(release.reason, release.after.spec.bundle)
+        return replace(release, reason=reason)
 
     def _builds(self, app: App, release: Release) -> list[Build]:
         recorded_builds = {each.branch: each for each in (release.shipment or Shipment()).builds}

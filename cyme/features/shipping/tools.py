@@ -4,54 +4,36 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.parse import urlsplit
 
-import msgspec
 from uv import find_uv_bin
 
 from cyme import archives
-from cyme.features.shipping import programs
+from cyme.features.shipping import programs, uv_variables
+from cyme.features.shipping.dependencies import pythons
 from cyme.features.shipping.dependencies.reading import (
     INDIRECT_LOGIN,
-    Dependencies,
-    Format,
     read_dependencies,
     split_logins,
 )
+from cyme.features.shipping.dependencies.syntax import is_public
+from cyme.features.shipping.dependencies.values import Dependencies, Format
 from cyme.features.shipping.disk import check_room
+from cyme.features.shipping.locks import ITSELF, Lock
+from cyme.features.shipping.programs import BuildFailed, Output
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
+from cyme.text.words import listed
 
-#: uv does not read pip's variables, and would look for a private package on the public index.
-_OF_PIP = {
-    "PIP_INDEX_URL": "UV_INDEX_URL",
-    "PIP_EXTRA_INDEX_URL": "UV_EXTRA_INDEX_URL",
-    "PIP_TRUSTED_HOST": "UV_INSECURE_HOST",
-}
-_OF_OTHER_ENVIRONMENTS = ("VIRTUAL_ENV", "CONDA_PREFIX", "PYTHONPATH", "UV_SYSTEM_PYTHON")
+OWN_MINOR = f"{sys.version_info.major}.{sys.version_info.minor}"
 
-
-class Lock(msgspec.Struct, frozen=True, kw_only=True):
-    """Makes all branches install the same. It is stored as JSON; a new field needs a default."""
-
-    file: str
-    is_chosen: bool  # whether the user has named that file
-    directory: str
-    format: Format
-    python: str  # the minor version, such as 3.12
-    inputs: str  # the digest of the ``Dependencies`` that it was resolved from
-    has_local: bool
-    pins: str = ""  # a requirements file; empty if uv reads the project's own lock
-
-    @classmethod
-    def read(cls, path: Path) -> Lock:
-        try:
-            return msgspec.json.decode(path.read_bytes(), type=cls)
-        except msgspec.DecodeError as exc:
-            raise programs.BuildFailed(f"{path.name} is no lock that this Cyme can read") from exc
+_MIRRORS = ("UV_DEFAULT_INDEX", "UV_INDEX_URL")
 
 
 @dataclass(frozen=True, repr=False)
@@ -77,14 +59,59 @@ class Tools:
         """Write everything to the disk, so that a power cut leaves no empty files."""
         self._run("writing to the disk", "sync", "-f", self.scratch)
 
-    def create_environment(self, python: str) -> str:
-        """Create an empty environment for a version or a range, and return its minor version."""
-        own = f"{sys.version_info.major}.{sys.version_info.minor}"
-        request = sys.executable if python in {"", own} else python
-        options = ("--relocatable", "--no-project", "--no-config", f"--python={request}")
-        self._uv(f"the search for Python {python or own}", "venv", *options, self.environment)
-        settings = (self.environment / "pyvenv.cfg").read_text()
-        return str(re.findall(r"version_info = (\d+\.\d+)", settings)[0])
+    def create_environment(
+        self, *requests: str, wish: str = "", origin: str = "the project"
+    ) -> str:
+        """Create an empty environment with the first Python that uv finds; return its version."""
+        # Any allowed Python of the machine is better than a download.
+        attempts = [(each, "--no-python-downloads") for each in (wish, *requests) if each]
+        log = ""
+        for request, *options in (*attempts, *((each,) for each in requests)):
+            try:
+                self._uv(
+                    "the search for Python",
+                    *("venv", "--relocatable", "--no-project", "--no-config", *options),
+                    f"--python={sys.executable if request == OWN_MINOR else request}",
+                    self.environment,
+                    more=uv_variables.of_pyenv(self._variables()),
+                )
+                return self._python_version()
+            except BuildFailed as exc:
+                log = exc.log
+        other = pythons.minor_of(requests[0]) if requests[0].count(".") > 1 else OWN_MINOR
+        raise BuildFailed(
+            f"{origin} asks for Python {requests[-1]}, which uv can neither find on this machine "
+            f"nor download. Install it there, or deploy with env.{pythons.OVERRIDE}={other}",
+            log,
+        )
+
+    def _python_version(self) -> str:
+        """Ask the interpreter, because the machine may have upgraded it since ``pyvenv.cfg``."""
+        script = "import sys; print(*sys.version_info[:3], sep='.')"
+        return self._run("Python", self.environment / "bin/python", "-ISc", script).split()[-1]
+
+    def accepts_lock(self, directory: Path) -> bool:
+        """Return whether uv finds ``uv.lock`` up to date, with or without the machine's index."""
+        check = "lock", "--check", "--offline", "--python", self.environment
+        indexes = (*_MIRRORS, "UV_INDEX", "UV_EXTRA_INDEX_URL")
+        for hidden in ((), indexes):
+            with suppress(BuildFailed):
+                more = dict.fromkeys(["UV_FROZEN", *hidden])
+                self._uv("checking uv.lock", *check, cwd=directory, more=more)
+                return True
+        return False
+
+    def bypassed_mirror(self, dependencies: Dependencies) -> str | None:
+        """Return a sentence if the machine has a mirror, and the lock names other hosts."""
+        mirror = next(filter(None, map(self._variables().get, _MIRRORS)), "")
+        with suppress(ValueError):  # uv reports a wrong URL
+            host, hosts = urlsplit(mirror).hostname, dependencies.hosts
+            if host and hosts and host not in hosts and not is_public(mirror):
+                return (
+                    f"{dependencies.file} has the URL of each file, so uv downloads from "
+                    f"{listed(sorted(hosts))} and not from the mirror {host}"
+                )
+        return None
 
     def clone_environment(self, original: Path) -> None:
         """Share the files of an environment. uv replaces a file, and never writes into one."""
@@ -107,76 +134,130 @@ class Tools:
             inputs = [self._file("requirements.in", "\n".join(lines))]
         if dependencies.constraints:
             inputs += ["-c", self._file("constraints.in", "\n".join(dependencies.constraints))]
-        self._uv(
+        # Otherwise uv would hide its warning about an unknown extra.
+        inputs += ["--quiet"] if dependencies.extras is not None else []
+        output = self._uv(
             f"resolving {dependencies.file}",
             *("pip", "compile", *inputs, "--python", self.environment, "--output-file", pins),
-            *("--quiet", "--no-header", "--no-annotate", "--no-strip-markers", "--generate-hashes"),
+            *("--no-header", "--no-annotate", "--no-strip-markers", "--generate-hashes"),
+            *dependencies.arguments,
             cwd=code / dependencies.directory,
-            logins=dependencies.logins,
+            more=dependencies.logins,
         )
+        if unknown := re.search(r"@ file:\S+ does not have an extra named `(.+)`", output):
+            raise BuildFailed(f"{dependencies.file} has no extra {unknown[1]}")
         return dependencies.without_logins(pins.read_text())
 
     def install(self, lock: Lock, code: Path) -> None:
         """Make the environment match a lock. uv leaves the packages alone that match already."""
-        command: tuple[str | Path, ...]
-        logins = {}
+        python, directory = self._python_version(), code / lock.directory
+        # The options and the logins may have a password, so the lock has no copy of them.
+        dependencies = in_thread(lambda: read_dependencies(code, lock.file, lock.selection(python)))
+        command: list[str | Path]
         if lock.format is Format.UV:
-            command = "sync", "--frozen", "--no-dev", "--all-packages"
+            command = ["sync", "--frozen", *dependencies.arguments]
         elif lock.format is Format.PYLOCK:
-            command = "pip", "sync", code / lock.file
+            command = ["pip", "sync", code / lock.file, *dependencies.arguments]
         else:
-            # The options and the logins may have a password, so the lock has no copy of them.
-            dependencies = in_thread(lambda: read_dependencies(code, "", lock.file))
-            options, logins = dependencies.options_in(code), dependencies.logins
-            if INDIRECT_LOGIN in lock.pins:  # only a resolution finds those again
-                _, indirect = split_logins(self._compile(dependencies, code, lock.pins))
-                logins = logins | indirect
-            command = "pip", "sync", self._file("pins.txt", "\n".join([*options, lock.pins]))
-            if lock.has_local and Path(lock.file).name == "pyproject.toml":
-                command += ("pyproject.toml",)  # the pins do not say which index a package is from
-        command += "--python", self.environment
-        self._uv(f"installing {lock.file}", *command, cwd=code / lock.directory, logins=logins)
+            command = ["pip", "sync", *self._pins(lock, dependencies, code, python)]
+        command += ["--python", self.environment]
+        more = dependencies.logins | _link_mode(lock)
+        try:
+            self._uv(f"installing {lock.file}", *command, cwd=directory, more=more)
+        except BuildFailed as exc:
+            hosts = sorted(each for each in dependencies.hosts if f"//{each}" in exc.log)
+            if not hosts or "Failed to download" not in exc.log:
+                raise
+            raise BuildFailed(
+                f"uv cannot download from {hosts[0]}. {lock.file} has the URL of each file, which "
+                "no mirror replaces. Lock with an index that the machine reaches, or run "
+                "'uv export --no-dev -o requirements.txt' and add --requirements requirements.txt",
+                exc.log,
+            ) from exc
+        if lock.format is Format.PYLOCK and lock.pins.endswith(ITSELF):
+            self.install_itself(directory)
+
+    def _pins(
+        self, lock: Lock, dependencies: Dependencies, code: Path, python: str
+    ) -> list[str | Path]:
+        """Return the arguments that install the pins, and add their logins to the dependencies."""
+        pins = lock.pins
+        # Another patch may need more, as redis needs async-timeout before Python 3.11.3.
+        is_other_patch = lock.resolved_with not in {"", python}
+        if is_other_patch or INDIRECT_LOGIN in pins:  # only a resolution finds those logins again
+            own, indirect = split_logins(self._compile(dependencies, code, pins))
+            dependencies.logins.update(indirect)
+            if is_other_patch:
+                pins = own + (ITSELF if pins.endswith(ITSELF) else "")
+        file = self._file("pins.txt", "\n".join([*dependencies.options_in(code), pins]))
+        # The pins do not say which index a package is from.
+        if dependencies.indexes:
+            return [file, self._file("sources/pyproject.toml", dependencies.sources())]
+        if Path(lock.file).name != "pyproject.toml":
+            return [file, *dependencies.arguments]
+        return (
+            [file, "pyproject.toml", *dependencies.arguments] if dependencies.has_local else [file]
+        )
+
+    def install_itself(self, directory: Path) -> None:
+        command = "pip", "install", "--no-deps", "--link-mode=copy", "--python", self.environment
+        self._uv("installing the project", *command, "--editable=.", cwd=directory)
+
+    def run_build(self, lock: Lock, code: Path, variables: Mapping[str, str], python: Path) -> None:
+        """Run the build command of a bundle, with the programs beside an interpreter."""
+        program, *arguments = shlex.split(lock.build)
+        path = self.interpreter.environment(variables).get("PATH", os.defpath)
+        more = {**variables, **_link_mode(lock), "PATH": f"{python.parent}{os.pathsep}{path}"}
+        if lock.format is not Format.NONE:
+            more |= {"VIRTUAL_ENV": str(self.environment), "UV_NO_SYNC": "1"}
+        command = python if program in {"python", "python3"} else program, *arguments
+        self._run("the command of --build", *command, cwd=code / lock.build_directory, more=more)
 
     def _file(self, name: str, text: str) -> Path:
-        (self.scratch / name).write_text(text, "utf-8")
-        return self.scratch / name
+        path = self.scratch / name
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(text, "utf-8")
+        return path
 
     def _uv(
         self,
         what: str,
         *arguments: str | Path,
         cwd: Path | None = None,
-        logins: Mapping[str, str] | None = None,
-    ) -> None:
+        more: Mapping[str, str | None] | None = None,
+    ) -> str:
         uv = find_uv_bin(), "--no-progress", "--color=never"
-        self._run(what, *uv, *arguments, cwd=cwd, logins=logins)
+        return self._run(what, *uv, *arguments, cwd=cwd, more=more)
 
     def _run(
         self,
         what: str,
         *command: str | Path,
         cwd: Path | None = None,
-        logins: Mapping[str, str] | None = None,
-    ) -> None:
+        more: Mapping[str, str | None] | None = None,
+    ) -> str:
+        """Return the end of a program's output. None in ``more`` removes a variable."""
+        output, cwd = Output(), cwd or self.scratch
+        variables = {**uv_variables.of_version(cwd), **self._variables(), **(more or {})}
         programs.run(
             self.interpreter,
             command,
             what=what,
-            env={**self._variables(), **(logins or {})},
-            cwd=cwd or self.scratch,
+            env={name: value for name, value in variables.items() if value is not None},
+            cwd=cwd,
             check=lambda: check_room(self.scratch),
+            output=output,
         )
+        return str(output)
 
     def _variables(self) -> dict[str, str]:
-        given = self.interpreter.environment(self.variables)
-        # The branch's own Python comes first if it is in the project's range.
-        path = Path(sys.executable).resolve().parent, given.get("PATH", os.defpath), os.defpath
         return {
             "UV_CACHE_DIR": str(self.cache),
-            "UV_COMPILE_BYTECODE": "1",
-            "UV_PYTHON_PREFERENCE": "system",
-            **{ours: given[pips] for pips, ours in _OF_PIP.items() if pips in given},
-            **{name: given[name] for name in given if name not in _OF_OTHER_ENVIRONMENTS},
+            **uv_variables.translated(self.interpreter.environment(self.variables)),
             "UV_PROJECT_ENVIRONMENT": str(self.environment),
-            "PATH": os.pathsep.join(map(str, path)),
         }
+
+
+def _link_mode(lock: Lock) -> dict[str, str]:
+    """A build command may write into a package, whose files uv would share with its cache."""
+    return {"UV_LINK_MODE": "copy"} if lock.build else {}

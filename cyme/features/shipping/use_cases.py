@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import gevent
-import msgspec
 from gevent.pool import Pool
 
 from cyme import archives
@@ -21,25 +20,30 @@ from cyme.errors import (
     TooLarge,
 )
 from cyme.features.shipping.blobs import Blobs
-from cyme.features.shipping.dependencies.reading import read_dependencies, recode_tables
+from cyme.features.shipping.dependencies.pythons import minor_of
 from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed, failure_of
-from cyme.features.shipping.tools import Lock, Tools
+from cyme.features.shipping.resolving import NO_LOCK, Choices, Resolver
 from cyme.features.shipping.transfer import Transfers
-from cyme.greenlets.threads import in_thread
 from cyme.latest import Latest
 from cyme.models import bundles
 from cyme.models.access import Caller, Role, require
 from cyme.models.bundles import StepState
 from cyme.models.changes import spec_with
-from cyme.models.parameters import check_changes
+from cyme.models.parameters import check_changes, check_command
 from cyme.models.records import WorkerSpec, env_map
+from cyme.text.words import listed
 
 RESOLUTIONS_MAX = 8
 #: A request waits this many seconds for a resolution. The same request then waits again.
 RESOLUTION_WAIT_S = 3.0
 
 _ACTION = "ship code"
+_LOST = (
+    "No branch that answers has the app's earlier bundle. So this deploy keeps neither its "
+    "versions, nor its --requirements, --extra, --group and --build."
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,8 +72,7 @@ class Resolution:
 class _Request:
     archive: str
     spec: WorkerSpec  # still with the bundle that the app runs
-    requirements: str | None
-    upgrade: bool
+    choices: Choices
 
 
 class Bundles(UseCases):
@@ -115,9 +118,8 @@ class Bundles(UseCases):
         app: str,
         archive: str,
         changes: Mapping[str, object],
+        choices: Choices,
         *,
-        requirements: str | None,
-        upgrade: bool,
         caller: Caller,
     ) -> Resolution:
         """Make the bundle for an app with some changes. The app need not exist yet."""
@@ -125,9 +127,11 @@ class Bundles(UseCases):
         if not is_complete:
             raise NotFound.of("archive", archive, "Upload it to this branch first.")
         check_changes(changes)
+        if choices.build:
+            check_command("build", choices.build)
         record = self._records.app(app)
         spec = spec_with(record.spec if record else WorkerSpec(), changes)
-        request = _Request(archive, spec, requirements, upgrade)
+        request = _Request(archive, spec, choices)
         if request not in self._resolving:
             if self._pool.full():
                 raise Overloaded(f"This branch makes {RESOLUTIONS_MAX} bundles already. Try again.")
@@ -141,59 +145,57 @@ class Bundles(UseCases):
         return resolution
 
     def _resolve(self, request: _Request) -> Resolution:
-        done = Resolution(state=StepState.DONE, branch=self._peers.here, bundle=request.archive)
         try:
-            self._blobs.discard_if_damaged(request.archive)
-            with self._directories.tools(env_map(request.spec)) as tools:
-                lock = self._lock(request, tools)
-            if lock is None:
-                return done
-            bundle = bundles.name_of(request.archive, self._blobs.add(msgspec.json.encode(lock)))
+            return self._made(request)
         except (CymeError, OSError) as exc:
-            failure = failure_of(exc)
+            here, failure = self._peers.here, failure_of(exc)
             return Resolution(
-                state=StepState.FAILED, branch=done.branch, detail=failure.detail, log=failure.log
+                state=StepState.FAILED, branch=here, detail=failure.detail, log=failure.log
             )
-        return replace(done, bundle=bundle, file=lock.file, python=lock.python)
 
-    def _lock(self, request: _Request, tools: Tools) -> Lock | None:
-        """Check the archive, and return its lock; None for an app with its own interpreter."""
-        code, spec = tools.unpack(self._blobs.path(request.archive)), request.spec
-        if spec.python is not None:
-            return None
-        earlier, chosen = self._lock_of(spec.bundle), request.requirements
-        if chosen is None and earlier and earlier.is_chosen and (code / earlier.file).exists():
-            chosen = earlier.file
-        workdir = bundles.subdirectory(spec.workdir)
-        dependencies = in_thread(lambda: read_dependencies(code, workdir, chosen))
-        if request.upgrade:
-            earlier = None
-        is_unchanged = earlier is not None and earlier.inputs == dependencies.digest
-        # Only its build tool knows the dependencies of a package in the archive.
-        is_settled = dependencies.is_pinned or not dependencies.has_local
-        if is_unchanged and is_settled:
-            return earlier
-        python = earlier.python if earlier and is_unchanged else dependencies.python
-        python = tools.create_environment(python)
-        pins = "\n".join(dependencies.requirements)
-        if not dependencies.is_pinned:
-            recode_tables(code / dependencies.directory)
-            pins = tools.resolve(dependencies, code, earlier.pins if earlier else "")
-        return Lock(
-            file=dependencies.file,
-            is_chosen=chosen is not None,
-            directory=dependencies.directory,
-            format=dependencies.format,
-            python=python,
-            inputs=dependencies.digest,
-            has_local=dependencies.has_local,
-            pins=pins,
+    def _made(self, request: _Request) -> Resolution:
+        spec, earlier = request.spec, self._lock_of(request.spec.bundle)
+        self._blobs.discard_if_damaged(request.archive)
+        with self._directories.tools(env_map(spec)) as tools:
+            code = tools.unpack(self._blobs.path(request.archive))
+            workdir = bundles.subdirectory(spec.workdir)
+            resolver = Resolver(tools, code, workdir, request.choices, earlier or NO_LOCK)
+            lock = resolver.lock(has_own_python=spec.python is not None)
+        self._check_branches(lock)
+        digest = "" if lock == NO_LOCK else self._blobs.add(lock.encoded())
+        explanation = resolver.explanation
+        return Resolution(
+            state=StepState.DONE,
+            branch=self._peers.here,
+            bundle=bundles.name_of(request.archive, digest),
+            file=lock.file or None,
+            python=(minor_of(lock.python) if "," in lock.python else lock.python) or None,
+            python_origin=explanation.python_origin,
+            file_reason=explanation.file_reason,
+            extras=lock.extras,
+            groups=lock.groups,
+            build=lock.build or None,
+            unused_files=explanation.unused_files,
+            unused_extras=tuple(lock.other_extras),
+            unused_groups=tuple(lock.other_groups),
+            warnings=(*explanation.warnings, *([] if earlier else [_LOST])),
         )
 
+    def _check_branches(self, lock: Lock) -> None:
+        """An earlier branch could not build the bundle, and would drop its options in a deploy."""
+        for info in self._peers.infos() if lock.options else ():
+            if not (info.is_absent or info.knows_build_options):
+                raise BuildFailed(
+                    f"branch {info.id} has Cyme {info.version}, which lacks "
+                    f"{listed(lock.options)}. Upgrade it first"
+                )
+
     def _lock_of(self, bundle: str | None) -> Lock | None:
+        """Return None if the lock is lost."""
         _, digest = bundles.parts_of(bundle or "")
-        if digest:
-            with suppress(BuildFailed):  # a new bundle must be able to replace a lost one
-                self._transfers.fetch(digest, patience_s=0.0)
-                return Lock.read(self._blobs.path(digest))
+        if not digest:
+            return NO_LOCK
+        with suppress(BuildFailed):  # a new bundle must be able to replace a lost one
+            self._transfers.fetch(digest, patience_s=0.0)
+            return Lock.read(self._blobs.path(digest))
         return None

@@ -15,8 +15,10 @@ from uv import find_uv_bin
 from cyme.client.packing import packed
 from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.directories import BundleDirectories
+from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed
-from cyme.features.shipping.tools import Lock, Tools
+from cyme.features.shipping.resolving import Choices
+from cyme.features.shipping.tools import Tools
 from cyme.features.shipping.use_cases import Bundles
 from cyme.interpreter.programs import Interpreter
 from cyme.models.bundles import StepState, parts_of
@@ -41,6 +43,7 @@ class Site:
         self.index, self.project = top / "index", top / "project"
         self.url, self.login_url = f"http://127.0.0.1:{port}", f"http://{LOGIN}@127.0.0.1:{port}"
         self.env = {"PIP_INDEX_URL": self.login_url}
+        self.changes, self.peers, self.made = {}, [], None
         self.machine = {
             "HOME": str(top),
             "PATH": os.defpath,
@@ -50,33 +53,38 @@ class Site:
             "UV_HTTP_RETRIES": "0",
         }
         self.interpreter = Interpreter(top, self.machine)
-        self._directories = BundleDirectories(top / "bundles", self.interpreter)
-        self._blobs, self._app = Blobs(top), Mock(spec=["spec"])
+        self.directories = BundleDirectories(top / "bundles", self.interpreter)
+        self.blobs, self._app = Blobs(top), Mock(spec=["spec"])
         self._app.spec = WorkerSpec()
-        context = Mock(**{"records.app.return_value": self._app})
-        self._bundles = Bundles(context, self._blobs, Mock(), self._directories)
+        context = Mock(**{"records.app.return_value": self._app, "peers.infos": lambda: self.peers})
+        self._bundles = Bundles(context, self.blobs, Mock(), self.directories)
 
-    def ship(self, files, encoding="utf-8", *, upgrade=False):
+    def ship(self, files, encoding="utf-8", **choices):
         """Change some files, and return the directory of the built bundle."""
         write(self.project, files, encoding)
         with packed(self.project) as project:
-            archive = self._blobs.add(project.archive.read_bytes())
-        made = None
+            archive = self.blobs.add(project.archive.read_bytes())
+        made, changes = None, {"env": self.env, **self.changes}
         while made is None or made.state is StepState.RUNNING:
-            made = self._bundles.make(
-                "shop", archive, {"env": self.env}, requirements=None, upgrade=upgrade, caller=ADMIN
-            )
+            made = self._bundles.make("shop", archive, changes, Choices(**choices), caller=ADMIN)
+        self.made = made
         if made.bundle is None:
             raise BuildFailed(made.detail, made.log)
-        lock = self._blobs.path(parts_of(made.bundle)[1])
+        lock = self.blobs.path(parts_of(made.bundle)[1])
         assert PASSWORD not in lock.read_text()
         assert "scratch" not in lock.read_text()
         # Another branch has nothing of the resolution in its cache.
-        shutil.rmtree(self._directories.root / "cache", ignore_errors=True)
-        with self._directories.tools(self.env) as tools:
-            self._directories.build(made.bundle, self._blobs.path(archive), Lock.read(lock), tools)
+        shutil.rmtree(self.directories.root / "cache", ignore_errors=True)
+        with self.directories.tools(self.env) as tools:
+            self.directories.build(
+                made.bundle,
+                self.blobs.path(archive),
+                Lock.read(lock),
+                tools,
+                self.changes.get("python"),
+            )
         self._app.spec = WorkerSpec(bundle=made.bundle)
-        return self._directories.root / made.bundle
+        return self.directories.root / made.bundle
 
     def files(self, kind, project=PROJECT):
         """Return files of one kind that ask for version 1 of ``tool``."""

@@ -5,7 +5,10 @@ import json
 import pytest
 
 from cyme.cli.shipping import _has_src_layout
+from cyme.features.shipping.dependencies import pythons
+from cyme.features.shipping.dependencies.finding import find
 from cyme.features.shipping.dependencies.reading import read_dependencies
+from cyme.features.shipping.dependencies.values import Selection
 from cyme.features.shipping.programs import BuildFailed
 
 PROJECT = '[project]\nname = "shop"\n'
@@ -20,27 +23,46 @@ def write(root, files, encoding="utf-8"):
 
 @pytest.fixture
 def read(tmp_path):
-    def read(files, workdir="", encoding="utf-8"):
+    def read(files, workdir="", encoding="utf-8", **selection):
         write(tmp_path, files, encoding)
-        return read_dependencies(tmp_path, workdir, None)
+        return read_dependencies(
+            tmp_path, find(tmp_path, workdir).file, Selection(**{"python": "3.11.7", **selection})
+        )
 
     return read
 
 
+LOCKED = {"pyproject.toml": PROJECT, "requirements.txt": "", "uv.lock": POETRY}
+WORKSPACE = {**LOCKED, "pyproject.toml": '[tool.uv.workspace]\nmembers = ["a*"]'}
+
+
 @pytest.mark.parametrize(
-    ("first", "second"),
+    ("files", "file"),
     [
-        ("uv.lock", "requirements.txt"),
-        ("uv.lock", "api/pyproject.toml"),
-        ("api/requirements.txt", "requirements.txt"),
-        ("api/pyproject.toml", "requirements.txt"),
-        ("requirements/prod.txt", "pyproject.toml"),
-        ("pyproject.toml", "setup.py"),
+        (LOCKED, "uv.lock"),
+        ({**LOCKED, "uv.lock": ""}, "requirements.txt"),
+        ({**LOCKED, "uv.lock": "", "poetry.lock": POETRY}, "poetry.lock"),
+        ({**LOCKED, "uv.lock": "", "pdm.lock": POETRY}, "pdm.lock"),
+        ({"requirements.txt": "", "poetry.lock": POETRY}, "requirements.txt"),
+        ({**LOCKED, "api/pyproject.toml": PROJECT}, "api/pyproject.toml"),
+        ({**WORKSPACE, "api/pyproject.toml": PROJECT, "api/requirements.txt": ""}, "uv.lock"),
+        ({"requirements.txt": "", "api/requirements.txt": ""}, "api/requirements.txt"),
+        ({"requirements/prod.txt": "", "pyproject.toml": PROJECT}, "requirements/prod.txt"),
+        ({"setup.py": "", "pyproject.toml": PROJECT}, "pyproject.toml"),
+        ({"api/docs/setup.py": "", "api/web/setup.py": ""}, "api/web/setup.py"),
     ],
 )
-def test_which_file_counts(read, first, second):
-    files = {name: PROJECT if "pyproject" in name else "" for name in (first, second)}
-    assert read(files, "api").file == first
+def test_which_file_counts(tmp_path, files, file):
+    write(tmp_path, files)
+    assert find(tmp_path, "api").file == file
+
+
+def test_an_app_keeps_its_file_and_the_unused_ones_are_named(tmp_path):
+    more = {"requirements/base.txt": "", "requirements/dev.txt": ""}
+    write(tmp_path, {**LOCKED, **more, "requirements.txt": "-r requirements/base.txt"})
+    found = find(tmp_path, "", earlier="requirements.txt")
+    assert (found.file, found.preferred) == ("requirements.txt", "uv.lock")
+    assert found.unused == ("uv.lock", "pyproject.toml", "requirements/dev.txt")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
@@ -71,17 +93,36 @@ def test_what_is_installed_from_the_archive(read, line, is_local):
     assert read({"requirements.txt": line}).has_local is is_local
 
 
+def requiring(python):
+    return {"pyproject.toml": f'{PROJECT}requires-python = "{python}"'}
+
+
 @pytest.mark.parametrize(
-    ("files", "python"),
+    ("files", "requests"),
     [
-        ({".python-version": "# ours\n3.12.4\n"}, "3.12"),
-        ({"runtime.txt": "python-3.10.1"}, "3.10"),
-        ({"pyproject.toml": f'{PROJECT}requires-python = ">=3.12"'}, ">=3.12"),
-        ({"pyproject.toml": '[tool.poetry.dependencies]\npython = "^3.9"'}, ">=3.9"),
+        ({}, ["3.11"]),
+        ({".python-version": "# ours\n3.12.4\n"}, ["3.12.4"]),
+        ({"runtime.txt": "python-3.10.1"}, ["3.10"]),
+        (requiring(">=3.12"), [">=3.12"]),
+        (requiring(">=3.11.4"), [">=3.11.4,==3.11.*", ">=3.11.4"]),
+        ({**requiring(">=3.12.2"), ".python-version": "3.12"}, ["==3.12.*,>=3.12.2"]),
+        ({"setup.py": "setup(python_requires='<3.10')"}, ["<3.10"]),
+        (
+            {"pyproject.toml": '[tool.poetry.dependencies]\npython = "3.9 || ^3.12"'},
+            ["3.9", "<4,>=3.12"],
+        ),
     ],
 )
-def test_the_python_of_a_project(read, files, python):
-    assert read({"requirements.txt": "", **files}).python == python
+def test_the_python_of_a_project(tmp_path, files, requests):
+    write(tmp_path, files)
+    assert pythons.allowed(tmp_path, "requirements.txt", "").requests("3.11") == requests
+
+
+def test_files_that_disagree_on_python_are_refused_with_the_way_on(tmp_path):
+    write(tmp_path, {**requiring(">=3.12.2"), ".python-version": "3.12.1"})
+    with pytest.raises(BuildFailed, match=r"env\.UV_PYTHON=3\.12"):
+        pythons.allowed(tmp_path, "pyproject.toml", "")
+    assert pythons.allowed(tmp_path, "pyproject.toml", "", "3.12").requests() == ["3.12"]
 
 
 def test_the_lock_of_poetry_gives_its_main_group(read):
@@ -117,7 +158,7 @@ def test_an_older_lock_of_poetry_passes_its_markers_on(read):
     )  # fmt: skip
     assert [each.removesuffix(" --hash=h") for each in read(files).requirements] == [
         "a==1 ; (m)",
-        'b==1 ; (python_version < "3.11") and (python_version >= "3.9") and (sys_platform == "p")',
+        'b==1 ; (python_version < "3.11" and python_version >= "3.9") and (sys_platform == "p")',
         "c==1 ; (m) and (n) or (m) and (o)",
         "d==1",
     ]
@@ -139,10 +180,6 @@ def test_the_lock_of_pipenv_gives_its_default_packages_and_its_index(read):
         ({"uv.lock": "<<<<<<<"}, "uv.lock cannot be read"),
         ({"Pipfile.lock": "{}"}, "unexpected structure"),
         ({"Pipfile": ""}, "pipenv lock"),
-        ({"poetry.lock": POETRY}, "poetry export"),
-        (older_poetry('b = "*"', a=""), "lacks b.*poetry lock"),
-        (older_poetry('a = "*"', a="", A=""), "several versions.*poetry export"),
-        (older_poetry('a = {python = "3.8 || 3.9"}', a=""), "several ranges.*poetry export"),
         ({"pyproject.toml": "[tool.poetry]"}, "poetry lock"),
     ],
 )

@@ -1,133 +1,152 @@
-"""Translates the locks of Poetry and Pipenv into the lines of a requirements file."""
+"""Reads ``poetry.lock``, of Poetry 1 and 2."""
 
 from __future__ import annotations
 
-import re
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+import hashlib
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
-from cyme.features.shipping.programs import BuildFailed
-
-_EXPORT_POETRY = "poetry export --output requirements.txt"
-_EXPORT_PIPENV = "pipenv requirements > requirements.txt"
-
-_EXTRA = re.compile(r"""extra == ["']([^"']+)["']""")
-_BOUND = re.compile(r"\s*([<>]=?|[=!]=)?\s*(\d+\.\d+)(\.[\d*]+)?\s*")
-_ALWAYS, _NEVER = 'python_version >= "3"', 'python_version < "3"'
-#: Markers can multiply the ways through a lock.
-_NEEDS_MAX = 20_000
-
-#: The markers on one way from the project to a package. The way counts if all are true.
-_Way = frozenset[str]
-_Table = Mapping[str, Any]
-
-
-def of_poetry(lock: _Table, project: _Table) -> list[str]:
-    """Return the packages of the main group, without those of extras."""
-    packages = lock.get("package", ())
-    if all("groups" in each for each in packages):
-        main = _main_group(packages)
-    elif all("files" in each for each in packages):
-        main = _needed_by(project["tool"]["poetry"]["dependencies"], packages)
-    else:
-        raise _needs_export("poetry.lock is older than Poetry 1.3", _EXPORT_POETRY)
-    lines = []
-    for package, marker in main:
-        if "source" in package:
-            raise _needs_export(f"{package['name']} has its own source", _EXPORT_POETRY)
-        hashes = (each["hash"] for each in package.get("files", ()))
-        lines.append(_line(f"{package['name']}=={package['version']}", marker, hashes))
-    return lines
+from cyme.features.shipping.dependencies import pyproject
+from cyme.features.shipping.dependencies.files import (
+    Table,
+    at,
+)
+from cyme.features.shipping.dependencies.graph import Need, Package, needed
+from cyme.features.shipping.dependencies.syntax import (
+    NEVER,
+    applies,
+    is_public,
+    line_of,
+    local,
+    normal,
+    of_repository,
+    python_marker,
+    remote,
+    with_extras,
+)
+from cyme.features.shipping.dependencies.values import (
+    Dependencies,
+    Selection,
+)
 
 
-def _main_group(packages: Iterable[_Table]) -> Iterator[tuple[_Table, str | None]]:
-    for package in packages:
-        if "main" in package["groups"] and not package.get("optional"):
-            markers = package.get("markers")
-            yield package, markers.get("main") if isinstance(markers, Mapping) else markers
+def read(lock: Table, project: Table, selection: Selection, into: Dependencies) -> None:
+    entries = lock.get("package", ())
+    older_files = {normal(name): it for name, it in at(lock, "metadata", "files").items()}
+    for entry, marker in _selected(entries, project, selection):
+        name, source = normal(entry["name"]), at(entry, "source")
+        hashes = (each["hash"] for each in entry.get("files", older_files.get(name, ())))
+        into.add([line_of(_requirement(entry), marker, hashes)])
+        has_own_index = source.get("type") == "legacy" and not is_public(source["url"])
+        if has_own_index and applies(marker, selection.python):
+            into.indexes[name] = source["reference"], source["url"]
+    into.needs = {normal(it["name"]): set(map(normal, at(it, "dependencies"))) for it in entries}
+    into.extras = _extras(project)
+    into.groups = {name: set(map(normal, each)) for name, each in _groups(project).items()}
+    pyproject.offer(project, into)
 
 
-def _needed_by(main: _Table, packages: Iterable[_Table]) -> Iterator[tuple[_Table, str | None]]:
-    """Follow the dependencies, because Poetry 1 locks neither groups nor a package's markers."""
-    locked = defaultdict(list)
-    for package in packages:
-        locked[_normal(package["name"])].append(package)
-    pending = [each for each in _needs(main, frozenset(), frozenset()) if each[0] != "python"]
-    if missing := [name for name, _, _ in pending if name not in locked]:
-        raise BuildFailed(f"poetry.lock lacks {missing[0]}. Update it: poetry lock")
-    reached: defaultdict[str, set[tuple[frozenset[str], _Way]]] = defaultdict(set)
-    for name, extras, way in pending:  # it grows meanwhile
-        if name not in locked or any(extras <= had and by <= way for had, by in reached[name]):
-            continue
-        if len(locked[name]) > 1:
-            raise _needs_export(f"poetry.lock has several versions of {name}", _EXPORT_POETRY)
-        if len(pending) > _NEEDS_MAX:
-            raise _needs_export("poetry.lock has too many markers", _EXPORT_POETRY)
-        reached[name].add((extras, way))
-        pending += _needs(locked[name][0].get("dependencies", {}), extras, way)
-    for name in sorted(reached):
-        ways = {way for _, way in reached[name]}
-        texts = sorted(" and ".join(f"({each})" for each in sorted(way)) for way in ways)
-        yield locked[name][0], " or ".join(texts) if all(ways) else None
+def installs_itself(project: Table, directory: Path) -> bool:
+    """Without a package of its name, a project works only with ``poetry install --no-root``."""
+    poetry, module = at(project, "tool", "poetry"), pyproject.name_of(project).replace("-", "_")
+    places = (directory / top / f"{module}{end}" for top in ("", "src") for end in ("", ".py"))
+    has_code = "packages" in poetry or any(each.exists() for each in places)
+    return bool(module and has_code and poetry.get("package-mode", True))
 
 
-def _needs(
-    dependencies: _Table, extras: frozenset[str], way: _Way
-) -> Iterator[tuple[str, frozenset[str], _Way]]:
-    """Yield what a package with some extras needs: each name, its extras, and the way to it."""
+def staleness(lock: Table, project: Table) -> str | None:
+    digest = at(lock, "metadata", "content-hash")
+    texts = (json.dumps(each, sort_keys=True) for each in _hashed(project))
+    if not digest or any(hashlib.sha256(each.encode()).hexdigest() == digest for each in texts):
+        return None
+    return "pyproject.toml has changed since"
+
+
+def _hashed(project: Table) -> Iterator[Table]:
+    """Yield what the versions of Poetry put into the hash of a lock."""
+
+    def only(table: Table, *keys: str) -> dict[str, Any]:
+        return {key: table[key] for key in keys if key in table}
+
+    first = "dependencies", "dev-dependencies", "source", "extras"
+    poetry = only(at(project, "tool", "poetry"), *first, "group")
+    yield dict.fromkeys(first) | only(poetry, *first)
+    yield dict.fromkeys(first) | poetry
+    yield dict.fromkeys([*first, "group"]) | poetry
+    own = only(at(project, "project"), "requires-python", "dependencies", "optional-dependencies")
+    newer = {"tool": {"poetry": poetry}} | ({"project": own} if own else {})
+    yield newer
+    yield newer | only(project, "dependency-groups")
+
+
+def _requirement(entry: Table) -> str:
+    name, source = entry["name"], at(entry, "source")
+    match source.get("type"):
+        case "directory" | "file":
+            return local(source["url"], is_editable=entry.get("develop", False))
+        case "git":
+            revision = source.get("resolved_reference") or source.get("reference")
+            return remote(name, of_repository(source["url"], revision), source.get("subdirectory"))
+        case "url":
+            return remote(name, source["url"], source.get("subdirectory"))
+    return f"{name}=={entry['version']}"
+
+
+def _selected(
+    entries: Sequence[Table], project: Table, selection: Selection
+) -> Iterator[tuple[Table, str]]:
+    if not all("groups" in each for each in entries):  # Poetry 1
+        packages = (
+            Package(
+                it,
+                it.get("python-versions", ""),
+                list(_needs(at(it, "dependencies"), at(it, "extras"))),
+            )
+            for it in entries
+        )
+        yield from needed(_roots(project, selection), packages, selection)
+        return
+    for entry in entries:
+        markers, found = entry.get("markers", ""), set()
+        for group in (it for it in entry["groups"] if normal(it) in {"main", *selection.groups}):
+            marker = markers.get(group, "") if isinstance(markers, Mapping) else markers
+            if "extra" in marker or not entry.get("optional"):  # otherwise no extra has it
+                found.add(with_extras(marker, selection.extras))
+        if found := found - {NEVER}:
+            yield entry, " or ".join(sorted(found)) if all(found) else ""
+
+
+def _extras(project: Table) -> dict[str, set[str]]:
+    extras = at(project, "tool", "poetry", "extras")
+    return {normal(name): pyproject.names_in(each) for name, each in extras.items()}
+
+
+def _groups(project: Table) -> dict[str, Table]:
+    poetry = at(project, "tool", "poetry")
+    groups = {normal(name): at(each, "dependencies") for name, each in at(poetry, "group").items()}
+    if older := poetry.get("dev-dependencies"):
+        groups["dev"] = {**older, **groups.get("dev", {})}
+    return groups
+
+
+def _roots(project: Table, selection: Selection) -> list[Need]:
+    poetry, groups = project["tool"]["poetry"], _groups(project)
+    tables = at(poetry, "dependencies"), *(at(groups, it) for it in ("main", *selection.groups))
+    return [need for each in tables for need in _needs(each, at(poetry, "extras"))]
+
+
+def _needs(dependencies: Table, extras: Table) -> Iterator[Need]:
     for name, choices in dependencies.items():
         for choice in choices if isinstance(choices, list) else [choices]:
-            need = choice if isinstance(choice, Mapping) else {}
-            marker = need.get("markers", "")
-            if need.get("optional") and extras.isdisjoint(map(_normal, _EXTRA.findall(marker))):
-                continue
-            marker = _EXTRA.sub(lambda it: _ALWAYS if _normal(it[1]) in extras else _NEVER, marker)
-            markers = {marker, *_python_markers(name, need.get("python", ""))} - {"", _ALWAYS}
-            if "platform" in need:
-                markers.add(f'sys_platform == "{need["platform"]}"')
-            yield _normal(name), frozenset(map(_normal, need.get("extras", ()))), way | markers
-
-
-def _python_markers(name: str, versions: str) -> Iterator[str]:
-    if "|" in versions:
-        raise _needs_export(f"{name} has several ranges of Python", _EXPORT_POETRY)
-    for part in filter(None, python_range(versions).split(",")):
-        if not (bound := _BOUND.fullmatch(part)):
-            raise _needs_export(f"{name} has an unusual range of Python", _EXPORT_POETRY)
-        sign, minor, patch = bound.groups("")
-        yield f'python{"_full" if patch else ""}_version {sign or "=="} "{minor}{patch}"'
-
-
-def _normal(name: str) -> str:
-    return re.sub(r"[-_.]+", "-", name).lower()
-
-
-def of_pipenv(lock: _Table) -> list[str]:
-    """Return the default packages."""
-    # Pipenv names its default source "pypi". The machine's own default may be a mirror of that.
-    sources = (each["url"] for each in lock["_meta"].get("sources", ()) if each["name"] != "pypi")
-    # Pipenv also expands $NAME, and uv only ${NAME}.
-    lines = ["--extra-index-url " + re.sub(r"\$([A-Z_]\w*)", r"${\1}", url) for url in sources]
-    for name, package in lock["default"].items():
-        if "version" not in package or package.keys() & {"git", "path", "file"}:
-            raise _needs_export(f"{name} has its own source", _EXPORT_PIPENV)
-        requirement = f"{name}{package['version']}"
-        lines.append(_line(requirement, package.get("markers"), package.get("hashes", ())))
-    return lines
-
-
-def python_range(of_poetry: str) -> str:
-    """Return Poetry's ``^3.10``, ``~3.11`` or ``3.11.*`` as uv reads it."""
-    if exact := re.fullmatch(r"~?(3\.\d+)(\.[\d*]+)?", of_poetry.strip()):
-        return exact[1]
-    return "" if "|" in of_poetry else of_poetry.replace("^", ">=").strip("* ")
-
-
-def _line(requirement: str, marker: str | None, hashes: Iterable[str]) -> str:
-    condition = [f"; {marker}"] if marker else []
-    return " ".join([requirement, *condition, *(f"--hash={each}" for each in hashes)])
-
-
-def _needs_export(why: str, command: str) -> BuildFailed:
-    return BuildFailed(f"{why}. Export the lock, and deploy again: {command}")
+            need = choice if isinstance(choice, Mapping) else {"version": choice}
+            markers = [need.get("markers", ""), python_marker(need.get("python", ""))]
+            if system := need.get("platform"):
+                sign = "!=" if system.startswith("!") else "=="
+                markers.append(f'sys_platform {sign} "{system.lstrip("!= ")}"')
+            if need.get("optional") and "extra" not in markers[0]:
+                having = (it for it in extras if normal(name) in pyproject.names_in(extras[it]))
+                markers.append(" or ".join(f'extra == "{each}"' for each in having) or NEVER)
+            own = frozenset(map(normal, need.get("extras", ())))
+            yield Need(normal(name), need.get("version", ""), own, tuple(markers))

@@ -1,0 +1,75 @@
+"""Reads ``Pipfile.lock``. Its categories are groups, and ``develop`` is the group ``dev``."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator
+
+from cyme.features.shipping.dependencies.files import (
+    Table,
+    at,
+)
+from cyme.features.shipping.dependencies.syntax import (
+    index_options,
+    line_of,
+    local,
+    normal,
+    of_repository,
+    remote,
+)
+from cyme.features.shipping.dependencies.values import (
+    Dependencies,
+    Selection,
+)
+
+_SETTINGS = frozenset({"source", "requires", "scripts", "pipfile", "pipenv"})
+_IN_LOCK = {"packages": "default", "dev-packages": "develop"}
+#: A Pipfile may have these markers as keys of a package.
+_MARKERS = ("os_name", "sys_platform", "platform_machine", "platform_system", "python_version")
+
+
+def read(lock: Table, selection: Selection, into: Dependencies) -> None:
+    into.add(index_options(lock["_meta"].get("sources", ())))
+    groups = {
+        "dev" if name == "develop" else normal(name): packages
+        for name, packages in lock.items()
+        if packages and name not in {"_meta", "default"}
+    }
+    into.groups = {name: set(map(normal, packages)) for name, packages in groups.items()}
+    chosen = {name: it for each in selection.groups for name, it in at(groups, each).items()}
+    for name, entry in (chosen | lock["default"]).items():
+        keyed = " and ".join(f"{key} {entry[key]}" for key in _MARKERS if key in entry)
+        marker = entry.get("markers") or keyed
+        hashes = () if "git" in entry else entry.get("hashes", ())
+        into.add([line_of(_requirement(name, entry), marker, hashes)])
+
+
+def staleness(lock: Table, pipfile: Table) -> str | None:
+    digest = at(lock, "_meta", "hash", "sha256")
+    texts = (json.dumps(it, sort_keys=True, separators=(",", ":")) for it in _hashed(lock, pipfile))
+    if not digest or any(hashlib.sha256(each.encode()).hexdigest() == digest for each in texts):
+        return None
+    return "the Pipfile has changed since"
+
+
+def _hashed(lock: Table, pipfile: Table) -> Iterator[Table]:
+    """Yield what the versions of Pipenv put into the hash of a lock."""
+    usual = {locked: at(pipfile, name) for name, locked in _IN_LOCK.items()}
+    every = {it: pipfile[it] for it in pipfile.keys() - _SETTINGS - _IN_LOCK.keys()} | usual
+    normalized = {key: {normal(it): each[it] for it in each} for key, each in every.items()}
+    # Pipenv adds its default to a Pipfile without a source, and the lock shows that.
+    sources = pipfile.get("source") or at(lock, "_meta", "sources")
+    for categories in (usual, every, normalized):
+        yield {"_meta": {"sources": sources, "requires": at(pipfile, "requires")}, **categories}
+
+
+def _requirement(name: str, entry: Table) -> str:
+    place = entry.get("path") or entry.get("file")
+    if "git" in entry:
+        place = of_repository(entry["git"], entry.get("ref"))
+    elif not place:
+        return name + str(entry.get("version", "")).strip("*")
+    elif "://" not in place or place.startswith("file:"):
+        return local(place, is_editable=entry.get("editable", False))
+    return remote(name, place, entry.get("subdirectory"))

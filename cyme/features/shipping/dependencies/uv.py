@@ -1,0 +1,168 @@
+"""Reads ``uv.lock`` and ``pylock.toml``, which uv installs as they are."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from fnmatch import fnmatch
+from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
+
+from packaging.specifiers import SpecifierSet
+
+from cyme.features.shipping.dependencies import pdm, pyproject
+from cyme.features.shipping.dependencies.files import (
+    Table,
+    at,
+    project_in,
+    table_of,
+)
+from cyme.features.shipping.dependencies.syntax import (
+    applies,
+    normal,
+    parsed,
+)
+from cyme.features.shipping.dependencies.values import (
+    Dependencies,
+    Format,
+    Selection,
+)
+from cyme.text.words import listed
+
+_DIRECT = frozenset({"git", "url", "path", "directory", "editable", "virtual", "workspace"})
+
+
+def read(lock: Table, directory: Path, selection: Selection, into: Dependencies) -> None:
+    entries, members = lock.get("package", ()), members_of(directory)
+    _read(entries, selection, into)
+    into.format = Format.UV
+    if selection.member:
+        members = {selection.member: members[selection.member]}
+        into.arguments.append(f"--package={pyproject.name_of(members[selection.member])}")
+    else:
+        into.arguments.append("--all-packages")
+    into.arguments += [] if "dev" in selection.groups else ["--no-dev"]
+    into.extras = {}
+    names = set(map(pyproject.name_of, members.values()))
+    for entry in (each for each in entries if each["name"] in names):  # extras may be dynamic
+        for extra, needs in at(entry, "optional-dependencies").items():
+            into.extras.setdefault(extra, set()).update(each["name"] for each in needs)
+    for project in members.values():
+        pyproject.offer(project, into)
+    defaults = at(members[selection.member or "."], "tool", "uv", "default-groups")
+    for name in set(into.groups if defaults == "all" else map(normal, defaults)) - {"dev"}:
+        into.groups[name] = set()  # it is installed anyway, so selecting it adds nothing
+
+
+def read_pylock(lock: Table, project: Table, selection: Selection, into: Dependencies) -> None:
+    entries = lock.get("packages", ())
+    _read(entries, selection, into)
+    into.format = Format.PYLOCK
+    defaults = lock.get("default-groups", ())
+    # In uv, a selected group replaces the default ones.
+    into.arguments += [f"--group={each}" for each in defaults if selection.groups]
+
+    def packages(name: str, kind: str) -> set[str]:
+        test = re.compile(rf"""["']{re.escape(name)}["'] in {kind}""")
+        return {each["name"] for each in entries if test.search(each.get("marker", ""))}
+
+    into.extras = {normal(it): packages(it, "extras") for it in lock.get("extras", ())}
+    groups = (each for each in lock.get("dependency-groups", ()) if each not in defaults)
+    into.groups = {normal(it): packages(it, "dependency_groups") for it in groups}
+    into.installs_itself = lock.get("created-by") == "pdm" and pdm.installs_itself(project)
+
+
+def _read(entries: Sequence[Table], selection: Selection, into: Dependencies) -> None:
+    into.arguments += [f"--extra={each}" for each in selection.extras]
+    into.arguments += [f"--group={each}" for each in selection.groups]
+    for entry in entries:
+        into.has_local |= bool(entry.get("source", entry).keys() & {"editable", "directory"})
+        places = (at(entry, "source", kind) for kind in ("editable", "directory", "path"))
+        into.paths.update(filter(None, [*places, at(entry, "directory", "path")]))
+        into.needs[entry["name"]] = {each["name"] for each in entry.get("dependencies", ())}
+        file = (entry.get("wheels") or [at(entry, "sdist")])[0]
+        into.hosts.update(filter(None, [urlsplit(file.get("url", "")).hostname]))
+
+
+def members_of(directory: Path) -> dict[str, Table]:
+    """Return the projects of a workspace by their directories. Its root is ``.``."""
+    members = {".": project_in(directory)}
+    workspace = at(members["."], "tool", "uv", "workspace")
+    excluded = list(map(os.path.normpath, workspace.get("exclude", ())))
+    for pattern in workspace.get("members", ()):
+        for path in sorted(directory.glob(f"./{pattern}/pyproject.toml")):
+            name = os.path.relpath(path.parent, directory)
+            if not any(fnmatch(name, each) for each in excluded):
+                members[name] = table_of(path)
+    return members
+
+
+def staleness(lock: Table, directory: Path, python: str) -> str | None:
+    """Return a difference between the projects and the lock's copy of their requirements.
+
+    ``uv lock --check`` alone cannot decide: it also fails if the machine has another index or
+    other settings than the computer that wrote the lock.
+    """
+    entries, members = {it["name"]: it for it in lock.get("package", ())}, members_of(directory)
+    for place, project in members.items():
+        file, name = Path(place, "pyproject.toml"), pyproject.name_of(project)
+        if name and name not in entries:
+            return f"it lacks the project {name}"
+        sources = at(members["."], "tool", "uv", "sources") | at(project, "tool", "uv", "sources")
+        for lines, locked, extra in _copies(project, at(entries, name), lock, is_root=place == "."):
+            if changed := _changed(lines, locked, sources, python, extra) - {name}:
+                return f"{file} has changed for {listed(sorted(changed))}"
+    return None
+
+
+def _copies(
+    project: Table, entry: Table, lock: Table, *, is_root: bool
+) -> Iterator[tuple[Sequence[str], Sequence[Table], str]]:
+    """Yield each list of requirements, its copy in the lock, and the extra that it belongs to."""
+    for kind in ("override", "constraint") if is_root else ():
+        lines = at(project, "tool", "uv", f"{kind}-dependencies")
+        yield lines, at(lock, "manifest", f"{kind}s"), ""
+    own = at(project, "project")
+    if not own or ("dependencies" in entry and "metadata" not in entry):  # an early uv
+        return
+    if "dependencies" not in own.get("dynamic", ()):
+        for extra, lines in {"": [], **pyproject.extras_of(project)}.items():
+            yield [*at(own, "dependencies"), *lines], at(entry, "metadata", "requires-dist"), extra
+    for group, lines in pyproject.groups_of(project).items():
+        yield lines, at(entry, "metadata", "requires-dev", group), ""
+
+
+def _changed(
+    lines: Sequence[str], locked: Sequence[Table], sources: Table, python: str, extra: str
+) -> set[str]:
+    """Return the packages that differ on this machine. uv rewrites the text of a marker."""
+    sources = {normal(name): each for name, each in sources.items()}
+    wanted = [each for each in parsed(lines) if applies(each.marker, python, [extra])]
+    locked = [each for each in locked if applies(each.get("marker"), python, [extra])]
+    # The lock drops the range of a package that does not come from an index.
+    direct = {it["name"]: it for it in locked if it.keys() & _DIRECT}
+
+    def key(name: str, extras: Iterable[str], versions: object) -> tuple[str, object, object]:
+        allowed = SpecifierSet("" if name in direct else str(versions))
+        return name, frozenset(map(normal, extras)), allowed
+
+    ours = {key(normal(each.name), each.extras, each.specifier) for each in wanted}
+    theirs = {key(it["name"], it.get("extras", ()), it.get("specifier", "")) for it in locked}
+    urls = {normal(each.name): each.url for each in wanted}
+    moved = {it for it in urls if _has_moved(urls[it], at(sources, it), at(direct, it))}
+    return moved | {name for name, _, _ in ours ^ theirs}
+
+
+def _has_moved(url: str | None, source: Table | list[Table], locked: Table) -> bool:
+    """Return whether a package has another kind of source, another file or another revision."""
+    if isinstance(source, list) or "marker" in source:
+        return False
+    if bool(url or source.keys() & _DIRECT) != bool(locked):
+        return True
+    path = urlsplit(source.get("url") or url or "").path
+    if "url" in locked:
+        return path != urlsplit(locked["url"]).path
+    query, keys = parse_qs(urlsplit(locked.get("git", "")).query), ("rev", "tag", "branch")
+    wanted = next((source[key] for key in keys if key in source), path.partition("@")[2])
+    return bool(wanted != next((query[key][0] for key in keys if key in query), ""))

@@ -1,0 +1,210 @@
+"""Makes the lock of a bundle from an unpacked project, or refuses the project."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from cyme.features.shipping.dependencies import finding, offers, pythons, reading
+from cyme.features.shipping.dependencies.files import project_in, recode_tables
+from cyme.features.shipping.dependencies.syntax import normal
+from cyme.features.shipping.dependencies.values import Dependencies, Format, Selection
+from cyme.features.shipping.locks import ITSELF, Lock
+from cyme.features.shipping.programs import BuildFailed
+from cyme.features.shipping.tools import OWN_MINOR, Tools
+from cyme.greenlets.threads import in_thread
+from cyme.text.words import listed
+
+#: Stands for the lock of an app that has none.
+NO_LOCK = Lock(
+    file="",
+    is_chosen=False,
+    directory="",
+    format=Format.NONE,
+    python="",
+    inputs="",
+    has_local=False,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choices:
+    """The options of a deploy. With None, an app keeps its earlier choice."""
+
+    requirements: str | None = None
+    upgrade: bool = False
+    frozen: bool = False
+    extras: tuple[str, ...] | None = None
+    groups: tuple[str, ...] | None = None
+    build: str | None = None
+
+
+@dataclass(slots=True)
+class Explanation:
+    """What the user should know about a lock."""
+
+    python_origin: str = ""
+    file_reason: str = ""
+    unused_files: tuple[str, ...] = ()
+    warnings: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, repr=False)
+class Resolver:
+    """One resolution. Its methods raise ``BuildFailed`` or ``OSError``."""
+
+    tools: Tools
+    code: Path
+    workdir: str
+    choices: Choices
+    earlier: Lock
+    explanation: Explanation = field(default_factory=Explanation)
+
+    def lock(self, *, has_own_python: bool) -> Lock:
+        if has_own_python and (self.choices.extras or self.choices.groups):
+            self._warn("Extras and groups have no effect, because the app has its own interpreter.")
+        lock = NO_LOCK if has_own_python else self._of_environment()
+        build = self.earlier.build if self.choices.build is None else self.choices.build
+        return replace(lock, build=build, build_directory=self.workdir if build else "")
+
+    def _of_environment(self) -> Lock:
+        code, earlier = self.code, self.earlier
+        is_still_named = earlier.is_chosen and (code / earlier.file).exists()
+        named = self.choices.requirements or (earlier.file if is_still_named else None)
+        file = self._file(named)
+        python, allowed = self._python(file)
+        # An app that has all members of its workspace may import any of them.
+        has_all = earlier.file == file and not earlier.member
+        selection = Selection(
+            python=python,
+            extras=_names(self.choices.extras, earlier.extras),
+            groups=_names(self.choices.groups, earlier.groups),
+            member=""
+            if has_all
+            else in_thread(lambda: finding.member_of(code, file, self.workdir)),
+        )
+        dependencies = in_thread(lambda: reading.read_dependencies(code, file, selection))
+        in_thread(lambda: recode_tables(code / dependencies.directory))
+        self._check(dependencies, selection)
+        pins, resolved_with = self._pins(dependencies, python)
+        has_itself = dependencies.installs_itself and self._can_install_itself(dependencies)
+        return Lock(
+            file=file,
+            is_chosen=named is not None,
+            directory=dependencies.directory,
+            format=dependencies.format,
+            python=allowed.within(pythons.minor_of(python)) or python,
+            inputs=dependencies.digest,
+            has_local=dependencies.has_local or has_itself,
+            pins=pins + (ITSELF if has_itself else ""),
+            resolved_with=resolved_with,
+            wished_python=allowed.wish,
+            member=selection.member,
+            extras=selection.extras,
+            groups=selection.groups,
+            other_extras=offers.unselected(
+                dependencies.extras, selection.extras, dependencies.needs
+            ),
+            other_groups=offers.unselected(
+                dependencies.groups, selection.groups, dependencies.needs
+            ),
+        )
+
+    def _file(self, named: str | None) -> str:
+        earlier = self.earlier.file
+        found = in_thread(lambda: finding.find(self.code, self.workdir, named, earlier))
+        self.explanation.file_reason, self.explanation.unused_files = found.reason, found.unused
+        if found.preferred != found.file:
+            self._warn(
+                f"The app keeps {found.file}, although the project has {found.preferred}. To "
+                f"change that, deploy with --requirements {found.preferred}."
+            )
+        elif earlier and earlier != found.file and not named:
+            self._warn(
+                f"The dependencies now come from {found.file}, and no longer from {earlier}."
+            )
+        return found.file
+
+    def _python(self, file: str) -> tuple[str, pythons.Pythons]:
+        """Create the environment. Return its version, and all that the project allows."""
+        override = self.tools.variables.get(pythons.OVERRIDE)
+        allowed = in_thread(lambda: pythons.allowed(self.code, file, self.workdir, override))
+        kept = "" if self.choices.upgrade else pythons.minor_of(self.earlier.python)
+        python = self.tools.create_environment(
+            *allowed.requests(kept, OWN_MINOR), wish=allowed.wish, origin=allowed.origin
+        )
+        is_kept = not str(allowed) and pythons.minor_of(python) != OWN_MINOR
+        self.explanation.python_origin = "the earlier release" if is_kept else allowed.origin
+        if allowed.wish not in {"", python}:
+            self._warn(
+                f"{allowed.origin} names Python {allowed.wish}. A machine without it takes another "
+                f"patch, here {python}."
+            )
+        return python, allowed
+
+    def _check(self, dependencies: Dependencies, selection: Selection) -> None:
+        file = dependencies.file
+        if absent := reading.absent_paths(self.code, dependencies):
+            fault = (
+                f"{file} needs {listed(absent)}, which the shipped files lack. Ship a directory "
+                "above both, and name the project with workdir=. A submodule must be checked out"
+            )
+            if dependencies.format is Format.REQUIREMENTS:
+                raise BuildFailed(fault)
+            self._warn(f"{fault}.")  # only uv knows whether the selection has that package
+        self._check_fresh(dependencies, selection)
+        offers.check(dependencies, selection)
+        if bypass := self.tools.bypassed_mirror(dependencies):
+            self._warn(f"{bypass}.")
+
+    def _check_fresh(self, dependencies: Dependencies, selection: Selection) -> None:
+        path = self.code / dependencies.file
+        stale = in_thread(lambda: reading.staleness(path, selection))
+        if not stale or (dependencies.format is Format.UV and self.tools.accepts_lock(path.parent)):
+            return
+        why, command = stale
+        fault = f"{dependencies.file} is out of date: {why}. Renew it with '{command}'"
+        if self.choices.frozen:
+            self._warn(f"{fault}.")
+            return
+        others = [it for it in self.explanation.unused_files if it.endswith(finding.FILES)]
+        other = f". --requirements {others[0]} takes that file instead" if others else ""
+        raise BuildFailed(f"{fault}, or install it as it is with --frozen{other}")
+
+    def _pins(self, dependencies: Dependencies, python: str) -> tuple[str, str]:
+        """Return the exact versions, and the Python that Cyme has resolved them with."""
+        if dependencies.is_pinned:
+            return "\n".join(dependencies.requirements), ""
+        earlier = NO_LOCK if self.choices.upgrade else self.earlier
+        pins = earlier.pins.removesuffix(ITSELF)
+        is_same_python = pythons.minor_of(earlier.python) == pythons.minor_of(python)
+        # Only its build tool knows the dependencies of a package in the archive.
+        if earlier.inputs == dependencies.digest and is_same_python and not dependencies.has_local:
+            return pins, earlier.resolved_with
+        return self.tools.resolve(dependencies, self.code, pins), python
+
+    def _can_install_itself(self, dependencies: Dependencies) -> bool:
+        """Many applications are no valid package, and their owners install them with --no-root."""
+        if self.earlier.pins.endswith(ITSELF) and not self.choices.upgrade:
+            return True
+        directory = self.code / dependencies.directory
+        if not project_in(directory).keys() & {"build-system", "project"}:
+            self._warn("The project itself is not installed: pyproject.toml has no [build-system].")
+            return False
+        try:
+            self.tools.install_itself(directory)
+        except BuildFailed as exc:
+            lines = [each.strip() for each in exc.log.splitlines() if "error" in each.lower()]
+            cause = lines[-1].replace(f"{self.code}/", "") if lines else exc.detail
+            self._warn(f"The project itself is not installed, because it does not build: {cause}")
+            return False
+        return True
+
+    def _warn(self, sentence: str) -> None:
+        self.explanation.warnings.append(sentence)
+
+
+def _names(given: tuple[str, ...] | None, earlier: tuple[str, ...]) -> tuple[str, ...]:
+    return earlier if given is None else tuple(sorted({normal(each) for each in given if each}))
