@@ -5,7 +5,7 @@ That value still wins, because a script may override its own defaults in this wa
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
 from typing import Any
 
@@ -20,19 +20,24 @@ class OnlyOnce(click.Option):
         self.instead = instead
 
 
-def repetitions(command: click.Command, arguments: Sequence[str]) -> Iterator[str]:
-    """Yield a warning for each option that loses a value, or raise ``click.UsageError``."""
-    values: dict[tuple[str | None, str], set[object]] = {}
+def repetitions(command: click.Command, arguments: Sequence[str]) -> list[str]:
+    """Return a warning for each option that loses a value, or raise ``click.UsageError``."""
+    pairs = []
     for option, given in _given(command, list(arguments)):
         flag = max(option.opts, key=len)
-        values.setdefault((option.name, flag), set()).update(given)
         if isinstance(option, OnlyOnce) and len(set(given)) > 1:
             raise click.UsageError(f"{flag} takes one value. Give it once, or {option.instead}.")
-    yield from (last_counts(flag) for (_, flag), each in values.items() if len(each) > 1)
+        pairs += [(flag, each) for each in given]
+    return overridden(pairs)
 
 
-def last_counts(name: str) -> str:
-    return f"{name} is given more than once, and only its last value counts."
+def overridden(pairs: Iterable[tuple[str, object]], prefix: str = "") -> list[str]:
+    """Return a warning for each name that has different values, such as that of a label."""
+    first: dict[str, object] = {}
+    names = dict.fromkeys(name for name, value in pairs if first.setdefault(name, value) != value)
+    return [
+        f"{prefix}{name} is given more than once, and only its last value counts." for name in names
+    ]
 
 
 def _given(command: click.Command, words: list[str]) -> Iterator[tuple[click.Option, list[object]]]:

@@ -62,8 +62,7 @@ def _dispatch(arguments: Sequence[str]) -> int:
         from click.shell_completion import shell_complete  # noqa: PLC0415 - only for completion
 
         return shell_complete(root, {}, PROGRAM, COMPLETE_VARIABLE, asked)
-    for warning in repetitions(root, arguments):
-        messages.warn(warning)
+    messages.warn(*repetitions(root, arguments))
     with root.make_context(PROGRAM, list(arguments)) as ctx:
         returned = root.invoke(ctx)
     return returned if isinstance(returned, int) else Exit.OK

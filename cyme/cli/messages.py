@@ -16,5 +16,6 @@ def info(text: str, paint: Paint | None = None) -> None:
     sys.stderr.flush()
 
 
-def warn(text: str) -> None:
-    info(text, Paint.BUSY)
+def warn(*texts: str) -> None:
+    for text in texts:
+        info(text, Paint.BUSY)

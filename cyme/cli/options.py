@@ -24,7 +24,7 @@ import click
 
 from cyme.cli import messages
 from cyme.cli.exits import BadUsage
-from cyme.repetitions import OnlyOnce, last_counts
+from cyme.repetitions import OnlyOnce, overridden
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -266,16 +266,15 @@ def selector(text: str) -> Decorator:
     """Return the option ``labels``, which the function gets as a mapping."""
 
     def labels_in(_ctx: click.Context, _option: click.Parameter, texts: Sequence[str]) -> Any:
-        labels: dict[str, str] = {}
+        labels = []
         for part in ",".join(texts).split(","):
             name, equals, value = part.strip().partition("=")
             if name and not equals:
                 raise BadUsage(f"The label {name!r} has no value; write {name}=VALUE.")
-            if labels.get(name, value) != value:
-                messages.warn(last_counts(f"The label {name}"))
             if name:
-                labels[name] = value
-        return labels
+                labels.append((name, value))
+        messages.warn(*overridden(labels, "The label "))
+        return dict(labels)
 
     spelling = "-l, --selector KEY=VALUE"
     return option(spelling, text, name="labels", multiple=True, callback=labels_in)

@@ -20,7 +20,7 @@ from cyme.cli.files import env_variables, read_env_files, read_text
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.repetitions import last_counts
+from cyme.repetitions import overridden
 from cyme.text.urls import MASK, with_password
 
 _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")
@@ -36,7 +36,6 @@ def parameters_in(words: Sequence[str], before: Mapping[str, Any] | None = None)
     ``before`` has the current parameters. A word that changes one member of a map needs them.
     """
     parameters: dict[str, Any] = {}
-    texts: dict[tuple[str, str], str] = {}
     for word in words:
         name, equals, text = word.partition("=")
         if not equals or not _NAME.match(name):
@@ -46,13 +45,12 @@ def parameters_in(words: Sequence[str], before: Mapping[str, Any] | None = None)
         is_env_file = name == "env" and not dot and text.startswith("@")
         value = _variables_in(text[1:]) if is_env_file else _value(name, text)
         if dot:
-            if texts.setdefault((name, member), text) != text:
-                messages.warn(last_counts(f"{name}.{member}"))
             _set_member(parameters, name, member, value, before or {})
         elif name in parameters:
             raise BadUsage(f"{name} is given twice.")
         else:
             parameters[name] = value
+    messages.warn(*overridden(word.partition("=")[::2] for word in words))
     return _with_whole_broker(parameters, before or {})
 
 

@@ -27,7 +27,11 @@ def lines(path: Path, sources: Sources) -> Iterator[Service]:
 
 
 def _services(path: Path, sources: Sources, env: Mapping[str, str]) -> Iterator[Service]:
-    for name, command in LINE.findall(sources.text(path)):
+    text = sources.text(path)
+    for number, line in enumerate(text.split("\n"), 1):
+        if line.strip()[:1] not in {"", "#"} and not LINE.match(line):
+            sources.notes.append((str(path), f"Line {number} is not 'name: command'."))
+    for name, command in LINE.findall(text):
         yield Service(
             origin=f"{path}: {name}",
             name=name,

@@ -17,6 +17,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from cyme.errors import SettingsError
+from cyme.repetitions import overridden
 from cyme.settings import kinds
 from cyme.settings.rows import ENV_PREFIX, Setting
 from cyme.settings.table import TABLE, Settings
@@ -193,6 +194,7 @@ def _known_key(written: str, path: Path) -> str:
 def _warnings(
     settings: Settings, sources: Mapping[str, str], path: Path | None, environ: Mapping[str, str]
 ) -> Iterable[str]:
+    yield from overridden(settings.labels, "The label ")
     for row in TABLE:
         source = sources.get(row.key)
         if not (row.kind.is_secret and source):

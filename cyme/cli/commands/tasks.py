@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from cyme.cli import kinds, waiting
+from cyme.cli import kinds, messages, waiting
 from cyme.cli.actions import each_of
 from cyme.cli.commands.queue import print_sent
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
@@ -35,6 +35,7 @@ from cyme.cli.session import Session, present
 from cyme.cli.text import figures
 from cyme.cli.text.columns import column
 from cyme.client.info import Info, plain
+from cyme.repetitions import overridden
 from cyme.text.words import counted
 
 #: A retry reports its progress this often, in seconds.
@@ -67,6 +68,7 @@ def _named(texts: Sequence[str]) -> Mapping[str, Any]:
     for name, equals, _ in pairs:
         if not name or not equals:
             raise BadUsage(f"{name!r} is not an argument such as currency=EUR.")
+    messages.warn(*overridden((each[::2] for each in pairs), "The argument "))
     return {name: json_or_text(value) for name, _, value in pairs}
 
 

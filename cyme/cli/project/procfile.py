@@ -11,7 +11,6 @@ from typing import Any, Final
 
 from cyme.application.worker_commands import program_name
 from cyme.cli.dev.project import Found, ShippedSources
-from cyme.cli.exits import BadUsage
 from cyme.errors import InvalidRequest
 from cyme.importing import procfile
 from cyme.importing.services import UNKNOWN, Service, Sources, Unreadable
@@ -19,6 +18,7 @@ from cyme.importing.workers import Process, processes_of
 from cyme.models.bundles import PLACE
 from cyme.models.command_lines import WORKER, app_name
 from cyme.models.parameters import check_command
+from cyme.repetitions import overridden
 from cyme.text.masking import masked_text, secrets_of
 
 FILE: Final = "Procfile"
@@ -63,9 +63,12 @@ def read_procfile(root: Path, application: Found, env: Mapping[str, str]) -> Pro
         return Procfile()
     name, sources = str(path.relative_to(root)), ShippedSources(env)
     try:
-        services = {each.name: each for each in procfile.lines(path, sources)}
+        lines = list(procfile.lines(path, sources))
     except Unreadable as exc:
-        raise BadUsage(f"{exc.detail}.") from exc
+        return Procfile(name=name, unused=[f"{exc.detail}."])
+    services = {each.name: each for each in lines}
+    repeated = overridden(((each.name, each.commands) for each in lines), "The line ")
+    sources.notes += [(name, each) for each in repeated]
     release = services.pop("release", None)
     processes = [each for line in services.values() for each in _of(line, sources, application)]
     workers = [each for each in processes if each.command.action == WORKER]

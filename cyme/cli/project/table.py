@@ -30,7 +30,7 @@ def _text(value: object) -> str:
 
 
 def _texts(value: object) -> tuple[str, ...]:
-    values = value if isinstance(value, list) else [value]
+    values: list[Any] = value if isinstance(value, list) else [value]
     if not all(isinstance(each, str) for each in values):
         raise TypeError("a string or a list of strings")
     return tuple(values)

@@ -51,13 +51,15 @@ def test_all_that_has_no_effect_is_named(read):
     found = read(
         "release: one && two",
         "web: gunicorn shop",
+        "web: uvicorn shop",
+        "celery -A shop worker",
         "beat: celery -A shop beat -S django",
         "w: ID=$DYNO pipenv run celery -A shop worker -c $N --purge",
     )
     assert (found.release, found.has_beat) == ("sh -c 'one && two'", True)
     assert found.app_parameters == {"extra_config": "beat_scheduler=django"}
     assert found.workers[0].parameters == {}
-    for word in ("web", "DYNO", "$N", "--purge", "--env-file"):
+    for word in ("web:", "more than once", "Line 4", "DYNO", "$N", "--purge", "--env-file"):
         assert word in " ".join(found.unused)
 
 
