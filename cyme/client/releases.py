@@ -182,6 +182,7 @@ class Releases:
         *,
         requirements: str | None = None,
         upgrade: bool = False,
+        include: Sequence[str] = (),
         **options: Any,
     ) -> Release:
         """Ship a project to the branches, and return its release once that has begun.
@@ -190,15 +191,22 @@ class Releases:
             source: A git checkout, another directory, or an archive.
             requirements: The file with the dependencies, if it is not one of the usual ones.
             upgrade: Resolve the versions anew that the project does not pin.
+            include: Paths or glob patterns of files to ship although git ignores them.
             options: The arguments of ``add``.
 
         Raises:
             ReleaseFailed: The archive is refused, or its dependencies cannot be resolved.
         """
         from cyme.client.packing import packed  # noqa: PLC0415 - it loads the compression modules
+        from cyme.client.workspaces import needs_workspace  # noqa: PLC0415 - and this one TOML
 
         choices = {**options, "requirements": requirements, "upgrade": upgrade}
-        with packed(source) as project:
+        is_member = needs_workspace(source, {}, None)
+        app = self._calls.info("GET", self._path()) if is_member else {}
+        workspace = needs_workspace(source, app, requirements)
+        with packed(source, include=include, workspace=workspace) as project:
+            if workspace and not (options.get("workdir") or app.get("bundle")):
+                choices["workdir"] = options["workdir"] = f"/bundle/{project.member}"
             self.upload(project)
             made = self.make_bundle(project, choices)
         if made["bundle"] is None:

@@ -52,7 +52,7 @@ FOREIGN_FLAGS = {
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
     *("--path", "--venv"),  # of Poetry and Pipenv
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
-    "--short",  # of git
+    *("--recursive", "--short"),  # of git
     "--now",  # of systemctl
     *("--home-dir", "--shell", "--system", "--user-group"),  # of useradd
     *("--askpass", "--tls", "--user"),  # of redis-cli
