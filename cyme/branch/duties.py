@@ -89,6 +89,7 @@ def make_duties(
         clock=base.clock,
         journal=base.journal,
         default_broker=base.default.broker,
+        reaches=partial(service.context.embedded.reaches, cluster.peers.here),
         overlapping=service.schedule_runs.overlapping,
         on_sent=service.schedule_runs.note_sent,
         applications=service.application_runs,

@@ -142,6 +142,7 @@ def start_supervisor(
         machine=machine,
         defaults=defaults,
         default_broker=base.default.broker,
+        is_on_this_machine=partial(cluster.peers.share_machine, cluster.peers.here),
         applications=applications,
         spec_in_use=applications.spec_in_use,
         wait_after_revived_s=settings.wait_after_broker_revived_s,

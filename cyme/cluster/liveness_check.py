@@ -7,6 +7,7 @@ that the worker could have reconnected.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 import gevent
@@ -21,7 +22,7 @@ from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded, WorkerStartFailed
 from cyme.models.application import FindApplication
 from cyme.models.names import node_name
-from cyme.models.records import Broker, Instance, WorkerSpec
+from cyme.models.records import BranchId, Broker, Instance, WorkerSpec
 from cyme.store.records import RecordStore
 from cyme.supervisor.interfaces import Machine
 from cyme.supervisor.rules.state import Policy
@@ -63,6 +64,7 @@ class LivenessCheck:
         machine: Machine,
         defaults: WorkerDefaults,
         default_broker: Broker,
+        is_on_this_machine: Callable[[BranchId], bool],
         applications: LoadedApplications | None = None,
         spec_in_use: SpecInUse = explicit_spec,
         wait_after_revived_s: float = Policy().wait_after_broker_revived_s,
@@ -73,6 +75,7 @@ class LivenessCheck:
         self._machine = machine
         self._defaults = defaults
         self._default_broker = default_broker
+        self._is_on_this_machine = is_on_this_machine
         self._applications, self._spec_in_use = applications, spec_in_use
         self._wait_after_revived_s = wait_after_revived_s
         self._polls: dict[Broker, _Polls] = {}
@@ -93,6 +96,8 @@ class LivenessCheck:
                 return Verdict.UNFIT, why
         in_use = replace(instance, spec=self._spec_in_use(instance, app))
         broker = broker_of(in_use, None, self._default_broker, self._find_application)
+        if broker.is_embedded and not self._is_on_this_machine(instance.owner):
+            return Verdict.UNFIT, f"its tasks are in the embedded broker of {instance.owner!r}"
         try:
             control = self._brokers.control(broker)
         except Overloaded as exc:

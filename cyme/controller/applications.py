@@ -104,6 +104,7 @@ class Applications(UseCases):
     def _doubts(self, app: App, application: Application) -> Sequence[str]:
         return [
             *doubts(app, application, self._default_broker),
+            *self._embedded.doubts(app),
             *left_to_do(app, self._records.instances_of(app.name), application),
         ]
 
@@ -360,6 +361,8 @@ class Applications(UseCases):
         source = self.source_of(app)
         if source is None:
             return here
+        if not self._embedded.reaches(here, app.name):
+            return self._embedded.host(app) or here
         if not self._machine.lacks(source.python or None, source.workdir):
             return here
         owners = (instance.owner for instance in self._records.instances_of(app.name))

@@ -10,6 +10,7 @@ from typing import Final
 from cyme.application.launch import effective_spec
 from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import BROKERS_MAX
+from cyme.controller.embedded import only_on
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
@@ -23,6 +24,7 @@ from cyme.errors import (
 )
 from cyme.models import bundles
 from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchVitals, ClusterView
+from cyme.models.labels import Labels
 from cyme.models.placement import UNKNOWN, Candidate, Needs, Resources, needs_of, place
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.peers.remote import remote
@@ -125,6 +127,8 @@ class Branches(UseCases):
         ]
         if not candidates:
             raise Conflict("No other branch is alive that could run the instance. Start one.")
+        if app is not None and self._embedded.is_embedded(replace(app, spec=spec)):
+            candidates = self._beside_broker(candidates, app, spec.labels or ())
         if spec.broker is None and app is not None:
             spec = replace(spec, broker=self._find.broker_of(app))
         labels, needs = spec.labels or (), needs_of(spec)
@@ -139,6 +143,23 @@ class Branches(UseCases):
         if sum(each.free > 0 and each.suits(labels) for each in candidates) > 1:
             candidates = self._with_resources(candidates, {needs})
         return place(candidates, wanted=wanted, labels=labels, needs=needs, seed=name)
+
+    def _beside_broker(
+        self, candidates: list[Candidate], app: App, labels: Labels
+    ) -> list[Candidate]:
+        """Return the candidates on the machine of an app's embedded broker."""
+        if not self._embedded.has_other_machines():
+            return candidates
+        able = sorted(each.branch for each in candidates if each.free and each.suits(labels))
+        bound = self._embedded.bound_to(app)
+        # The load must not decide, or two first instances could choose two machines.
+        hosts = [bound] if bound else [self._embedded.last_used(app), self.branch_id, *able]
+        for host in filter(None, hosts):
+            if beside := {each for each in able if self._peers.share_machine(each, host)}:
+                return [each for each in candidates if each.branch in beside]
+        if bound and able:
+            raise Conflict(only_on(bound, app.name))
+        return candidates  # none is able, and placement names the reason
 
     def _lacks(self, branch: BranchId, spec: WorkerSpec) -> str:
         """Return why a branch would run a worker without its command; empty if it would not."""
@@ -157,6 +178,8 @@ class Branches(UseCases):
 
     def _unreached_by(self, branch: BranchId, needs: Needs) -> str:
         """Return that a branch is cut off from the needed broker; empty if it is not."""
+        if needs.beside and not self._peers.share_machine(branch, needs.beside):
+            return f"it cannot reach the embedded broker of branch {needs.beside!r}"
         if needs.broker is None or branch not in self._cut_off(broker_key(needs.broker)):
             return ""
         return f"it cannot reach the broker {needs.broker.masked_url}"
@@ -180,7 +203,8 @@ class Branches(UseCases):
 
         Each instance must carry its effective spec.
         """
-        return self._with_resources(self._candidates(), {needs_of(each.spec) for each in instances})
+        needs = {needs_of(each.spec, each.owner) for each in instances}
+        return self._with_resources(self._candidates(), needs)
 
     def _with_resources(
         self, candidates: list[Candidate], needs: Iterable[Needs]
@@ -259,6 +283,12 @@ class Branches(UseCases):
             yield
         finally:
             self.taking.discard(instance)
+
+    def check_beside_broker(self, instance: Instance, app: App) -> None:
+        """Refuse an instance here if its app uses the embedded broker of another machine."""
+        bound = self._embedded.is_embedded(app, instance) and self._embedded.bound_to(app)
+        if bound and not self._peers.share_machine(self.branch_id, bound):
+            raise Conflict(only_on(bound, app.name))
 
     def check_room_for_broker(self, instance: Instance, app: App) -> None:
         """Raise ``TooLarge`` if the instance's broker exceeds this branch's limit of brokers."""

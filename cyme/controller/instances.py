@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 
@@ -95,6 +95,7 @@ class Instances(UseCases):
         stored_app = self._records.app(app)
         home = stored_app if stored_app is not None else self._apps.implied(app, changes)
         if existing is None:
+            timeout_s -= self._learn_broker(home, timeout_s)
             spec = spec_with(WorkerSpec(), changes).over(home.spec)
             target: Instance | BranchId = self._branches.place(name, spec, wanted=branch, app=home)
         elif branch in (None, existing.owner):
@@ -144,6 +145,8 @@ class Instances(UseCases):
         self._owners.merge(context)
         app = home.name
         is_new_app = self._records.app(app) is None
+        if self._records.instance(name) is None:
+            self._learn_broker(home, timeout_s)
         self._applications.insist_on_queues(app, queues_after(changes), timeout_s)
         self._applications.learn_serializers(app, name, changes, caller.role)
         with self._writes.holding("instance", app, name, deadline, creates_app=is_new_app):
@@ -162,6 +165,8 @@ class Instances(UseCases):
                 return Written(proposal.record, created=False, changed=False)
             proposal.allow(caller)
             after = proposal.record if created else self._writes.next_version(proposal.record)
+            if created:
+                self._branches.check_beside_broker(after, belongs_to)
             self._branches.check_room_for_broker(after, belongs_to)
             changed = _differences(before, after)
             with self._branches.room_for(name) if created else nullcontext():
@@ -175,6 +180,15 @@ class Instances(UseCases):
             action = "created" if created else _action(after, changed)
             self._writes.record(kind, caller, action, app=app, instance=name, changed=changed)
         return Written(after, created=created, changed=True)
+
+    def _learn_broker(self, app: App, timeout_s: float) -> float:
+        """Learn whether an embedded broker binds an app to a machine; return the time it took."""
+        if not self._embedded.is_undecided(app):
+            return 0.0
+        began = self._clock.monotonic()
+        with suppress(WorkerStartFailed, DeadlineExceeded):  # the code may be copied later
+            self._applications.insist_on(app, timeout_s / 2)
+        return self._clock.monotonic() - began
 
     def _pinned(self, instance: Instance, pinned: bool | None) -> Instance:
         if pinned and instance.home != instance.owner:

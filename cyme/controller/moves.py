@@ -156,7 +156,8 @@ class Moves(UseCases):
             )
         spec = self._find.effective(instance)
         without = () if branch is not None else (instance.owner,)
-        return self._branches.place(instance.name, spec, wanted=branch, without=without)
+        app = self._records.app(instance.app)
+        return self._branches.place(instance.name, spec, wanted=branch, without=without, app=app)
 
     def _check_fit(self, instance: Instance) -> None:
         spec = self._find.effective(instance)
@@ -166,6 +167,7 @@ class Moves(UseCases):
             raise Conflict(
                 f"This branch does not know the app {instance.app!r} of {instance.name!r}."
             )
+        self._branches.check_beside_broker(instance, app)
         self._branches.check_room_for_broker(instance, app)
 
 

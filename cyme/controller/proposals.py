@@ -90,9 +90,13 @@ class Judge:
         if spec.application_name is None:
             return replace(spec, broker=spec.broker or self._default_broker)
         gets_application = before.application_name is None and "broker" not in changes
-        if gets_application and spec.broker == self._default_broker:
+        # Another branch may have created the app, with the embedded broker of its machine.
+        if gets_application and spec.broker and self._is_default(spec.broker):
             return replace(spec, broker=None)
         return spec
+
+    def _is_default(self, broker: Broker) -> bool:
+        return broker == self._default_broker or (broker.is_embedded and broker.virtual_host == "0")
 
     def connected_by(
         self,

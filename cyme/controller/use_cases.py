@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import dataclass_transform
 
 from cyme.brokers.keys import NamespaceOf
+from cyme.controller.embedded import EmbeddedApps
 from cyme.controller.lookup import Lookup
 from cyme.controller.owners import Owners
 from cyme.controller.writes import Writes
@@ -34,6 +35,7 @@ class Context:
     clock: Clock
     deadlines: Deadlines
     default_broker: Broker
+    embedded: EmbeddedApps
     members: Members
     peers: Peers
     owners: Owners
@@ -62,7 +64,7 @@ class UseCases:
         self._members, self._peers = context.members, context.peers
         self._owners, self._leaders = context.owners, context.leaders
         self._find_application = context.find_application
-        self._namespace_of = context.namespace_of
+        self._namespace_of, self._embedded = context.namespace_of, context.embedded
 
     def _can_write(self) -> bool:
         """Return whether this branch has current records, and can store changes of them."""

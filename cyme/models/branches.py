@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from cyme.models.broker import BrokerKind
 from cyme.models.records import BranchId
+from cyme.text.urls import is_loopback, parts_of
 
 #: Default maximum number of instances on one branch.
 INSTANCES_MAX = 1000
@@ -58,6 +59,12 @@ class BranchInfo:
     @property
     def is_alive(self) -> bool:
         return self.state is BranchState.ALIVE
+
+    @property
+    def machine(self) -> str:
+        """The host of its address; empty if no other machine can reach it."""
+        host = parts_of(self.address or "").hostname or ""
+        return "" if is_loopback(host) else host
 
     @property
     def relays(self) -> bool:

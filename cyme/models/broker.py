@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from ast import literal_eval
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -143,6 +144,9 @@ _DEFAULT_PORTS = {
 _KINDS = {scheme: kind for kind, ports in _DEFAULT_PORTS.items() for scheme in ports}
 _SOCKET = "+socket"
 
+#: The ports and the password that every version of Cyme gives to an embedded broker.
+_EMBEDDED = re.compile(r"redis://:[\w-]{43}@127\.0\.0\.1:2[1-4]\d{3}/\d+")
+
 
 @lru_cache(maxsize=256)
 def _kind_of(scheme: str, *, has_provider: bool = False) -> BrokerKind:
@@ -235,6 +239,11 @@ class Broker:
     def kind(self) -> BrokerKind:
         has_provider = self.options.has_credential_provider or "credential_provider=" in self.url
         return _kind_of(self.scheme, has_provider=has_provider)
+
+    @property
+    def is_embedded(self) -> bool:
+        """Whether a branch has started it, on this machine or on another one."""
+        return _EMBEDDED.fullmatch(self.url) is not None
 
     @property
     def tls_scheme(self) -> str | None:

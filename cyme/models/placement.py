@@ -36,14 +36,16 @@ class Needs:
     is_relayed: bool = False  # its broker
     broker: Broker | None = None
     bundle: str | None = None
+    beside: BranchId | None = None  # a branch on the machine of its embedded broker
 
     def suit_version_of(self, branch: BranchInfo) -> bool:
         return (branch.relays or not self.is_relayed) and (branch.ships or not self.bundle)
 
 
-def needs_of(spec: WorkerSpec) -> Needs:
+def needs_of(spec: WorkerSpec, owner: BranchId | None = None) -> Needs:
     needs_channel = spec.broker is not None and spec.broker.kind.needs_local_channel
-    return Needs(spec.python, spec.workdir, needs_channel, spec.broker, spec.bundle)
+    beside = owner if spec.broker is not None and spec.broker.is_embedded else None
+    return Needs(spec.python, spec.workdir, needs_channel, spec.broker, spec.bundle, beside)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -307,7 +309,7 @@ def evacuate(instances: Sequence[Instance], candidates: Sequence[Candidate]) -> 
 
 
 def _kind_of(instance: Instance) -> _Kind:
-    return instance.spec.labels or (), needs_of(instance.spec)
+    return instance.spec.labels or (), needs_of(instance.spec, instance.owner)
 
 
 def _fits(candidate: Candidate, kind: _Kind) -> bool:

@@ -36,6 +36,7 @@ class Duty:
         is_due: Returns whether an app still needs steps.
         is_able: Returns whether this branch can take steps now.
         check: Asks another branch about an app, and raises unless that can take its steps.
+        suits: Returns whether a branch is a candidate for an app at all.
         step: Takes a step, and returns the pause before the next, in seconds.
         on_standby: Called in place of ``step`` while this branch is not in charge.
         on_done: Called when an app needs no more steps.
@@ -47,6 +48,7 @@ class Duty:
     is_due: Callable[[str], bool]
     is_able: Callable[[], bool]
     check: Callable[[BranchId, str], object]
+    suits: Callable[[BranchId, str], bool] = lambda _branch, _app: True
     step: Callable[[str], float]
     on_standby: Callable[[str], object] = lambda _: None
     on_done: Callable[[str], object]
@@ -65,7 +67,11 @@ class Duty:
         self._pool.kill(timeout=timeout_s)
 
     def in_charge(self, app: str) -> BranchId:
-        return self.peers.in_charge(f"{self.name} of {app}", lambda each: self.check(each, app))
+        return self.peers.in_charge(
+            f"{self.name} of {app}",
+            lambda each: self.check(each, app),
+            lambda each: self.suits(each, app),
+        )
 
     def watch(self, app: str, *, at_once: bool = False) -> None:
         """Take the steps of an app from now on. ``at_once`` ends the current pause."""

@@ -165,16 +165,25 @@ class Peers:
         """Return some branches, even failed ones, in the order that they have among themselves."""
         return ranking(key, (replace(each, state=BranchState.ALIVE) for each in branches))
 
+    def share_machine(self, one: BranchId, other: BranchId) -> bool:
+        """Return whether two branches run on one machine, as far as their addresses show."""
+        return len({info.machine if info else "" for info in map(self.info, (one, other))}) == 1
+
     def is_first(self, key: str, able: Callable[[BranchInfo], bool] = lambda _: True) -> bool:
         return self.ranking(key, able)[:1] == [self.here]
 
-    def in_charge(self, key: str, check: Callable[[BranchId], object]) -> BranchId:
+    def in_charge(
+        self,
+        key: str,
+        check: Callable[[BranchId], object],
+        suits: Callable[[BranchId], bool] = lambda _: True,
+    ) -> BranchId:
         """Return the first live branch for a key that passes a check, or else this branch.
 
         So the next branch takes over within seconds and without an election. ``check`` asks another
         branch, and raises if that is silent, unable or too old.
         """
-        for branch in self.ranking(key, lambda info: info.is_alive):
+        for branch in self.ranking(key, lambda info: info.is_alive and suits(info.id)):
             if branch == self.here:
                 break
             try:

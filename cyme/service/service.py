@@ -11,6 +11,7 @@ from cyme.controller.branches import Branches
 from cyme.controller.consumers import Consumers
 from cyme.controller.draining import Draining
 from cyme.controller.earlier_workers import EarlierWorkers
+from cyme.controller.embedded import EmbeddedApps
 from cyme.controller.instances import Instances
 from cyme.controller.leftovers import Leftovers
 from cyme.controller.lookup import Lookup
@@ -161,6 +162,7 @@ class Service:
             clock=clock,
             deadlines=deadlines,
             default_broker=parts.default_broker,
+            embedded=EmbeddedApps(records, parts.find_application, parts.default_broker, peers),
             members=parts.members,
             peers=peers,
             owners=Owners(records, peers, deadlines, self.background),

@@ -52,10 +52,10 @@ class RecordIndex:
     def instances_of(self, app: str) -> list[Instance]:
         return self._named(self._names_by_app.get(app, ()))
 
-    def had_instances(self, app: App) -> bool:
-        """Return whether an instance of an app was deleted, as far as tombstones show."""
+    def deleted_instances_of(self, app: App) -> list[Instance]:
+        """Return the tombstones of an app's instances."""
         deleted = (each for each in self._all(Instance).values() if each.deleted)
-        return any(each.app == app.name and each.created_at >= app.created_at for each in deleted)
+        return [it for it in deleted if it.app == app.name and it.created_at >= app.created_at]
 
     def instances_owned(self, branch: str | None = None) -> list[Instance]:
         """Return the instances that a branch (None: this one) runs."""

@@ -44,6 +44,7 @@ class Scene:
         self.records.merge([APP], 5)
         self.machine = FakeMachine()
         self.examiner = LivenessCheck(
+            is_on_this_machine=lambda branch: branch == "neighbour",
             brokers=self.brokers,
             records=self.records,
             find_application=no_application,

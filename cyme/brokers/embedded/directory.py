@@ -37,14 +37,14 @@ TAIL_LINES_MAX = 10
 # server to the network, make it connect elsewhere, load code, crash it or lock others out.
 _FORBIDDEN = ("ACL", "CONFIG", "DEBUG", "MIGRATE", "MODULE", "REPLICAOF", "SLAVEOF")
 
-# Two databases: messages and results.
+# Two databases have the messages and the results. The others can keep apps apart.
 _SETTINGS = """\
 bind {host}
 port {port}
 protected-mode yes
 requirepass {password}
 daemonize no
-databases 2
+databases 16
 dir ./
 logfile broker.log
 appendonly yes

@@ -147,8 +147,20 @@ class CodeChecker(UseCases):
             raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
         broker = self._broker_with(replace(old, spec=spec), application)
         if broker != self._find.broker_of(old):  # an empty poll shows that the new one answers
+            self._check_one_machine(old, broker)
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_TIMEOUT_S)
         return application
+
+    def _check_one_machine(self, old: App, broker: Broker) -> None:
+        """Refuse to move workers of several machines to an embedded broker."""
+        if not broker.is_embedded or self._embedded.is_embedded(old):
+            return
+        owners = {it.owner for it in self._records.instances_of(old.name) if not it.spec.broker}
+        if not all(self._peers.share_machine(self._peers.here, each) for each in owners):
+            raise Conflict(
+                "its workers are on several machines, and an embedded broker serves only one; "
+                "name a broker with broker=URL"
+            )
 
     def _broker_with(self, app: App, application: Application | None) -> Broker:
         """Return the broker that an app has if it runs some application."""

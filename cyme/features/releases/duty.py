@@ -80,6 +80,7 @@ class ReleaseDriver(UseCases):
             is_due=self._needs_driver,
             is_able=self._can_write,
             check=self._check_drives,
+            suits=self._sees_tasks,
             step=self.drive,
             on_done=self._forget,
         )
@@ -123,6 +124,9 @@ class ReleaseDriver(UseCases):
         self._trial_tasks.forget(app)
         self._inquiries.forget(app)
         self._release_checks.forget(app)
+
+    def _sees_tasks(self, branch: BranchId, app: str) -> bool:
+        return self._embedded.reaches(branch, app) or not self._records.instances_of(app)
 
     def _check_drives(self, branch: BranchId, app: str) -> None:
         latest = self._peers.ask(

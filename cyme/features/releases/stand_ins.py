@@ -56,7 +56,7 @@ class StandIns(UseCases):
         has_policy = bool(scaled_groups or scaling_of(records, app.name))
         is_scaled = has_policy and not pause_of(records, app.name, self._clock.wall())
         is_empty = not instances and not has_policy
-        was_emptied = is_empty and records.had_instances(app)
+        was_emptied = is_empty and bool(records.deleted_instances_of(app))
         needs_worker = has_gate or was_emptied
         is_at_zero = needs_worker and not enabled(app, instances)
         if not (is_scaled or is_at_zero):
@@ -124,12 +124,15 @@ class StandIns(UseCases):
         # The code has to be where the stopped instance will start.
         home = [model.owner] if model and not self._peers.is_absent(model.owner) else []
         older: list[str] = []
+        known = app if app.spec.application_name else None  # or its broker is yet to be chosen
         while True:  # placing raises when no branch is left
             if home:
                 branch = home.pop()
             else:
                 with_release = spec.over(release.after.spec)
-                branch = self._branches.place(name, with_release, wanted=None, without=older)
+                branch = self._branches.place(
+                    name, with_release, wanted=None, without=older, app=known
+                )
             try:
                 instance = self._peers.ask(
                     branch,

@@ -118,6 +118,7 @@ class Scaler(UseCases):
             is_due=self._is_due,
             is_able=self._can_write,
             check=self._check_scales,
+            suits=self._embedded.reaches,
             step=self._step,
             on_standby=self._stand_by,
             on_done=self._forget,

@@ -107,6 +107,7 @@ class ApplicationRuns(UseCases):
             raise NotSupported(
                 f"Cyme does not know how the app {app.name!r} sends {schedule.task!r}."
             )
+        self._embedded.check_reached(app)
         task = prepared_task_of(schedule.message).as_run(
             task_id,
             schedule=f"{app.name}/{schedule.name}",
@@ -190,7 +191,8 @@ class ApplicationRuns(UseCases):
         every = dict.fromkeys([self._senders.get(app.name, here), here, *owners])
         every |= dict.fromkeys(self._members.ids())
         alive = {info.id for info in self._peers.infos() if info.is_alive}
-        return [each for each in every if each == here or each in alive]
+        present = (each for each in every if each == here or each in alive)
+        return [each for each in present if self._embedded.reaches(each, app.name)]
 
     # --- at a branch that has the application ----------------------------------------------------
 

@@ -64,6 +64,7 @@ class Scheduler(PeriodicTask):
     clock: Clock
     journal: Journal
     default_broker: Broker
+    reaches: Callable[[str], bool]  # whether this machine has the broker of an app
     overlapping: Callable[[Sequence[Run]], Collection[str]]
     on_sent: Callable[[Broker, Sequence[Run]], None]
     applications: Applications
@@ -146,6 +147,7 @@ class Scheduler(PeriodicTask):
             app
             for app in self.records.apps()
             if self.records.has_schedules(app.name)
+            and self.reaches(app.name)
             # The application may name the broker, and its settings may not have been read yet.
             and (app.spec.broker or not app.spec.application_name or lookup(None, app) is not None)
         ]

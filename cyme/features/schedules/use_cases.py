@@ -211,7 +211,10 @@ class Schedules(UseCases):
         require(caller, Role.OPERATOR, "run schedules")
         schedule, record = self.get(app, name), self._find.app(app)
         runs = self._application_runs
-        send = runs.send_by_application if plan_of(schedule.message).hook else runs.send_stored
+        is_elsewhere = not self._embedded.reaches(self._peers.here, app)
+        is_delegated = is_elsewhere and record.spec.application_name is not None
+        needs_application = is_delegated or plan_of(schedule.message).hook
+        send = runs.send_by_application if needs_application else runs.send_stored
         sending = send(record, schedule, str(uuid4()), self._clock.wall(), timeout_s)
         uuid, broker = id_of(sending, schedule.task), self._find.broker_of(record)
         self._telemetry.note_sent(

@@ -102,6 +102,7 @@ class TaskSending(UseCases):
             priority=priority,
         )
         if source is None:
+            self._embedded.check_reached(record)
             self._send_plainly(record, request, timeout_s)
         else:
             self._check_name(record, name, timeout_s)

@@ -71,6 +71,7 @@ class Tasks(UseCases):
         require(caller, Role.OPERATOR, "queue URLs")
         record = self._find.app(app)
         self._applications.insist_on(record, timeout_s)
+        self._embedded.check_reached(record)
         declaration = self._find.destination(app, queue)
         task_id = self._gateway.new_id()
         self._gateway.send(

@@ -59,6 +59,7 @@ class Ground:
             journal=journal,
             unsent_runs=UnsentRuns(journal, self.clock),
             default_broker=OLD,
+            reaches=lambda _app: True,
             overlapping=lambda _: (),
             on_sent=lambda *_: None,
             applications=SimpleNamespace(send=None, keep_loaded=self.loaded.update),
