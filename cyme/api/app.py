@@ -20,6 +20,7 @@ from cyme.api.comparisons import ComparisonsResource
 from cyme.api.consumers import ConsumersResource
 from cyme.api.deploys.bundles import BundlesResource
 from cyme.api.deploys.commands import CommandsResource
+from cyme.api.deploys.plans import PlansResource
 from cyme.api.deploys.releases import ReleasesResource
 from cyme.api.diagnosis import DiagnosisResource
 from cyme.api.dry_runs import DryRunsResource
@@ -87,6 +88,7 @@ _RESOURCES = (
     ReleasesResource,
     BundlesResource,
     CommandsResource,
+    PlansResource,
     ScalingResource,
     SchedulesResource,
     LimitsResource,

@@ -23,7 +23,6 @@ from cyme.cluster.protocol.messages import Hello, Sender
 from cyme.cluster.protocol.node import NodeSettings
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.cluster.secret import ensure_secret, read_secret
-from cyme.cluster.sockets.endpoints import is_loopback
 from cyme.cluster.sockets.links import ZmqLinks
 from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, TooLarge
 from cyme.features.joining.use_cases import Credentials
@@ -32,6 +31,7 @@ from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.settings import Settings, shared_dir
 from cyme.store.files import replace_file
+from cyme.text.urls import is_loopback
 
 logger = logging.getLogger(__name__)
 

@@ -28,6 +28,7 @@ from cyme.branch.directory import (
 from cyme.branch.watched import watched_parameters
 from cyme.brokers.keys import NamespaceOf
 from cyme.brokers.queues.browser import KombuBrowser
+from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.foreign_workers import LocalForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
@@ -92,6 +93,7 @@ def service_parts(
         inspections=inspections,
     )
     return Parts(
+        identify_namespaces=partial(identify_namespaces, base.branch_id),
         # The records and the cluster.
         records=base.records,
         find_application=applications,

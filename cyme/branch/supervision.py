@@ -29,6 +29,7 @@ from cyme.branch.directory import (
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.connection.connections import take_refused_logins
 from cyme.cluster.liveness_check import LivenessCheck
+from cyme.controller.embedded import EmbeddedApps
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.settings import Settings
 from cyme.supervisor.celery_multi.log_rotation import LogLimits
@@ -111,6 +112,7 @@ def start_supervisor(
     lifetimes.run(turns)
     predecessors = Predecessors(cluster.peers)
     lifetimes.run(predecessors)
+    embedded = EmbeddedApps(records, applications, base.default.broker, cluster.peers)
     instances = ManagedInstances(
         records=records,
         find_application=applications,
@@ -123,6 +125,7 @@ def start_supervisor(
         keeps=cluster.driver.keeps,
         on_standby=cluster.driver.on_standby,
         predecessors=predecessors,
+        check_machine=embedded.check_machine,
         spec_in_use=applications.spec_in_use,
     )
     supervisor = Supervisor(

@@ -64,6 +64,7 @@ def _dispatch(arguments: Sequence[str]) -> int:
         return shell_complete(root, {}, PROGRAM, COMPLETE_VARIABLE, asked)
     messages.warn(*repetitions(root, arguments))
     with root.make_context(PROGRAM, list(arguments)) as ctx:
+        ctx.meta["arguments"] = arguments  # a refusal may repeat them with a correction
         returned = root.invoke(ctx)
     return returned if isinstance(returned, int) else Exit.OK
 

@@ -15,6 +15,7 @@ from cyme.client.errors import ConnectionFailed, ReleaseFailed, Timeout, Unavail
 from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.client.models import Field, Model, WorkerChanges, conditions, moment, names
+from cyme.client.plans import make_plan
 
 if TYPE_CHECKING:
     from cyme.client.packing import Project
@@ -232,6 +233,18 @@ class Releases:
             on_waiting: Called with the id of the branch if that does not finish at once.
         """
         return make_bundle(self._calls, self._app, project, parameters, on_waiting)
+
+    def plan(
+        self,
+        parameters: Mapping[str, Any],
+        on_waiting: Callable[[str], None] = lambda _branch: None,
+    ) -> Info:
+        """Return how the app would run with some parameters, such as a new ``bundle``.
+
+        The app need not exist, and nothing changes. The answer has the ``settings`` with their
+        origins, the ``periodic_tasks``, and the queues that would be ``shared`` with other apps.
+        """
+        return make_plan(self._calls, self._app, parameters, on_waiting)
 
     def rollback(
         self,

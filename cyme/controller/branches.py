@@ -284,12 +284,6 @@ class Branches(UseCases):
         finally:
             self.taking.discard(instance)
 
-    def check_beside_broker(self, instance: Instance, app: App) -> None:
-        """Refuse an instance here if its app uses the embedded broker of another machine."""
-        bound = self._embedded.is_embedded(app, instance) and self._embedded.bound_to(app)
-        if bound and not self._peers.share_machine(self.branch_id, bound):
-            raise Conflict(only_on(bound, app.name))
-
     def check_room_for_broker(self, instance: Instance, app: App) -> None:
         """Raise ``TooLarge`` if the instance's broker exceeds this branch's limit of brokers."""
         broker = effective_spec(instance, app, self._default_broker, self._find_application).broker

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 
 from cyme.application.launch import broker_of, explicit_spec
+from cyme.application.released import running_app
 from cyme.errors import Conflict
 from cyme.models.application import FindApplication
 from cyme.models.names import is_stand_in
@@ -81,6 +82,15 @@ class EmbeddedApps:
         record = self._records.app(app)
         host = self.host(record) if record else None
         return host is None or self._peers.share_machine(branch, host)
+
+    def check_machine(self, instance: Instance) -> None:
+        """Refuse an instance here if its app uses the embedded broker of another machine."""
+        app = running_app(self._records, instance)
+        if app is None or not (self.has_other_machines() and self.is_embedded(app, instance)):
+            return
+        bound = self.bound_to(app)
+        if bound and not self._peers.share_machine(self._peers.here, bound):
+            raise Conflict(only_on(bound, app.name))
 
     def check_reached(self, app: App) -> None:
         """Refuse to send a task to this machine's embedded broker in place of the app's."""

@@ -166,7 +166,7 @@ class Instances(UseCases):
             proposal.allow(caller)
             after = proposal.record if created else self._writes.next_version(proposal.record)
             if created:
-                self._branches.check_beside_broker(after, belongs_to)
+                self._embedded.check_machine(after)
             self._branches.check_room_for_broker(after, belongs_to)
             changed = _differences(before, after)
             with self._branches.room_for(name) if created else nullcontext():

@@ -167,7 +167,7 @@ class Moves(UseCases):
             raise Conflict(
                 f"This branch does not know the app {instance.app!r} of {instance.name!r}."
             )
-        self._branches.check_beside_broker(instance, app)
+        self._embedded.check_machine(instance)
         self._branches.check_room_for_broker(instance, app)
 
 

@@ -43,6 +43,7 @@ class BrokerKind:
     #: A taken, delayed or rejected message stays in its queue, outside the depth, and returns.
     hides_messages: bool = False
     has_identity: bool = False  # Cyme can find out whether two host names lead to it
+    numbers_namespaces: bool = False  # others have names, and an administrator creates them
     has_nodes: bool = False  # its other host names may work while one is down
     has_leases: bool = False  # so that only one branch sends the runs of schedules
     has_limits: bool = False  # workers can share limits through it
@@ -114,6 +115,7 @@ REDIS = BrokerKind(
     has_queue_order=True,
     visibility_timeout_s=3600.0,
     has_sessions=True,
+    numbers_namespaces=True,
     has_identity=True,
     has_leases=True,
     has_limits=True,

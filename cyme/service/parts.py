@@ -63,6 +63,8 @@ class Parts:
     records: RecordStore
     find_application: FindApplication
     namespace_of: NamespaceOf
+    #: Returns an id for each broker that answers, which is the same within a namespace.
+    identify_namespaces: Callable[[Sequence[Broker]], Mapping[Broker, str]] = lambda _brokers: {}
     journal: Journal
     clock: Clock
     members: Members

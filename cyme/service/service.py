@@ -47,6 +47,8 @@ from cyme.features.joining.use_cases import Joining
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.mutes.use_cases import Mutes
+from cyme.features.planning.facts import OtherApps
+from cyme.features.planning.use_cases import Plans
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.features.reachability.lending import Lending
 from cyme.features.reachability.partitions import Partitions
@@ -314,6 +316,16 @@ class Service:
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
         self._build_shipping(parts, context)
         self._build_releases(parts, context)
+        others = OtherApps(context, applications, parts.identify_namespaces)
+        self.plans = Plans(
+            context,
+            self._judge,
+            self.builder,
+            others,
+            parts.known_applications,
+            brokers,
+            parts.gateway,
+        )
         self.scaling_marks = marks = Marks(context)
         self.scaling = Scalings(context, applications, marks)
         expiry = Expiry(context, instances, marks)
@@ -516,6 +528,7 @@ class Service:
             *(self.alerting, self.parts.alert_targets, self.parts.mutes),
             *(self.joining, self.cluster_tokens, self.parts.cluster_tokens),
             self.adoptions,
+            self.plans,
             *(self.scaler, self._scaling_steps),
             *(self.releases, self.release_driver, self.release_checks, self._release_facts),
             *(self.links, self.restarts, self._stand_ins),
@@ -533,6 +546,7 @@ class Service:
     def stop(self, timeout_s: float) -> None:
         """Stop background work, and wait up to ``timeout_s`` for asynchronous writes."""
         self.draining.stop()
+        self.plans.stop(timeout_s)
         self.bundles.stop(timeout_s)
         self._release_commands.stop(timeout_s)
         self._command_runner.stop(timeout_s)

@@ -176,6 +176,7 @@ class ActionRunner:
         try:
             with ExitStack() as stack:
                 self._read_settings(managed, stack)
+                self._instances.check_machine(managed.record)  # only now is its broker certain
                 self._try_out_queues(managed)
                 self._await_predecessor(managed)
                 self._check(managed, starts=True)

@@ -63,7 +63,11 @@ def role_meant(verb, template):
         return "admin"
     adopts = "/adoptions" in template and (verb == "POST" or "candidates" in template)
     runs_commands = template.startswith(("/{app}/commands", "/{app}/invocations"))
-    if adopts or runs_commands or template in {"/cluster/archives/{digest}", "/{app}/bundles"}:
+    if (
+        adopts
+        or runs_commands
+        or template in {"/cluster/archives/{digest}", "/{app}/bundles", "/{app}/plan"}
+    ):
         return "admin"  # which chooses code, or reads the processes of the machine
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"

@@ -115,6 +115,9 @@ RELEASE_OPTIONS = together(
     "--allow-stranded-tasks",
     "Deploy although tasks then wait where no worker takes them, as in a move to another broker.",
 )
+@option(
+    "--allow-shared-queues", "With --from: let a new app take tasks from the queues of another app."
+)
 @RELEASE_OPTIONS
 def deploy(
     session: Session,
@@ -146,18 +149,16 @@ def deploy(
         members = {**with_absolute_paths(session, changes), **rollout, "dry_run": dry_run}
         release = releases.start(session, app, members)
         return finish(session, release, "done", dry_run=dry_run)
-    from cyme.cli.shipping import Shipping  # noqa: PLC0415 - it loads the readers of projects
+    from cyme.cli.shipping.steps import Shipping  # noqa: PLC0415 - it loads the readers of projects
 
     options = deploy_options(app, source, parameters, flags)
     for line in options.remembered:
         session.info(line)
     shipping = Shipping(session, app, options)
     if dry_run:
-        shipping.list_files()
+        shipping.dry_run()
         return Exit.OK
-    release = shipping.start(options.words, options.choices, options.rollout)
-    code = finish(session, release, "done", dry_run=False)
-    return shipping.put_to_work(take_over=options.take_over) if code == Exit.OK else code
+    return shipping.deploy(lambda release: finish(session, release, "done", dry_run=False))
 
 
 def finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:

@@ -44,6 +44,7 @@ class DeployOptions:
     build: str | None = None
     include: Sequence[str] = ()
     take_over: bool = False
+    allow_shared_queues: bool = False
     no_config: bool = False
     rollout: Mapping[str, Any] = field(default_factory=dict)
     tables: Mapping[str, str] = field(default_factory=dict)

@@ -7,7 +7,6 @@ does so repeatedly, because an address may change while it is in use.
 
 from __future__ import annotations
 
-import ipaddress
 import logging
 import re
 import socket
@@ -72,11 +71,6 @@ def parsed(endpoint: str) -> tuple[str, int] | None:
         host = host[1:-1]
         return (host, int(port)) if ":" in host and is_address(host) else None
     return (host, int(port)) if _HOST_NAME.fullmatch(host) else None
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether a host is a loopback address or the name ``localhost``."""
-    return host == "localhost" or (is_address(host) and ipaddress.ip_address(host).is_loopback)
 
 
 def bindable_address(host: str) -> str:

@@ -30,13 +30,13 @@ from cyme.cluster.sockets.endpoints import (
     advertised_host,
     bindable_address,
     endpoint_of,
-    is_loopback,
     parsed,
 )
 from cyme.cluster.sockets.multicast import Multicast
 from cyme.errors import AddressUnavailable
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limit import RateLimit
+from cyme.text.urls import is_loopback
 
 logger = logging.getLogger(__name__)
 

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 import psutil
 from gevent import socket as green
 
-from cyme.cluster.sockets.endpoints import EVERYWHERE, is_loopback
+from cyme.cluster.sockets.endpoints import EVERYWHERE
+from cyme.text.urls import is_loopback
 
 #: Groups in the organization-local range (RFC 2365) and the link-local range (RFC 4291).
 GROUP = "239.255.99.121"

@@ -1,0 +1,165 @@
+"""What the project and the command line state about an app and its first workers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from cyme.cli.dev.project import Found, applications_of, find_application
+from cyme.cli.exits import BadUsage
+from cyme.cli.last_queue import application_of
+from cyme.cli.project.options import DeployOptions
+from cyme.cli.project.procfile import Procfile, read_procfile
+from cyme.client.packing import Project
+from cyme.models.bundles import PLACE, subdirectory
+from cyme.text.words import listed
+
+if TYPE_CHECKING:
+    from cyme.cli.text.tables import Row
+
+#: Among the queues of a worker, this stands for all queues of the application.
+ALL_QUEUES = "*"
+OF_APP = "the app's parameters"
+
+_CONCURRENCY = frozenset({"min_concurrency", "max_concurrency"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewWorker:
+    name: str
+    origin: str = ""  # its line of a Procfile
+    queues: Sequence[str]  # without any, it follows the application's defaults
+    parameters: Mapping[str, Any] = field(default_factory=dict, repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Draft:
+    changes: Mapping[str, Any] = field(repr=False)
+    application: str
+    origins: Mapping[str, str]  # of the application and of each changed parameter
+    workers: Sequence[NewWorker] = ()
+    procfile: Procfile = field(default_factory=Procfile)
+    unused: Sequence[str] = ()
+
+    @property
+    def queues(self) -> list[str]:
+        return sorted({name for each in self.workers for name in each.queues or [ALL_QUEUES]})
+
+
+def draft_of(
+    name: str,
+    app: Row,
+    given: Mapping[str, Any],
+    project: Project,
+    options: DeployOptions,
+    *,
+    needs_workers: bool,
+) -> Draft:
+    """Return the draft for an app, whose row is empty if it is new."""
+    named = given if application_of(given) else app
+    env = given.get("env", app.get("env")) or {}
+    workdir = given.get("workdir", app.get("workdir") if app.get("bundle") else None)
+    found = _find(project.root / (subdirectory(workdir) or project.member), named, env)
+    origins = {each: options.origin(each) for each in given}
+    usual = OF_APP if application_of(app) else found.origin
+    origins["application"] = origins.get("celery_app") or origins.get("worker_command") or usual
+    changes = given if app.get("bundle") else _with_application(project.root, found, given, env)
+    draft = Draft(changes=changes, application=found.celery_app, origins=origins)
+    if not needs_workers:
+        return draft
+    draft = _with_procfile(draft, name, app, read_procfile(project.root, found, env))
+    if draft.workers:
+        return draft
+    worker = NewWorker(name=f"{name}-1", queues=(ALL_QUEUES, *found.queues))
+    return replace(draft, workers=[worker], unused=[*draft.unused, *_compose_notes(found)])
+
+
+def _find(directory: Path, named: Row, env: Mapping[str, str]) -> Found:
+    """Find the application as ``cyme dev`` does, but with the app's variables."""
+    if application_of(named):
+        name, command = named.get("celery_app"), named.get("worker_command")
+        return find_application(directory, name, env, command, for_deploy=True)
+    if len(every := applications_of(directory, env, for_deploy=True)) != 1:
+        seen = f"several: {listed([each.celery_app for each in every])}" if every else "none"
+        raise BadUsage(
+            f"Name the Celery application with celery_app=MODULE or worker_command=COMMAND. Cyme "
+            f"finds {seen}."
+        )
+    return find_application(directory, None, env, for_deploy=True)
+
+
+def _with_application(
+    root: Path, application: Found, changes: Mapping[str, Any], env: Mapping[str, str]
+) -> dict[str, Any]:
+    """Return the changes with the application, its directory and its variables."""
+
+    def shipped(path: object) -> str:
+        return str(path).replace(str(root), PLACE)
+
+    # A Compose file also has the variables of a developer's computer, which must stay here.
+    needed = {
+        name: shipped(value)
+        for name, value in application.env.items()
+        if name in {"DJANGO_SETTINGS_MODULE", "PYTHONPATH"} or shipped(value) != value
+    }
+    if _has_src_layout(application.workdir):
+        # A developer installs such a project by hand, so its requirements rarely name it.
+        needed.setdefault("PYTHONPATH", shipped(application.workdir / "src"))
+    return {
+        "worker_command" if application.is_command else "celery_app": application.celery_app,
+        "workdir": shipped(application.workdir) if root in application.workdir.parents else None,
+        **changes,
+        **({"env": {**needed, **env}} if needed else {}),
+    }
+
+
+def _has_src_layout(directory: Path) -> bool:
+    is_package = any((directory / name).is_file() for name in ("pyproject.toml", "setup.py"))
+    has_packages = any(directory.glob("src/*/__init__.py"))
+    # A module there with the name of a library, as src/celery.py, would hide that library.
+    return is_package and has_packages and not any(directory.glob("src/*.py"))
+
+
+def _compose_notes(application: Found) -> Iterator[str]:
+    if "compose" in application.origin:
+        yield f"the worker options and variables in {application.origin}; 'cyme import' reads them"
+
+
+def _with_procfile(draft: Draft, name: str, app: Row, procfile: Procfile) -> Draft:
+    """Add the workers of a Procfile. The parameters of the app win over its options."""
+    chosen = {key: each for key, each in {**app, **draft.changes}.items() if each}
+    overriding = chosen.keys() - {"env", "extra_config", "workdir", "celery_app", "worker_command"}
+    if overriding & _CONCURRENCY:
+        overriding |= _CONCURRENCY
+
+    def kept(parameters: Mapping[str, Any]) -> dict[str, Any]:
+        own = {key: each for key, each in parameters.items() if key not in overriding}
+        if "extra_config" in own and "extra_config" in chosen:  # one would replace the other
+            own["extra_config"] += f" {chosen['extra_config']}"
+        return own
+
+    shared = kept(procfile.app_parameters)
+    if "env" in shared:
+        shared["env"] = {**shared["env"], **chosen.get("env", {})}
+    workers = [
+        NewWorker(
+            name=f"{name}-{number}",
+            origin=f"{procfile.name}, line {each.name}",
+            queues=each.queues,
+            parameters=kept(each.parameters),
+        )
+        for number, each in enumerate(procfile.workers, 1)
+    ]
+    stated = set(procfile.app_parameters).union(*(each.parameters for each in procfile.workers))
+    lost = sorted(stated & overriding)
+    notes = [f"{listed(lost)} of {procfile.name}, because the app has its own"] if lost else []
+    return replace(
+        draft,
+        changes={**draft.changes, **shared},
+        origins={**dict.fromkeys(shared, procfile.name), **draft.origins},
+        workers=workers,
+        procfile=procfile,
+        unused=[*notes, *procfile.unused],
+    )

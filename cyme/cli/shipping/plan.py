@@ -1,0 +1,196 @@
+"""Shows the plan of a deploy on one screen: each choice, and where it is from."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import textwrap
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cyme.cli.project.options import DeployOptions
+from cyme.cli.shipping.draft import ALL_QUEUES, OF_APP, Draft, NewWorker
+from cyme.cli.shipping.periodic import CLEANUP
+from cyme.models.bundles import subdirectory
+from cyme.text.masking import masked_text, secrets_of
+from cyme.text.words import first_few
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+
+NAMES_SHOWN_MAX = 8
+
+_LABEL_CHARS = 16
+_COLUMNS_MIN = 60
+_UNKNOWN = "unknown until the application has loaded"
+_PERIODIC_ORIGINS = {"application": "beat_schedule", "django": "django-celery-beat"}
+_WORKER_SETTINGS = {"pool": "worker_pool", "max_concurrency": "worker_concurrency"}
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """``bundle`` and ``loaded`` are a branch's replies. An earlier branch has fewer members."""
+
+    app: str
+    options: DeployOptions
+    draft: Draft
+    bundle: Row
+    loaded: Row
+
+    def show(self, session: Session) -> None:
+        rows = {
+            "application": self._application(),
+            "broker": self._broker(),
+            "python": self._python(),
+            "dependencies": dependencies(self.bundle),
+            "variables": self._variables(),
+            "before": self._before(),
+            "workers": self._workers(),
+            "periodic": self._periodic(),
+            "not used": self._unused(),
+        }
+        width = max(_COLUMNS_MIN, shutil.get_terminal_size((200, 0)).columns) - _LABEL_CHARS
+        wrapper = textwrap.TextWrapper(
+            width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
+        )
+        secrets = secrets_of(self.draft.changes.get("env") or {})
+        session.info(f"The plan for {self.app}:")
+        for label, texts in rows.items():
+            lines = (line for each in texts for line in wrapper.wrap(masked_text(each, secrets)))
+            for number, line in enumerate(lines):
+                session.info(f"  {'' if number else label}".ljust(_LABEL_CHARS) + line)
+        for warning in self.loaded.get("warnings", ()):
+            session.warn(warning)
+
+    def setting(self, name: str) -> Row:
+        return next((it for it in self.loaded.get("settings", ()) if it["name"] == name), {})
+
+    def _origin(self, setting: Row, parameter: str, default: str) -> str:
+        explicit = f"from {self.draft.origins.get(parameter, OF_APP)}"
+        others = {"application": "from the application", "default": default}
+        return others.get(setting["origin"], explicit)
+
+    def _application(self) -> Iterator[str]:
+        directory = subdirectory(self.draft.changes.get("workdir"))
+        where = f" in {directory}/" if directory else ""
+        yield f"{self.draft.application}{where} (from {self.draft.origins['application']})"
+
+    def _broker(self) -> Iterator[str]:
+        if not (broker := self.setting("broker_url")):
+            yield _UNKNOWN
+            return
+        yield "{} ({})".format(
+            broker["value"], self._origin(broker, "broker", "the cluster's default")
+        )
+        if self.loaded["is_embedded"]:
+            yield "embedded, for trials: all workers stay on one machine"
+
+    def _python(self) -> Iterator[str]:
+        if self.bundle["file"]:
+            origin = self.bundle.get("python_origin")
+            yield self.bundle["python"] + (f" (from {origin})" if origin else "")
+        else:
+            python = self.draft.changes.get("python", "its own interpreter")
+            yield f"{python} (from {self.draft.origins.get('python', OF_APP)})"
+
+    def _variables(self) -> Iterator[str]:
+        if env := self.draft.changes.get("env"):
+            files = ", ".join(self.options.env_files)
+            yield _few(sorted(env)) + (f" (with those of {files})" if files else "")
+
+    def _before(self) -> Iterator[str]:
+        if self.options.before:
+            yield f"{self.options.before} (from {self.options.origin('before')})"
+
+    def _workers(self) -> Iterator[str]:
+        if not self.draft.workers:
+            yield "those that the app has"
+        for each in self.draft.workers:
+            stated = [f"queues={_few(self._queues(each)).replace(', ', ',') or 'all'}"]
+            for name, value in each.parameters.items():
+                is_env = name == "env"
+                stated += [f"env.{it}" for it in value] if is_env else [_pair(name, value)]
+            origin = f"from {each.origin}" if each.origin else "all that the project names"
+            yield ", ".join([f"{each.name}: {' '.join(stated)} ({origin})", *self._inherited(each)])
+
+    def _inherited(self, worker: NewWorker) -> Iterator[str]:
+        for parameter, name in _WORKER_SETTINGS.items():
+            if parameter not in worker.parameters and (setting := self.setting(name)):
+                origin = self._origin(setting, parameter, "default")
+                yield f"{name.removeprefix('worker_')} {setting['value']} ({origin})"
+
+    def _queues(self, worker: NewWorker) -> list[str]:
+        names = worker.queues or self.loaded.get("consumed", ())
+        declared = self.loaded.get("queues", ()) if ALL_QUEUES in names else ()
+        return [each for each in dict.fromkeys([*declared, *names]) if each != ALL_QUEUES]
+
+    def _periodic(self) -> Iterator[str]:
+        tasks, origin = self.loaded.get("periodic_tasks"), self.loaded.get("periodic_origin", "")
+        if tasks is None:
+            yield "unknown for now"
+        elif names := [each for each in tasks if each != CLEANUP]:
+            yield f"{_few(names)} (from {_PERIODIC_ORIGINS.get(origin, origin)})"
+            if self.options.take_over:
+                yield f"Cyme sends them (from {self.options.origin('take_over')})"
+            elif self.draft.workers:
+                yield "not sent; --take-over sends them in place of Celery's beat"
+        else:
+            yield "none"
+
+    def _unused(self) -> Iterator[str]:
+        options, procfile = self.options, self.draft.procfile
+        for member, noun, flag in (
+            ("unused_files", "file", "--requirements"),
+            ("unused_extras", "extra", "--extra"),
+            ("unused_groups", "group", "--group"),
+        ):
+            if names := self.bundle.get(member):
+                yield f"{_the(noun, names)}; {flag} chooses one"
+        if files := self._unused_env_files():
+            yield f"{_the('file', files)}; --env-file sets the app's variables"
+        if procfile.release not in (None, options.before):
+            command = shlex.quote(procfile.release or "")
+            yield f"the line release of {procfile.name}; --before {command} runs it"
+        if procfile.has_beat and not options.take_over:
+            yield f"the beat of {procfile.name}; --take-over replaces it"
+        consumed = {name for each in self.draft.workers for name in self._queues(each)}
+        idle = [each for each in self.loaded.get("queues", ()) if each not in consumed]
+        if idle and self.draft.workers:
+            yield f"{_the('queue', idle)}, which no worker of {procfile.name} consumes from"
+        yield from self.draft.unused
+
+    def _unused_env_files(self) -> list[str]:
+        source = Path(self.options.source)
+        used = {Path(each).resolve() for each in self.options.env_files}
+        directory = source / subdirectory(self.draft.changes.get("workdir"))
+        files = {each for place in (source, directory) for each in place.glob(".env*")}
+        files.update(source.glob(".envs/**/*"))
+        unused = (each for each in files if each.is_file() and each.resolve() not in used)
+        return sorted(str(each.relative_to(source)) for each in unused)
+
+
+def dependencies(bundle: Row) -> Iterator[str]:
+    """Yield what each machine installs and runs for a bundle."""
+    if bundle["file"]:
+        chosen = [_the(it, bundle[f"{it}s"]) for it in ("extra", "group") if bundle.get(f"{it}s")]
+        text = bundle["file"] + (f" with {' and '.join(chosen)}" if chosen else "")
+        yield text + (f" ({bundle['file_reason']})" if bundle.get("file_reason") else "")
+    else:
+        yield "the packages of the app's own interpreter; an empty 'python=' lets Cyme install them"
+    if bundle.get("build"):
+        yield f"then each machine runs {shlex.quote(bundle['build'])}"
+
+
+def _pair(name: str, value: object) -> str:
+    return f"{name}={shlex.quote(str(value))}"
+
+
+def _few(names: Sequence[str]) -> str:
+    return first_few(names, NAMES_SHOWN_MAX)
+
+
+def _the(noun: str, names: Sequence[str]) -> str:
+    return f"the {noun}{'s' if len(names) > 1 else ''} {_few(names)}"

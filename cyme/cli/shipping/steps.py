@@ -1,0 +1,244 @@
+"""The steps of ``cyme deploy --from``.
+
+A first deploy changes no record before its plan has passed. If it fails later, it removes what it
+has created, so that the next try is a first deploy again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from math import inf
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, Any
+
+from cyme.cli import actions, kinds, releases
+from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
+from cyme.cli.local_paths import with_absolute_paths
+from cyme.cli.parameters import parameters_with_files
+from cyme.cli.project.options import DeployOptions
+from cyme.cli.project.packing import report
+from cyme.cli.rows import as_row
+from cyme.cli.shipping import periodic
+from cyme.cli.shipping.draft import Draft, draft_of
+from cyme.cli.shipping.plan import Plan, dependencies
+from cyme.cli.shipping.separation import check_apart, with_known_password
+from cyme.cli.shipping.workers import FirstWorkers, lacks_worker
+from cyme.cli.text.clean import one_line
+from cyme.client import bundles
+from cyme.client.errors import ClientError, NotFound, NotSupported
+from cyme.client.packing import Project
+from cyme.errors import CymeError
+from cyme.features.releases.rules.rollout import STAYS_UP_S
+from cyme.models.bundles import PLACE
+from cyme.models.names import check_name
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+    from cyme.client import App
+
+#: After these, the cluster may still complete the deploy.
+_UNDECIDED = frozenset({Exit.TIMED_OUT, Exit.UNREACHABLE})
+_FAILURES = {
+    "build": "The build failed on branch {branch}: {detail}",
+    "load": "The application does not load on branch {branch}: {detail}",
+    "broker": "Branch {branch} cannot use the broker: {detail} broker=URL names another one.",
+}
+
+
+@dataclass
+class Shipping:
+    session: Session
+    app: str
+    options: DeployOptions
+
+    @property
+    def _model(self) -> App:
+        return self.session.client.apps.of(self.app)
+
+    def dry_run(self) -> None:
+        """List the files, which needs no branch, and show the plan."""
+        session, app = self.session, None
+        try:
+            app = self._app_row()
+        except CymeError as exc:
+            session.warn(f"Cyme cannot make the plan: {error_text(exc)}")
+        with self.options.packed(app) as project:
+            session.out_lines(map(one_line, project.files))
+            report(session, project, self.options.build)
+            try:
+                if app is not None:
+                    self._plan(project, app)
+            except CymeError as exc:
+                session.warn(f"The deploy would stop: {error_text(exc)}")
+        session.info("This was a dry run: nothing was changed.")
+
+    def deploy(self, finish: Callable[[Row], int]) -> int:
+        """Ship the project. ``finish`` follows a release, and returns its exit code."""
+        session, app, plan = self.session, self._app_row(), None
+        with self.options.packed(app) as project:
+            report(session, project, self.options.build)
+            if app.get("bundle") and not lacks_worker(session, self.app):
+                changes = self._given(project, app)
+                bundle = self._bundle(project, changes)
+                python = f"Python {bundle['python']} and " if bundle["file"] else ""
+                session.info(f"The environment has {python}{'; '.join(dependencies(bundle))}.")
+            else:
+                plan = self._plan(project, app)
+                changes, bundle = plan.draft.changes, plan.bundle
+        members = {**changes, **self.options.rollout, **bundles.shipment_members(project)}
+        members["bundle"] = bundle["bundle"]
+        if plan is not None and plan.draft.workers:
+            code = self._first_release(plan, members, finish, is_new=not app)
+            return code or self._send_periodic(is_first=True)
+        code = finish(releases.start(session, self.app, members))
+        return code or self._send_periodic(is_first=False)
+
+    def _app_row(self) -> Row:
+        check_name("app", self.app)
+        try:
+            return as_row(self.session.client.apps.get(self.app))
+        except NotFound:
+            return {}
+
+    def _given(self, project: Project, app: Row) -> Mapping[str, Any]:
+        session, options = self.session, self.options
+        changes = parameters_with_files(options.words, app, options.env_files, session.warn)
+        if changes.get("workdir"):
+            changes["workdir"] = str(PurePosixPath(PLACE, project.member, changes["workdir"]))
+        if session.given.broker and not app:
+            changes.setdefault("broker", session.given.broker)
+        if isinstance(changes.get("broker"), str) and not app.get("bundle"):
+            changes["broker"] = with_known_password(session, changes["broker"])
+        return with_absolute_paths(session, changes)
+
+    def _bundle(self, project: Project, changes: Mapping[str, Any]) -> Row:
+        session = self.session
+
+        def explain(branch: str) -> None:
+            session.info(f"Branch {branch} resolves the dependencies.")
+
+        try:
+            self._model.releases.upload(project)
+        except NotFound as exc:
+            raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
+        parameters = {**changes, **self.options.choices}
+        made = self._model.releases.make_bundle(project, parameters, explain)
+        if made["bundle"] is None:
+            releases.show_output(session, made["log"])
+            raise CommandFailed(bundles.failure_text(made))
+        for warning in made.get("warnings", ()):
+            session.warn(warning)
+        return made
+
+    # --- the plan ---------------------------------------------------------------------------------
+
+    def _plan(self, project: Project, app: Row) -> Plan:
+        """Show the plan, and raise ``CommandFailed`` if the deploy must not begin."""
+        session, options = self.session, self.options
+        needs_workers = not app or lacks_worker(session, self.app)
+        given = self._given(project, app)
+        draft = draft_of(self.app, app, given, project, options, needs_workers=needs_workers)
+        bundle = self._bundle(project, draft.changes)
+        plan = Plan(self.app, options, draft, bundle, self._load(draft, bundle))
+        plan.show(session)
+        if plan.loaded.get("failed_step") == "load" and options.before:
+            session.warn(_failure(plan.loaded))
+            session.warn("It may need --before, so Cyme checks its queues after that command.")
+        else:
+            self._check(plan)
+        return plan
+
+    def _load(self, draft: Draft, bundle: Row) -> Row:
+        def explain(branch: str) -> None:
+            self.session.info(f"Branch {branch} builds the code and loads the application.")
+
+        members = {**draft.changes, "bundle": bundle["bundle"], "queues": draft.queues}
+        members["start_timeout"] = self.options.rollout.get("start_timeout")
+        try:
+            return self._model.releases.plan(members, explain)
+        except (NotFound, NotSupported):
+            warning = "The branch is too old to check whether another app has the same queues."
+            return {"warnings": [warning]}
+
+    def _check(self, plan: Plan) -> None:
+        if plan.loaded.get("failed_step"):
+            releases.show_output(self.session, plan.loaded["log"])
+            raise CommandFailed(_failure(plan.loaded))
+        check_apart(self.session, plan)
+
+    # --- the first release ------------------------------------------------------------------------
+
+    def _first_release(
+        self, plan: Plan, members: Mapping[str, Any], finish: Callable[[Row], int], *, is_new: bool
+    ) -> int:
+        session, workers, number = self.session, FirstWorkers(self.session, self.app), None
+        if is_new:
+            actions.create(session, kinds.APPS, self.app, {}, may_exist=False)
+        try:
+            release = self._begin(members) if is_new else releases.start(session, self.app, members)
+            number = release["number"]
+            if (code := finish(release)) == Exit.OK and not session.given.nowait:
+                self._start(plan, workers)
+        except CymeError as exc:
+            if exit_of(exc) not in _UNDECIDED:
+                self._undo(number, workers, is_new=is_new)
+            raise
+        if code == Exit.FAILED:
+            self._undo(number, workers, is_new=is_new)
+        return code
+
+    def _begin(self, members: Mapping[str, Any]) -> Row:
+        # The empty app has the default broker of the asked branch, which nobody has chosen.
+        reset = {} if "hostname" in members else {"broker": None}
+        release = as_row(self._model.releases.add_with({**reset, **members}))
+        number, bundle = release["number"], members["bundle"]
+        self.session.info(f"Release {number} of {self.app} begins, with the bundle {bundle}.")
+        return release
+
+    def _start(self, plan: Plan, workers: FirstWorkers) -> None:
+        rollout = self.options.rollout
+        if plan.loaded.get("failed_step"):
+            plan = replace(plan, loaded=self._load(plan.draft, plan.bundle))
+            plan.show(self.session)
+            self._check(plan)
+        workers.create(plan.draft.workers)
+        workers.watch(
+            start_timeout_s=plan.loaded.get("start_timeout", rollout.get("start_timeout", inf)),
+            stays_up_s=min(STAYS_UP_S, rollout.get("watch", inf)),
+        )
+
+    def _undo(self, number: int | None, workers: FirstWorkers, *, is_new: bool) -> None:
+        session, model = self.session, self._model
+        try:
+            latest = next(iter(model.releases), None)
+            others = {each.name for each in model.instances.all()} - {*workers.created}
+            if (latest and latest.number) != number or others - {*(latest.tried if latest else ())}:
+                return  # another caller has begun to use the app
+            if is_new:
+                session.client.apps.delete(self.app, force=True)
+                session.info(f"The app {self.app} is deleted again.")
+            elif latest and latest.state == "done":
+                for name in workers.created:
+                    model.instances.delete(name)
+                releases.follow(
+                    session, as_row(model.releases.rollback(number)), session.given.wait_timeout_s
+                )
+                session.info(f"The app {self.app} is as it was before.")
+        except ClientError as exc:
+            session.warn(f"The app {self.app} stays as it is now: {error_text(exc)}")
+
+    def _send_periodic(self, *, is_first: bool) -> int:
+        session, is_wanted = self.session, self.options.take_over
+        if session.given.nowait:
+            if is_first or is_wanted:
+                session.warn("With --nowait, the command starts no worker and no periodic task.")
+        elif is_wanted or (is_first and periodic.offer(session, self.app)):
+            return periodic.take_over(session, self.app)
+        return Exit.OK
+
+
+def _failure(loaded: Row) -> str:
+    detail = f"{loaded['detail'].removesuffix('.')}."
+    return _FAILURES[loaded["failed_step"]].format(branch=loaded["branch"], detail=detail)

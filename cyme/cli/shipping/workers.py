@@ -1,0 +1,82 @@
+"""Starts the first workers of an app, and judges them by the rules of a release's trial."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from cyme.cli import actions, kinds, releases, waiting
+from cyme.cli.exits import CommandFailed
+from cyme.cli.rows import as_rows
+from cyme.cli.shipping.draft import ALL_QUEUES, NewWorker
+from cyme.client.errors import ClientError
+from cyme.models.names import is_stand_in
+from cyme.models.workers import FAILURES_FATAL
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+
+LOG_LINES = 15
+
+
+def lacks_worker(session: Session, app: str) -> bool:
+    client = session.client
+    instances = as_rows(client.apps.of(app).instances.all())
+    if not all(is_stand_in(each["name"], tuple(each["queues"])) for each in instances):
+        return False
+    return not (client.scaling_policies(app=app) or client.group_scaling_policies(app=app))
+
+
+@dataclass
+class FirstWorkers:
+    session: Session
+    app: str
+    created: list[str] = field(default_factory=list)
+
+    def create(self, workers: Sequence[NewWorker]) -> None:
+        model = self.session.client.apps.of(self.app)
+        application = model.application()
+        own = [each["name"] for each in application["queues"]]
+        for worker in workers:
+            queues = [each for each in worker.queues if each != ALL_QUEUES]
+            for queue in sorted({*queues} - {*own}):
+                model.queues.add(queue)
+            if ALL_QUEUES in worker.queues:
+                # An instance without queues follows the defaults of later releases.
+                is_default = {*own, *queues} <= set(application["consumed"])
+                queues = [] if is_default else list(dict.fromkeys([*own, *queues]))
+            members = {**worker.parameters, **({"queues": queues} if queues else {})}
+            actions.create(
+                self.session, kinds.INSTANCES, worker.name, members, may_exist=True, app=self.app
+            )
+            self.created.append(worker.name)
+
+    def watch(self, *, start_timeout_s: float, stays_up_s: float) -> None:
+        """Wait until all workers have stayed up; raise ``CommandFailed`` if one ends or hangs."""
+        since: dict[tuple[object, ...], float] = {}
+
+        def has_passed(name: str, row: Row | None) -> bool:
+            is_running, now = waiting.is_running(name, row), time.monotonic()
+            assert row is not None
+            state, restarts = row["state"], row["restarts"]
+            lasted_s = now - since.setdefault((name, state, restarts), now)
+            if restarts + (state == "backoff") >= FAILURES_FATAL:
+                raise self._failure(name, f"ends at every start: {row['reason']}")
+            # A pending worker waits for its turn or for its build, which is no fault of its code.
+            if state not in {"running", "pending"} and lasted_s > start_timeout_s:
+                raise self._failure(
+                    name, f"has not answered for {lasted_s:.0f} s. --start-timeout allows more time"
+                )
+            return is_running and lasted_s >= stays_up_s
+
+        waiting.wait_for(self.session, self.created, has_passed, "running")
+
+    def _failure(self, name: str, fault: str) -> CommandFailed:
+        with suppress(ClientError):  # the log ends with the instance, so show it now
+            log = self.session.client.instances.get(name).log(LOG_LINES)
+            releases.show_output(self.session, log)
+        return CommandFailed(f"The worker {name} {fault.removesuffix('.')}.")

@@ -1,0 +1,1 @@
+"""Finds out how an app would run with a bundle, before any record changes."""
