@@ -23,6 +23,7 @@ from cyme.features.shipping.programs import BuildFailed, failure_of
 from cyme.features.shipping.rules import keeping
 from cyme.features.shipping.transfer import Transfers
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.latest import Latest
 from cyme.models import bundles
 from cyme.models.bundles import Build, StepState
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec, env_map
@@ -43,6 +44,10 @@ RETRY_S_MAX = 600.0
 #: A report waits this many seconds for a build, so that a quick one needs one round.
 QUICK_BUILD_WAIT_S = 0.5
 DETAIL_CHARS_MAX = 300
+
+#: This many bundles of plans stay for their releases, each for this many seconds.
+AHEAD_MAX = 16
+AHEAD_KEPT_S = 600.0
 
 
 @dataclass(slots=True, kw_only=True)
@@ -65,6 +70,7 @@ class Builder(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._attempts: dict[str, _Attempt] = {}
+        self._ahead_until: Latest[str, float] = Latest(AHEAD_MAX)
         self._turns = BoundedSemaphore(BUILDS_MAX)
         self._loop = PeriodicTask(
             self.step, period_s=BUNDLE_UPKEEP_PERIOD_S, is_due=True, what="keeping bundles"
@@ -97,6 +103,19 @@ class Builder(UseCases):
         attempt.greenlet.join(QUICK_BUILD_WAIT_S)
         return attempt.build
 
+    def build_ahead(self, app: App) -> Build:
+        """Build the bundle of an app that no record has yet, and wait for the outcome."""
+        bundle = str(app.spec.bundle)
+        self._ahead_until[bundle] = inf
+        try:
+            if last := self._attempts.get(bundle):
+                last.retry_at = 0.0  # its variables may be corrected now
+            attempt = self._prepare(app, app.spec)
+            attempt.greenlet.join()  # each step of a build has its timeout
+        finally:
+            self._ahead_until[bundle] = time.monotonic() + AHEAD_KEPT_S
+        return attempt.build
+
     def step(self) -> None:
         here, needed = self._peers.info(self._peers.here), set[str | None]()
         if here is None or not self._members.is_unfenced():
@@ -107,6 +126,7 @@ class Builder(UseCases):
                 needed.add(spec.bundle)
                 if keeping.could_run(here, spec, instances):
                     self._prepare(app, spec)
+        needed.update(it for it, until in self._ahead_until.items() if until > time.monotonic())
         for bundle in self._attempts.keys() - needed:
             self._attempts.pop(bundle).greenlet.kill(block=False)
             self._known.builds.forget(bundle)
