@@ -242,3 +242,9 @@ def test_a_broker_too_many_cannot_be_used(scene, monkeypatch):
     verdict, why = scene.examiner.examine(instance())
     assert verdict is Verdict.UNFIT
     assert "another branch" in why
+
+
+def test_only_its_own_machine_takes_an_instance_on_an_embedded_broker(scene):
+    orphan = instance(broker=Broker(f"redis://:{'x' * 43}@127.0.0.1:21000/0"))
+    assert scene.examiner.examine(orphan)[0] is Verdict.UNFIT
+    assert scene.examiner.examine(replace(orphan, owner="neighbour"))[0] is Verdict.FREE

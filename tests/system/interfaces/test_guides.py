@@ -245,6 +245,15 @@ def test_deploy(tmp_path):
         laptop.play("deploy")
 
 
+def test_staging(tmp_path):
+    with open_company(tmp_path) as company:
+        company.add_machine("m1")
+        company.deploy("--env-file", ".env")
+        laptop = Desk(company.laptop, company.project)
+        laptop.run("cp .env .env.staging")
+        laptop.play("staging")
+
+
 def test_logs(shop):
     shop.run("cyme restart w1 --wait")  # The lines of its start must be among the latest.
     shop.play("logs")

@@ -1,0 +1,87 @@
+"""The plan of a first deploy, against a branch whose builds and loads are fakes."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.client.releases import Releases
+from cyme.models.application import Application, Declaration
+from cyme.models.bundles import Build, StepState
+from cyme.models.records import Broker
+from tests.api.branch import TOKENS
+from tests.api.routing import quick_app
+from tests.cli.conftest import served
+from tests.controller.house import House
+
+QUEUES = tuple(
+    Declaration(name=it, exchange=it, exchange_type="direct", routing_key=it)
+    for it in ("celery", "mails")
+)
+SHOP = Application(queues=QUEUES, consumed=("celery",))
+BUNDLE = {"bundle": "0" * 16, "file": "uv.lock", "python": "3.12", "unused_extras": ["pdf"]}
+
+
+@pytest.fixture
+def house(tmp_path, monkeypatch):
+    (tmp_path / "shop.py").write_text("from celery import Celery\napp = Celery()\n")
+    house = House(identify_namespaces=lambda brokers: dict.fromkeys(brokers, "one server"))
+    house.code.there |= {"shop:app": SHOP, "shop": SHOP}
+    monkeypatch.setattr(Releases, "upload", lambda *_: None)
+    monkeypatch.setattr(Releases, "make_bundle", lambda *_: BUNDLE)
+    monkeypatch.setattr(house.service.builder, "build_ahead", lambda _: Build("b1", StepState.DONE))
+    with served(quick_app(house.service, authenticate=TOKENS.get, open_access=False)) as url:
+        monkeypatch.setenv("CYME_URL", url)
+        monkeypatch.setenv("CYME_TOKEN", "cyme_a_admin")
+        monkeypatch.setenv("COLUMNS", "200")
+        yield house
+    house.stop()
+
+
+@pytest.mark.parametrize(
+    ("words", "own", "shown"),
+    [
+        ("broker=redis://given/0", "redis://own/0", "redis://given/0 (from the command line)"),
+        ("", "redis://own/0", "redis://own/0 (from the application)"),
+        ("", None, "redis://:********@127.0.0.1:7000/0 (the cluster's default)"),
+    ],
+)
+def test_a_dry_run_names_the_origin_of_the_broker(cli, house, words, own, shown):
+    house.code.there["shop:app"] = replace(SHOP, broker_url=own)
+    ran = cli(f"deploy shop --from . --dry-run {words}")
+    assert shown in ran.err
+    assert (ran.lines, house.writes) == (["shop.py"], 0)
+
+
+def test_a_dry_run_lists_the_files_without_a_branch(cli, tmp_path):
+    (tmp_path / "shop.py").touch()
+    assert cli("deploy shop --from . --dry-run --url http://127.0.0.1:1").lines == ["shop.py"]
+
+
+@pytest.mark.usefixtures("house")
+def test_the_plan_names_what_it_does_not_use(cli, tmp_path):
+    (tmp_path / ".env").touch()
+    (tmp_path / "Procfile").write_text("release: ./migrate\nw: celery -A shop worker -c 8\n")
+    unused = cli("deploy shop --from . --dry-run max_concurrency=2").err.partition("not used")[2]
+    for each in ("extra pdf", "file .env", "--before ./migrate", "queue mails", "max_concurrency"):
+        assert each in unused
+
+
+def test_code_that_does_not_load_creates_no_app(cli, house):
+    house.code.there.clear()
+    assert "No module named" in cli("deploy shop --from .", code=1).err
+    assert not house.writes
+
+
+@pytest.mark.parametrize("url", ["redis://:hush@127.0.0.1:7000/0", "redis://alias:7000/0"])
+def test_a_second_app_stops_unless_it_shares_on_purpose(cli, house, url):
+    house.admin.apps.put("shop", {"celery_app": "shop", "broker": Broker(url)})
+    refusal = cli("deploy staging --from . env.API_KEY=hush", code=5).err
+    assert "'broker=redis://:********@127.0.0.1:7000/2'" in refusal
+    assert "hush" not in refusal
+    assert house.service.apps.names() == ["shop"]
+    assert "would stop" not in cli("deploy staging --from . --dry-run --allow-shared-queues").err
+
+
+def test_a_password_does_not_follow_its_mask_to_another_server(cli, house):
+    house.admin.apps.put("shop", {})
+    assert "masked" in cli("deploy x --from . broker=redis://:********@other:7000/2", code=2).err

@@ -1,0 +1,82 @@
+"""An app on an embedded broker stays on one machine."""
+
+from pathlib import Path
+
+import pytest
+
+from cyme.brokers.embedded.directory import PORTS, Rendezvous, new_rendezvous
+from cyme.errors import Conflict, NotSupported
+from cyme.models.application import Application
+from cyme.models.branches import BranchInfo
+from cyme.models.records import BranchId, Broker
+from tests.controller.house import House
+
+HOSTS = {"b1": "m1", "b2": "m2", "b3": "m2"}
+
+
+def embedded():
+    return Broker(new_rendezvous(Path("valkey")).url(0))
+
+
+@pytest.fixture
+def house():
+    def too_old(*_):
+        raise NotSupported("It is too old.")
+
+    infos = (BranchInfo(id=BranchId(it), address=f"tcp://{HOSTS[it]}:7700") for it in HOSTS)
+    house = House(*infos, default_broker=embedded())
+    house.members.answer = too_old  # type: ignore[assignment]
+    house.code.there |= {"shop": Application(), "blog": Application(broker_url="redis://cache/0")}
+    house.admin.apps.put("shop", {"celery_app": "shop"})
+    yield house
+    house.stop()
+
+
+def places(house, name="shop"):
+    app, place = house.records.app(name), house.service.branches.place
+    return {place(f"new{number}", app.spec, wanted=None, app=app) for number in range(20)}
+
+
+def test_every_embedded_broker_is_recognized():
+    password = embedded().password
+    assert all(Broker(Rendezvous(PORTS[at], password, "").url(0)).is_embedded for at in (0, -1))
+    assert not Broker("redis://:hush@127.0.0.1:21000/0").is_embedded
+
+
+def test_the_default_of_another_machine_gives_way_to_the_application(house):
+    house.admin.apps.put("blog", {"broker": embedded()})
+    assert house.admin.apps.put("blog", {"celery_app": "blog"}).record.spec.broker is None
+
+
+def test_new_instances_follow_the_first(house):
+    house.put()
+    assert places(house) == {"b1"}
+    house.give_away("w1")
+    assert places(house) == {"b3"}
+    with pytest.raises(Conflict, match="cyme set app shop broker=URL"):
+        house.admin.instances.put("shop", "w2", {}, branch="b1")
+
+
+def test_an_application_with_its_own_broker_runs_anywhere(house):
+    house.admin.apps.put("blog", {"celery_app": "blog"})
+    house.admin.instances.put("blog", "w1", {}, branch="b1")
+    assert places(house, "blog") == {"b2", "b3"}
+
+
+def test_no_instance_leaves_the_machine(house):
+    for number in range(4):
+        house.put(f"w{number}")
+    with pytest.raises(Conflict, match="embedded broker of branch 'b1'"):
+        house.admin.moves.move("w0", branch="b2")
+    assert house.admin.draining.rebalance(dry_run=True) == []
+
+
+def test_only_that_machine_sends_scales_and_starts_workers(house):
+    house.put()
+    stray, rules = house.put("w2"), house.service.context.embedded
+    house.give_away("w1")
+    assert [rules.reaches(each, "shop") for each in HOSTS] == [False, True, True]
+    with pytest.raises(Conflict, match="only on that machine"):
+        rules.check_machine(stray)
+    house.members.answer = lambda *_: None
+    assert house.service.scaler.duty.in_charge("shop") != "b1"
