@@ -143,7 +143,10 @@ class Shipping:
         bundle = self._bundle(project, draft.changes)
         plan = Plan(self.app, options, draft, bundle, self._load(draft, bundle))
         plan.show(session)
-        if plan.loaded.get("failed_step") == "load" and options.before:
+        failed_step = plan.loaded.get("failed_step")
+        if failed_step and not needs_workers:  # its instances may have settings of their own
+            session.warn(_failure(plan.loaded))
+        elif failed_step == "load" and options.before:
             session.warn(_failure(plan.loaded))
             session.warn("It may need --before, so Cyme checks its queues after that command.")
         else:
@@ -154,6 +157,8 @@ class Shipping:
         def explain(branch: str) -> None:
             self.session.info(f"Branch {branch} builds the code and loads the application.")
 
+        if self.session.given.local:  # no branch runs that could load it
+            return {}
         members = {**draft.changes, "bundle": bundle["bundle"], "queues": draft.queues}
         members["start_timeout"] = self.options.rollout.get("start_timeout")
         try:
@@ -203,7 +208,7 @@ class Shipping:
             plan = replace(plan, loaded=self._load(plan.draft, plan.bundle))
             plan.show(self.session)
             self._check(plan)
-        workers.create(plan.draft.workers)
+        workers.create(plan.draft)
         workers.watch(
             start_timeout_s=plan.loaded.get("start_timeout", rollout.get("start_timeout", inf)),
             stays_up_s=min(STAYS_UP_S, rollout.get("watch", inf)),

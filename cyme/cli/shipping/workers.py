@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING
 from cyme.cli import actions, kinds, releases, waiting
 from cyme.cli.exits import CommandFailed
 from cyme.cli.rows import as_rows
-from cyme.cli.shipping.draft import ALL_QUEUES, NewWorker
+from cyme.cli.shipping.draft import ALL_QUEUES, Draft
 from cyme.client.errors import ClientError
 from cyme.models.names import is_stand_in
 from cyme.models.workers import FAILURES_FATAL
@@ -37,11 +36,11 @@ class FirstWorkers:
     app: str
     created: list[str] = field(default_factory=list)
 
-    def create(self, workers: Sequence[NewWorker]) -> None:
+    def create(self, draft: Draft) -> None:
         model = self.session.client.apps.of(self.app)
         application = model.application()
         own = [each["name"] for each in application["queues"]]
-        for worker in workers:
+        for worker in draft.workers:
             queues = [each for each in worker.queues if each != ALL_QUEUES]
             for queue in sorted({*queues} - {*own}):
                 model.queues.add(queue)
@@ -50,6 +49,8 @@ class FirstWorkers:
                 is_default = {*own, *queues} <= set(application["consumed"])
                 queues = [] if is_default else list(dict.fromkeys([*own, *queues]))
             members = {**worker.parameters, **({"queues": queues} if queues else {})}
+            if "broker" in draft.changes:  # or the option --broker would override the plan
+                members.setdefault("broker", None)
             actions.create(
                 self.session, kinds.INSTANCES, worker.name, members, may_exist=True, app=self.app
             )
@@ -65,7 +66,8 @@ class FirstWorkers:
             state, restarts = row["state"], row["restarts"]
             lasted_s = now - since.setdefault((name, state, restarts), now)
             if restarts + (state == "backoff") >= FAILURES_FATAL:
-                raise self._failure(name, f"ends at every start: {row['reason']}")
+                reason = row["reason"].partition(", next try")[0]
+                raise self._failure(name, f"keeps ending: {reason}")
             # A pending worker waits for its turn or for its build, which is no fault of its code.
             if state not in {"running", "pending"} and lasted_s > start_timeout_s:
                 raise self._failure(

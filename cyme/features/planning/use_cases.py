@@ -143,7 +143,7 @@ class Plans(UseCases):
         try:
             application = self._load(spec, request.start_timeout_s or START_TIMEOUT_S)
         except CymeError as exc:
-            return _failed(plan, app, "load", exc.detail)
+            return _failed(plan, app, "load", self._builder.with_advice(exc.detail, spec.bundle))
         broker = broker_of(None, app, self._default_broker, lambda *_: application)
         plan = self._with_application(plan, request, application, broker)
         try:
