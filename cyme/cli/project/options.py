@@ -84,6 +84,11 @@ def flag_of(name: str) -> str:
     return _FLAGS.get(name) or f"--{name.replace('_', '-')}"
 
 
+def shell_word(text: str) -> str:
+    """Quote a text for a shell, in a form that stays readable if it has single quotes."""
+    return f'"{text}"' if "'" in text and set(text).isdisjoint('"$`\\!') else shlex.quote(text)
+
+
 def deploy_options(
     app: str, source: str, words: Sequence[str], flags: Mapping[str, Any]
 ) -> DeployOptions:
@@ -129,7 +134,7 @@ def _spelled(values: Mapping[str, Any]) -> str:
         else:
             for each in (value or [""]) if isinstance(value, tuple) else [value]:
                 words += [flag_of(name), f"{each:g}" if isinstance(each, float) else each]
-    return shlex.join(words) or "no option"
+    return " ".join(map(shell_word, words)) or "no option"
 
 
 def _table_of(source: Path, app: str) -> dict[str, tuple[Any, str]]:
