@@ -79,13 +79,13 @@ def find(root: Path, workdir: str, named: str | None = None, earlier: str | None
 
 @well_formed()
 def member_of(root: Path, file: str, workdir: str) -> str:
-    """Return the member of a workspace of uv that has the app; empty for the root."""
-    if Path(file).name != "uv.lock":
-        return ""
+    """Return the project in a workspace of uv that has the app; empty if it needs all."""
     top = (root / file).parent
-    members = uv.members_of(top).keys() - {"."}
+    if Path(file).name != "uv.lock" or len(members := uv.members_of(top)) == 1:
+        return ""
     places = (os.path.relpath(each, top) for each in upwards(root, workdir))
-    return next((each for each in places if each in members), "")
+    member = next((each for each in places if each in members), ".")
+    return member if uv.has_celery(table_of(root / file), members[member]) else ""
 
 
 def _locks(lock: Path, earlier: Path) -> bool:

@@ -50,6 +50,13 @@ class Package(NamedTuple):
     needs: Sequence[Need]
 
 
+def closure(names: set[str], needs: Mapping[str, set[str]]) -> set[str]:
+    """Return some packages with all that they may need, whatever the markers."""
+    while more := {it for each in names for it in needs.get(each, ())} - names:
+        names = names | more
+    return names
+
+
 def needed(
     roots: Sequence[Need], packages: Iterable[Package], selection: Selection
 ) -> Iterator[tuple[Table, str]]:

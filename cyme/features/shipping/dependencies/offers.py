@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 
+from cyme.features.shipping.dependencies.graph import closure
 from cyme.features.shipping.dependencies.syntax import (
     normal,
 )
@@ -45,15 +46,9 @@ def unselected(
     offers: Mapping[str, set[str]] | None, selected: Collection[str], needs: Mapping[str, set[str]]
 ) -> dict[str, list[str]]:
     """Return the packages of the other extras or groups, with all that those need."""
-
-    def closure(names: set[str]) -> list[str]:
-        while more := {it for each in names for it in needs.get(each, ())} - names:
-            names = names | more
-        return sorted(names)
-
     others = sorted((offers or {}).items())
     return {
-        name: closure(packages) for name, packages in others if packages and name not in selected
+        name: sorted(closure(packages, needs)) for name, packages in others if packages and name not in selected
     }
 
 

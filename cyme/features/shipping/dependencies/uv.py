@@ -18,6 +18,7 @@ from cyme.features.shipping.dependencies.files import (
     project_in,
     table_of,
 )
+from cyme.features.shipping.dependencies.graph import closure
 from cyme.features.shipping.dependencies.syntax import (
     applies,
     normal,
@@ -96,6 +97,15 @@ def members_of(directory: Path) -> dict[str, Table]:
             if not any(fnmatch(name, each) for each in excluded):
                 members[name] = table_of(path)
     return members
+
+
+def has_celery(lock: Table, project: Table) -> bool:
+    """Return whether a member of a workspace could run a worker without the other members."""
+    needs = {}
+    for entry in lock.get("package", ()):
+        lists = at(entry, "dependencies"), *at(entry, "optional-dependencies").values()
+        needs[entry["name"]] = {need["name"] for each in lists for need in each}
+    return "celery" in closure({pyproject.name_of(project)}, needs)
 
 
 def staleness(lock: Table, directory: Path, python: str) -> str | None:
