@@ -184,6 +184,10 @@ class Releases:
         requirements: str | None = None,
         upgrade: bool = False,
         include: Sequence[str] = (),
+        extras: Sequence[str] | None = None,
+        groups: Sequence[str] | None = None,
+        build: str | None = None,
+        frozen: bool = False,
         **options: Any,
     ) -> Release:
         """Ship a project to the branches, and return its release once that has begun.
@@ -193,6 +197,10 @@ class Releases:
             requirements: The file with the dependencies, if it is not one of the usual ones.
             upgrade: Resolve the versions anew that the project does not pin.
             include: Paths or glob patterns of files to ship although git ignores them.
+            extras: The extras to install. With None, the app keeps those that it has.
+            groups: The same for dependency groups.
+            build: A command for each machine, after the packages are installed. It is kept too.
+            frozen: Install a lock even if it is stale.
             options: The arguments of ``add``.
 
         Raises:
@@ -201,7 +209,8 @@ class Releases:
         from cyme.client.packing import packed  # noqa: PLC0415 - it loads the compression modules
         from cyme.client.workspaces import needs_workspace  # noqa: PLC0415 - and this one TOML
 
-        choices = {**options, "requirements": requirements, "upgrade": upgrade}
+        choices = {**options, "requirements": requirements, "upgrade": upgrade, "frozen": frozen}
+        choices |= {"extras": extras, "groups": groups, "build": build}
         is_member = needs_workspace(source, {}, None)
         app = self._calls.info("GET", self._path()) if is_member else {}
         workspace = needs_workspace(source, app, requirements)

@@ -101,6 +101,9 @@ class Builder(UseCases):
             return Build(self._peers.here)
         attempt = self._prepare(app, release.after.spec)
         attempt.greenlet.join(QUICK_BUILD_WAIT_S)
+        is_running = release.before.spec.bundle == release.after.spec.bundle
+        if is_running and attempt.build.state == StepState.DONE:
+            return attempt.build._replace(detail="")  # its note was about the bundle before it
         return attempt.build
 
     def build_ahead(self, app: App) -> Build:

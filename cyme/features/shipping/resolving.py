@@ -41,17 +41,7 @@ class Choices:
     build: str | None = None
 
 
-@dataclass(slots=True)
-class Explanation:
-    """What the user should know about a lock."""
-
-    python_origin: str = ""
-    file_reason: str = ""
-    unused_files: tuple[str, ...] = ()
-    warnings: list[str] = field(default_factory=list)
-
-
-@dataclass(frozen=True, repr=False)
+@dataclass(repr=False)
 class Resolver:
     """One resolution. Its methods raise ``BuildFailed`` or ``OSError``."""
 
@@ -60,7 +50,11 @@ class Resolver:
     workdir: str
     choices: Choices
     earlier: Lock
-    explanation: Explanation = field(default_factory=Explanation)
+    # These explain the lock to the user, once it is made.
+    python_origin: str = ""
+    file_reason: str = ""
+    unused_files: tuple[str, ...] = ()
+    warnings: list[str] = field(default_factory=list)
 
     def lock(self, *, has_own_python: bool) -> Lock:
         if has_own_python and (self.choices.extras or self.choices.groups):
@@ -115,7 +109,7 @@ class Resolver:
     def _file(self, named: str | None) -> str:
         earlier = self.earlier.file
         found = in_thread(lambda: finding.find(self.code, self.workdir, named, earlier))
-        self.explanation.file_reason, self.explanation.unused_files = found.reason, found.unused
+        self.file_reason, self.unused_files = found.reason, found.unused
         if found.preferred != found.file:
             self._warn(
                 f"The app keeps {found.file}, although the project has {found.preferred}. To "
@@ -136,7 +130,7 @@ class Resolver:
             *allowed.requests(kept, OWN_MINOR), wish=allowed.wish, origin=allowed.origin
         )
         is_kept = not str(allowed) and pythons.minor_of(python) != OWN_MINOR
-        self.explanation.python_origin = "the earlier release" if is_kept else allowed.origin
+        self.python_origin = "the earlier release" if is_kept else allowed.origin
         if allowed.wish not in {"", python}:
             self._warn(
                 f"{allowed.origin} names Python {allowed.wish}. A machine without it takes another "
@@ -169,7 +163,7 @@ class Resolver:
         if self.choices.frozen:
             self._warn(f"{fault}.")
             return
-        others = [it for it in self.explanation.unused_files if it.endswith(finding.FILES)]
+        others = [it for it in self.unused_files if it.endswith(finding.FILES)]
         other = f". --requirements {others[0]} takes that file instead" if others else ""
         raise BuildFailed(f"{fault}, or install it as it is with --frozen{other}")
 
@@ -203,7 +197,7 @@ class Resolver:
         return True
 
     def _warn(self, sentence: str) -> None:
-        self.explanation.warnings.append(sentence)
+        self.warnings.append(sentence)
 
 
 def _names(given: tuple[str, ...] | None, earlier: tuple[str, ...]) -> tuple[str, ...]:

@@ -163,22 +163,21 @@ class Bundles(UseCases):
             lock = resolver.lock(has_own_python=spec.python is not None)
         self._check_branches(lock)
         digest = "" if lock == NO_LOCK else self._blobs.add(lock.encoded())
-        explanation = resolver.explanation
         return Resolution(
             state=StepState.DONE,
             branch=self._peers.here,
             bundle=bundles.name_of(request.archive, digest),
             file=lock.file or None,
             python=(minor_of(lock.python) if "," in lock.python else lock.python) or None,
-            python_origin=explanation.python_origin,
-            file_reason=explanation.file_reason,
+            python_origin=resolver.python_origin,
+            file_reason=resolver.file_reason,
             extras=lock.extras,
             groups=lock.groups,
             build=lock.build or None,
-            unused_files=explanation.unused_files,
+            unused_files=resolver.unused_files,
             unused_extras=tuple(lock.other_extras),
             unused_groups=tuple(lock.other_groups),
-            warnings=(*explanation.warnings, *([] if earlier else [_LOST])),
+            warnings=(*resolver.warnings, *([] if earlier else [_LOST])),
         )
 
     def _check_branches(self, lock: Lock) -> None:

@@ -11,7 +11,6 @@ from uv import find_uv_bin
 from cyme.features.shipping.duty import Builder
 from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed
-from cyme.features.shipping.tools import Tools
 from cyme.models.bundles import parts_of
 from tests import package_index
 from tests.features.shipping import test_builds
@@ -54,7 +53,7 @@ def test_extras_and_groups_stay_until_they_are_cleared(site, kind, project):
     for name in ("pypaper", "lint"):
         package_index.add_module(site.index, name, "1")
     files = site.files(kind, project + OFFERS) | {"src/shop/__init__.py": ""}
-    with pytest.raises(BuildFailed, match="no extra dev. It offers --extra pdf, --group dev"):
+    with pytest.raises(BuildFailed, match=r"no extra dev\. It offers --extra pdf, --group dev"):
         site.ship(files, extras=("dev",))
     assert {"pypaper", "lint"} < installed(site.ship({}, extras=("Pdf",), groups=("dev",)))
     bundle = site.ship({}, extras=())
@@ -72,15 +71,22 @@ def test_a_member_of_a_workspace_gets_only_its_own_packages(site):
     }
     write(site.project, files)
     env = {**site.machine, "UV_INDEX_URL": site.login_url}
-    subprocess.run([find_uv_bin(), "lock", "-qp", sys.executable], cwd=site.project, env=env, check=True)
+    subprocess.run(
+        [find_uv_bin(), "lock", "-qp", sys.executable], cwd=site.project, env=env, check=True
+    )
     site.changes = {"workdir": "/bundle/apps/shop"}
     assert installed(site.ship({})) == {"celery"}
 
 
 def test_poetry_gets_its_own_source_with_its_login_and_the_project_itself(site):
-    site.env = {"POETRY_HTTP_BASIC_OUR_OWN_USERNAME": "deploy", "POETRY_HTTP_BASIC_OUR_OWN_PASSWORD": PASSWORD}
+    site.env = {
+        "POETRY_HTTP_BASIC_OUR_OWN_USERNAME": "deploy",
+        "POETRY_HTTP_BASIC_OUR_OWN_PASSWORD": PASSWORD,
+    }
     files = site.files("poetry.lock") | {"pyproject.toml": PACKAGE, "src/shop/tasks.py": ""}
-    files["poetry.lock"] += f'source = {{type = "legacy", url = "{site.url}", reference = "our-own"}}'
+    files["poetry.lock"] += (
+        f'source = {{type = "legacy", url = "{site.url}", reference = "our-own"}}'
+    )
     assert installed(site.ship(files)) == {"tool"}
     assert "itself is not installed" in site.made.warnings[0]
     assert installed(site.ship({"src/shop/__init__.py": ""})) == {"tool", "shop"}
@@ -89,7 +95,9 @@ def test_poetry_gets_its_own_source_with_its_login_and_the_project_itself(site):
 def test_a_machine_with_another_patch_adds_what_that_needs(site, monkeypatch):
     package_index.add_module(site.index, "outer", "1", requires=["tool"])
     package_index.add_module(site.index, "outer", "2")
-    monkeypatch.setattr("cyme.features.shipping.resolving.Resolver._pins", lambda *_: ("outer==1", "3.0.0"))
+    monkeypatch.setattr(
+        "cyme.features.shipping.resolving.Resolver._pins", lambda *_: ("outer==1", "3.0.0")
+    )
     assert installed(site.ship({"requirements.txt": "outer"})) == {"outer", "tool"}
 
 
@@ -118,7 +126,9 @@ def test_a_build_command_begins_afresh_and_changes_no_other_bundle(site):
 
 def test_a_build_command_runs_with_an_own_interpreter_and_never_on_an_earlier_branch(site):
     site.changes = {"python": sys.executable, "workdir": "/bundle/api"}
-    bundle = site.ship({"api/build.py": "import celery; open('made', 'x')"}, build="python build.py")
+    bundle = site.ship(
+        {"api/build.py": "import celery; open('made', 'x')"}, build="python build.py"
+    )
     assert (bundle / "api/made").exists()
     assert site.directories.is_ready(bundle.name)
     with pytest.raises(msgspec.ValidationError):  # as 0.4 reads it

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cyme.cli.shipping import _has_src_layout
+from cyme.cli.shipping.draft import _has_src_layout
 from cyme.features.shipping.dependencies import pythons
 from cyme.features.shipping.dependencies.finding import find
 from cyme.features.shipping.dependencies.reading import read_dependencies

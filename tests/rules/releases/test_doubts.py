@@ -76,3 +76,4 @@ def test_a_branch_knows_doubts_from_version_0_5():
     versions = ("0.3.0", "0.4.0", "0.5.0", "0.40.0")
     knows = [BranchInfo(id="b1", version=each).knows_doubts for each in versions]
     assert knows == [False, False, True, True]
+    assert knows == [BranchInfo(id="b1", version=each).knows_build_options for each in versions]

@@ -48,7 +48,9 @@ def unselected(
     """Return the packages of the other extras or groups, with all that those need."""
     others = sorted((offers or {}).items())
     return {
-        name: sorted(closure(packages, needs)) for name, packages in others if packages and name not in selected
+        name: sorted(closure(packages, needs))
+        for name, packages in others
+        if packages and name not in selected
     }
 
 
