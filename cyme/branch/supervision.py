@@ -125,7 +125,7 @@ def start_supervisor(
         keeps=cluster.driver.keeps,
         on_standby=cluster.driver.on_standby,
         predecessors=predecessors,
-        check_machine=embedded.check_machine,
+        why_misplaced=embedded.why_misplaced,
         spec_in_use=applications.spec_in_use,
     )
     supervisor = Supervisor(

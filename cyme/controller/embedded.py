@@ -72,10 +72,11 @@ class EmbeddedApps:
         return is_member and not is_stand_in(instance.name, instance.queues)
 
     def host(self, app: App) -> BranchId | None:
-        """Return a branch beside an app's embedded broker; None if every branch is as good."""
-        if not (self.is_embedded(app) and self.has_other_machines()):
+        """Return a branch beside an app's embedded broker; None if it has another broker."""
+        if not self.is_embedded(app):
             return None
-        return self.bound_to(app) or self.last_used(app) or BranchId(app.stamp.origin)
+        host = self.bound_to(app) or self.last_used(app) or BranchId(app.stamp.origin)
+        return host if self._peers.info(host) else min(each.id for each in self._peers.infos())
 
     def reaches(self, branch: BranchId, app: str) -> bool:
         """Return whether a branch would use the same broker as the workers of an app."""
@@ -83,14 +84,17 @@ class EmbeddedApps:
         host = self.host(record) if record else None
         return host is None or self._peers.share_machine(branch, host)
 
-    def check_machine(self, instance: Instance) -> None:
-        """Refuse an instance here if its app uses the embedded broker of another machine."""
+    def why_misplaced(self, instance: Instance) -> str:
+        """Return why the worker of an instance must not run on this machine; empty if it may."""
         app = running_app(self._records, instance)
-        if app is None or not (self.has_other_machines() and self.is_embedded(app, instance)):
-            return
-        bound = self.bound_to(app)
-        if bound and not self._peers.share_machine(self._peers.here, bound):
-            raise Conflict(only_on(bound, app.name))
+        bound = self.bound_to(app) if app and self.is_embedded(app, instance) else None
+        if bound is None or self._peers.share_machine(self._peers.here, bound):
+            return ""
+        return only_on(bound, instance.app)
+
+    def check_machine(self, instance: Instance) -> None:
+        if why := self.why_misplaced(instance):
+            raise Conflict(why)
 
     def check_reached(self, app: App) -> None:
         """Refuse to send a task to this machine's embedded broker in place of the app's."""
@@ -102,7 +106,7 @@ class EmbeddedApps:
 
     def doubts(self, app: App) -> list[str]:
         host = self.host(app)
-        return [] if host is None else [only_on(host, app.name)]
+        return [only_on(host, app.name)] if host and self.has_other_machines() else []
 
 
 def only_on(branch: str, app: str) -> str:

@@ -64,7 +64,7 @@ class Parts:
     find_application: FindApplication
     namespace_of: NamespaceOf
     #: Returns an id for each broker that answers, which is the same within a namespace.
-    identify_namespaces: Callable[[Sequence[Broker]], Mapping[Broker, str]] = lambda _brokers: {}
+    identify_namespaces: Callable[[Sequence[Broker]], Mapping[Broker, str]]
     journal: Journal
     clock: Clock
     members: Members

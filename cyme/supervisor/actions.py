@@ -176,7 +176,8 @@ class ActionRunner:
         try:
             with ExitStack() as stack:
                 self._read_settings(managed, stack)
-                self._instances.check_machine(managed.record)  # only now is its broker certain
+                if why := self._instances.why_misplaced(managed.record):  # its broker is known now
+                    raise WorkerStartFailed(why)  # noqa: TRY301 - as the other steps do
                 self._try_out_queues(managed)
                 self._await_predecessor(managed)
                 self._check(managed, starts=True)

@@ -60,7 +60,7 @@ class ManagedInstances:
             this branch is about to own it again.
         on_standby: Called once for every preparation: the instance, whether its worker runs, why.
         predecessors: Asks other branches for workers; None where there are no others.
-        check_machine: Raises if the worker of an instance must not start on this machine.
+        why_misplaced: Returns why the worker of an instance must not run on this machine.
     """
 
     def __init__(
@@ -78,10 +78,10 @@ class ManagedInstances:
         on_standby: Callable[[Instance, bool, str], None],
         spec_in_use: SpecInUse = explicit_spec,
         predecessors: Predecessors | None = None,
-        check_machine: Callable[[Instance], None] = lambda _instance: None,
+        why_misplaced: Callable[[Instance], str],
     ) -> None:
         self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
-        self.find_application, self.check_machine = find_application, check_machine
+        self.find_application, self.why_misplaced = find_application, why_misplaced
         self.is_unfenced, self.spec_in_use = is_unfenced, spec_in_use
         self._defaults, self._default_broker = defaults, default_broker
         self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors

@@ -414,6 +414,8 @@ class Supervisor:
     def trouble(self, instance: str) -> str:
         if (managed := self._managed.get(instance)) is None:
             return ""
+        if managed.desired.runs and (why := self._instances.why_misplaced(managed.record)):
+            return f"it gets no tasks here. {why.removesuffix('.')}"
         if managed.obstacle:
             return f"it is not restarted, because {NO_SUCCESSOR}: {managed.obstacle}"
         desired, memory, now = managed.desired, managed.memory, self._clock.monotonic()

@@ -112,6 +112,7 @@ class World:
         )
         members = FakeMembers(BranchInfo(id=BRANCH))
         instances = ManagedInstances(
+            why_misplaced=lambda _instance: "",
             records=self.records,
             find_application=self.find_application,
             workers=self.workers,

@@ -181,6 +181,7 @@ def _served(
     parts = Parts(
         records=records,
         find_application=no_application,
+        identify_namespaces=lambda _brokers: {},
         namespace_of=str,  # no broker is asked, so each key is its own namespace
         journal=Journal(clock, branch),
         clock=clock,

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cyme.cli.project.options import DeployOptions
+from cyme.cli.project.options import DeployOptions, shell_word
 from cyme.cli.shipping.draft import ALL_QUEUES, OF_APP, Draft, NewWorker
 from cyme.cli.shipping.periodic import CLEANUP
 from cyme.models.bundles import subdirectory
@@ -152,7 +152,7 @@ class Plan:
         if files := self._unused_env_files():
             yield f"{_the('file', files)}; --env-file sets the app's variables"
         if procfile.release not in (None, options.before):
-            command = shlex.quote(procfile.release or "")
+            command = shell_word(procfile.release or "")
             yield f"the line release of {procfile.name}; --before {command} runs it"
         if procfile.has_beat and not options.take_over:
             yield f"the beat of {procfile.name}; --take-over replaces it"
@@ -181,7 +181,7 @@ def dependencies(bundle: Row) -> Iterator[str]:
     else:
         yield "the packages of the app's own interpreter; an empty 'python=' lets Cyme install them"
     if bundle.get("build"):
-        yield f"then each machine runs {shlex.quote(bundle['build'])}"
+        yield f"then each machine runs {shell_word(bundle['build'])}"
 
 
 def _pair(name: str, value: object) -> str:

@@ -12,8 +12,9 @@ from math import inf
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from cyme.cli import actions, kinds, releases
+from cyme.cli import releases
 from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
+from cyme.cli.last_queue import application_of
 from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.parameters import parameters_with_files
 from cyme.cli.project.options import DeployOptions
@@ -90,7 +91,7 @@ class Shipping:
         members = {**changes, **self.options.rollout, **bundles.shipment_members(project)}
         members["bundle"] = bundle["bundle"]
         if plan is not None and plan.draft.workers:
-            code = self._first_release(plan, members, finish, is_new=not app)
+            code = self._first_release(plan, members, finish, app)
             return code or self._send_periodic(is_first=True)
         code = finish(releases.start(session, self.app, members))
         return code or self._send_periodic(is_first=False)
@@ -176,22 +177,23 @@ class Shipping:
     # --- the first release ------------------------------------------------------------------------
 
     def _first_release(
-        self, plan: Plan, members: Mapping[str, Any], finish: Callable[[Row], int], *, is_new: bool
+        self, plan: Plan, members: Mapping[str, Any], finish: Callable[[Row], int], app: Row
     ) -> int:
         session, workers, number = self.session, FirstWorkers(self.session, self.app), None
-        if is_new:
-            actions.create(session, kinds.APPS, self.app, {}, may_exist=False)
+        if not app:  # the release needs it at once, also with --nowait
+            session.client.apps.write(self.app, {}, must_be_new=True)
+            session.info(f"The app {self.app} is created.")
         try:
-            release = self._begin(members) if is_new else releases.start(session, self.app, members)
+            release = releases.start(session, self.app, members) if app else self._begin(members)
             number = release["number"]
             if (code := finish(release)) == Exit.OK and not session.given.nowait:
                 self._start(plan, workers)
         except CymeError as exc:
             if exit_of(exc) not in _UNDECIDED:
-                self._undo(number, workers, is_new=is_new)
+                self._undo(number, workers, app)
             raise
         if code == Exit.FAILED:
-            self._undo(number, workers, is_new=is_new)
+            self._undo(number, workers, app)
         return code
 
     def _begin(self, members: Mapping[str, Any]) -> Row:
@@ -214,25 +216,31 @@ class Shipping:
             stays_up_s=min(STAYS_UP_S, rollout.get("watch", inf)),
         )
 
-    def _undo(self, number: int | None, workers: FirstWorkers, *, is_new: bool) -> None:
+    def _undo(self, number: int | None, workers: FirstWorkers, before: Row) -> None:
         session, model = self.session, self._model
         try:
             latest = next(iter(model.releases), None)
             others = {each.name for each in model.instances.all()} - {*workers.created}
             if (latest and latest.number) != number or others - {*(latest.tried if latest else ())}:
                 return  # another caller has begun to use the app
-            if is_new:
+            if not before:
                 session.client.apps.delete(self.app, force=True)
                 session.info(f"The app {self.app} is deleted again.")
             elif latest and latest.state == "done":
                 for name in workers.created:
                     model.instances.delete(name)
-                releases.follow(
-                    session, as_row(model.releases.rollback(number)), session.given.wait_timeout_s
-                )
+                self._restore(before, as_row(latest))
                 session.info(f"The app {self.app} is as it was before.")
         except ClientError as exc:
             session.warn(f"The app {self.app} stays as it is now: {error_text(exc)}")
+
+    def _restore(self, before: Row, release: Row) -> None:
+        if application_of(before):
+            rollback = as_row(self._model.releases.rollback(release["number"]))
+            releases.follow(self.session, rollback, self.session.given.wait_timeout_s)
+        else:  # a rollback needs earlier code
+            names = {each["parameter"].partition(".")[0] for each in release["changes"]}
+            self.session.client.apps.write(self.app, {it: before[it] for it in names & {*before}})
 
     def _send_periodic(self, *, is_first: bool) -> int:
         session, is_wanted = self.session, self.options.take_over

@@ -6,8 +6,9 @@ import pytest
 
 from cyme.client.releases import Releases
 from cyme.models.application import Application, Declaration
+from cyme.models.branches import BranchInfo
 from cyme.models.bundles import Build, StepState
-from cyme.models.records import Broker
+from cyme.models.records import BranchId, Broker
 from tests.api.branch import TOKENS
 from tests.api.routing import quick_app
 from tests.cli.conftest import served
@@ -24,7 +25,10 @@ BUNDLE = {"bundle": "0" * 16, "file": "uv.lock", "python": "3.12", "unused_extra
 @pytest.fixture
 def house(tmp_path, monkeypatch):
     (tmp_path / "shop.py").write_text("from celery import Celery\napp = Celery()\n")
-    house = House(identify_namespaces=lambda brokers: dict.fromkeys(brokers, "one server"))
+    house = House(
+        BranchInfo(id=BranchId("b1")),
+        identify_namespaces=lambda brokers: dict.fromkeys(brokers, "one server"),
+    )
     house.code.there |= {"shop:app": SHOP, "shop": SHOP}
     monkeypatch.setattr(Releases, "upload", lambda *_: None)
     monkeypatch.setattr(Releases, "make_bundle", lambda *_: BUNDLE)
@@ -80,6 +84,11 @@ def test_a_second_app_stops_unless_it_shares_on_purpose(cli, house, url):
     assert "hush" not in refusal
     assert house.service.apps.names() == ["shop"]
     assert "would stop" not in cli("deploy staging --from . --dry-run --allow-shared-queues").err
+
+
+def test_without_waiting_the_release_still_finds_its_app(cli, house):
+    cli("deploy shop --from . --nowait")
+    assert house.records.release("shop").after.spec.broker is None
 
 
 def test_a_password_does_not_follow_its_mask_to_another_server(cli, house):
