@@ -17,7 +17,7 @@ from cyme.client.calls import LOAD_TIMEOUT_S, Calls
 from cyme.client.connections import Connections
 from cyme.client.info import Info
 from cyme.client.messages import path_of
-from cyme.errors import SettingsError, StartupError
+from cyme.errors import NotFound, SettingsError, StartupError, worded
 from cyme.interpreter import as_user
 from cyme.settings import Loaded, read_settings, shared_dir, worker_environment
 from cyme.text.words import listed
@@ -25,6 +25,7 @@ from cyme.text.words import listed
 #: These variables describe the caller's terminal, which the branch does not have.
 _OF_TERMINAL = ("TERM", "TERMINFO", "COLORTERM", "COLUMNS", "LINES", "NO_COLOR")
 _NOT_FOUND = 127
+_REMEDIES = {"create-app": "'cyme get apps' lists the apps", "list": "'cyme get {name}' lists them"}
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -81,4 +82,7 @@ def _invocation(branch: RunningBranch, app: str, members: dict[str, Any]) -> Inf
     address = address_of(branch.url)
     with closing(Connections([address], {address.url: token}, ca=branch.ca)) as connections:
         calls = Calls(connections, load_timeout_s=LOAD_TIMEOUT_S)
-        return calls.info("POST", path_of(app, "invocations"), members=members)
+        try:
+            return calls.info("POST", path_of(app, "invocations"), members=members)
+        except NotFound as exc:
+            raise StartupError(worded(exc.detail, exc.remedies, _REMEDIES)) from exc

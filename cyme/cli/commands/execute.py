@@ -31,7 +31,13 @@ class _WithProgram(CommandLine):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         at = args.index("--") if "--" in args else len(args)
-        if super().parse_args(ctx, args[:at]) and not ctx.resilient_parsing:
+        try:
+            extra = super().parse_args(ctx, args[:at])
+        except click.NoSuchOption as exc:
+            if "--" in args:
+                raise
+            raise BadUsage(f"{exc.format_message()} {_NO_DASHES}") from exc
+        if extra and not ctx.resilient_parsing:
             raise BadUsage(_NO_DASHES)
         ctx.params["words"] = args[at + 1 :]
         return []

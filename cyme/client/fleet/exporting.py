@@ -30,6 +30,11 @@ from cyme.client.fleet.toml import document
 from cyme.text.masking import is_secret_name
 from cyme.text.urls import MASK, has_one_password, masked, password_in, with_password
 
+_SHIPPED = """\
+# {app} runs shipped code, which this file leaves out. Applying the file keeps that code.
+# On a new cluster, apply the file and then run: cyme deploy {app} --from .
+
+"""
 _URL_WORD = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^\s\"']+")
 
 
@@ -42,6 +47,7 @@ class Exported:
 
     text: str  # the file
     variables: Mapping[str, str | None] = field(repr=False)
+    shipped: tuple[str, ...] = ()  # the apps whose code the file leaves out
 
 
 class Secret(str):
@@ -84,7 +90,11 @@ def written(fleet: Fleet) -> Exported:
         for section in SECTIONS:
             for each, parameters in sorted((getattr(app, section) or {}).items()):
                 tables["apps", name, section, each] = writer.parameters(parameters, name, each)
-    return Exported(document(tables or {("apps",): {}}), writer.variables)
+    shipped = tuple(
+        name for name, app in sorted(fleet.apps.items()) if app.parameters.get("bundle")
+    )
+    notes = "".join(_SHIPPED.format(app=name) for name in shipped)
+    return Exported(notes + document(tables or {("apps",): {}}), writer.variables, shipped)
 
 
 class _Writer:

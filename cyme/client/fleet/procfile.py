@@ -9,9 +9,11 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from cyme.client.fleet.exporting import Exported
+from cyme.models.bundles import PLACE
 from cyme.models.pools import pool_named
 from cyme.models.variables import env_of_instance
 
+_BUNDLE = re.compile(rf"(?<![^:]){PLACE}(?![^/:])")
 _REFERENCE = re.compile(r"(\$\$|\$\{\w+\})")
 #: Celery reads these variables, and a command line would show their passwords.
 _VARIABLES = {"broker": "CELERY_BROKER_URL", "result_backend": "CELERY_RESULT_BACKEND"}
@@ -21,11 +23,16 @@ def as_procfile(exported: Exported) -> Exported:
     """Return a line for each instance of an exported fleet; secrets stay references."""
     lines = []
     for name, app in tomllib.loads(exported.text)["apps"].items():
+        command_of = _shipped_command if name in exported.shipped else _command
+        if name in exported.shipped:
+            lines.append(
+                f"# Run {name} at the top of its project, with its dependencies installed."
+            )
         for instance, own in _with_scaled(name, app).items():
             parameters = {**app, "queues": [], **own, "env": env_of_instance(app, own)}
             has_code = "celery_app" in parameters or "worker_command" in parameters
             is_off = not (parameters.get("is_enabled", True) and has_code)
-            command = _command(parameters, _worker(instance, parameters))
+            command = command_of(parameters, _worker(instance, parameters))
             lines.append(f"{'# ' * is_off}{instance.replace('.', '-')}: {command}")
             if "worker_command" in parameters:
                 lines.append(f"# Add the queues, pool and options of {instance} to its command.")
@@ -38,7 +45,7 @@ def as_procfile(exported: Exported) -> Exported:
         ):
             lines.append(f"# Start the beat of {name} with the application's own command.")
         elif app.get("follows_beat"):
-            lines.append(f"{name.replace('.', '-')}-beat: {_command(app, _beat(app))}")
+            lines.append(f"{name.replace('.', '-')}-beat: {command_of(app, _beat(app))}")
         lines += [
             f"# Add the schedule {each} of {name} to the application's beat_schedule."
             for each in app.get("schedules", ())
@@ -47,7 +54,7 @@ def as_procfile(exported: Exported) -> Exported:
             f"# The limit on {task} of {name} does not apply to these workers."
             for task in app.get("limits", ())
         ]
-    return Exported("".join(f"{line}\n" for line in lines), exported.variables)
+    return Exported("".join(f"{line}\n" for line in lines), exported.variables, exported.shipped)
 
 
 def _with_scaled(name: str, app: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
@@ -72,6 +79,18 @@ def _with_scaled(name: str, app: Mapping[str, Any]) -> dict[str, Mapping[str, An
                 "is_enabled": app.get("is_enabled", True),
             }
     return instances
+
+
+def _shipped_command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:
+    """Return a command that has the directory where it starts in the place of the bundle."""
+    top = "${OLDPWD}" if "workdir" in parameters else "${PWD}"  # the variables follow the cd
+    local = {"env": {name: _BUNDLE.sub(top, it) for name, it in parameters.get("env", {}).items()}}
+    paths = {
+        key: _BUNDLE.sub(to, parameters[key])
+        for key, to in (("workdir", "."), ("python", top))
+        if key in parameters
+    }
+    return _command({**parameters, **local, **paths}, words)
 
 
 def _command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:

@@ -5,7 +5,7 @@
 import { check, field, openDialog } from "../widgets/dialog.js";
 import { h } from "../dom.js";
 import { roleRefusal } from "../instances/instance-actions.js";
-import { button } from "../parts.js";
+import { button, code } from "../parts.js";
 import { toast } from "../toast.js";
 
 export function deployButton(/** @type {Context} */ context, name, props = {}) {
@@ -79,8 +79,7 @@ async function deploy(/** @type {Context} */ { api, session }, name) {
     body: h(
       "div",
       { class: "form" },
-      h("p", { class: "lead" }, words),
-      fields.workdir.node,
+      app.bundle ? shippedNote(name, isAdmin) : [h("p", { class: "lead" }, words), fields.workdir.node],
       h(
         "details",
         {},
@@ -97,6 +96,19 @@ async function deploy(/** @type {Context} */ { api, session }, name) {
         ),
       ),
     ),
-    actions: [{ label: "Cancel" }, { label: "Deploy", kind: "primary", run: start, fields }],
+    actions: [
+      { label: "Cancel" },
+      { label: app.bundle ? "Deploy the same code" : "Deploy", kind: "primary", run: start, fields },
+    ],
   }).done;
+}
+
+/** A browser cannot ship a project, and a directory of the machines would end the shipping. */
+function shippedNote(name, isAdmin) {
+  const who = isAdmin ? "To ship new code, run this in its project:" : "Only an administrator can ship new code.";
+  return [
+    h("p", { class: "lead" }, `${name} runs shipped code. ${who}`),
+    isAdmin && code(`cyme deploy ${name} --from .`, { copy: true }),
+    h("p", {}, "A deploy from here restarts the workers with the same code, after a trial on one of each group."),
+  ];
 }

@@ -2,13 +2,11 @@
 
    const releases = releaseList(context, name);   releases.node   releases.close() */
 
-import { confirm } from "../widgets/dialog.js";
 import { fill, h, refill } from "../dom.js";
 import { plural } from "../format.js";
-import { roleRefusal } from "../instances/instance-actions.js";
 import { badge, button, code, failed, notice, time } from "../parts.js";
 import { toneOf } from "./release-annotations.js";
-import { toast } from "../toast.js";
+import { changeList, rollbackButton } from "./rollback.js";
 import { waiting } from "../widgets/waiting.js";
 
 /** The list shows this many releases until the reader asks for all. */
@@ -16,7 +14,8 @@ const SHOWN_MAX = 5;
 /** An open release is read this often, because its record may arrive after its event. */
 const LOOK_MS = 2_000;
 
-const HIDDEN = "********";
+/** The words for each `code_state` of a completed release. */
+const CODE_STATES = { current: "current code", kept: "code kept", "in-place": "code in place", gone: "code gone" };
 
 export function releaseList(/** @type {Context} */ context, app) {
   const { api, live, signal } = context;
@@ -46,7 +45,7 @@ export function releaseList(/** @type {Context} */ context, app) {
       h(
         "ul",
         { class: "row-list" },
-        shown.map((each) => releaseRow(each, goBackButton(context, each, load))),
+        shown.map((each) => releaseRow(each, rollbackButton(context, each, load))),
       ),
       shown.length < releases.length &&
         h("p", { class: "row-more" }, button(`All ${releases.length} releases`, { small: true, run: showAll })),
@@ -77,7 +76,7 @@ function noRelease(app) {
       { class: "quiet-note" },
       "There is no release yet. Every change that restarts workers creates one, for example:",
     ),
-    code(`cyme deploy ${app} workdir=/srv/${app}-2`, { copy: true }),
+    code(`cyme deploy ${app} --from .`, { copy: true }),
   );
 }
 
@@ -91,11 +90,13 @@ function releaseRow(/** @type {Schema.ReleaseReply} */ release, goBack) {
     h(
       "span",
       { class: "row-note" },
-      release.undoes ? `undoes release ${release.undoes}, by ${release.by}, ` : `by ${release.by}, `,
+      purposeOf(release),
+      `by ${release.by}, `,
       time(release.created_at),
+      release.code_state && ` · ${CODE_STATES[release.code_state]}`,
     ),
     goBack,
-    changeList(release.changes),
+    changeList(release),
     h("p", { class: "release-reason" }, progress, release.reason),
     release.shipment && shipmentParts(release.shipment, Boolean(release.ended_at)),
     release.code.map((each) => each.digest && h("p", { class: "release-reason" }, codeText(each))),
@@ -105,6 +106,11 @@ function releaseRow(/** @type {Schema.ReleaseReply} */ release, goBack) {
       (body) => body && h("div", { class: "release-changes" }, notice({ kind: "warn", body })),
     ),
   );
+}
+
+function purposeOf(/** @type {Schema.ReleaseReply} */ { restores, undoes }) {
+  if (restores) return `returns to release ${restores}, `;
+  return undoes && `undoes release ${undoes}, `;
 }
 
 /** The commit of shipped code, each machine's build, and the command before the release. */
@@ -139,47 +145,4 @@ function shipmentParts(
 export function codeText(/** @type {Schema.CodeReply} */ { branches, workdir, digest }) {
   const where = branches.length > SHOWN_MAX ? `${branches.length} branches` : branches.join(", ");
   return `${workdir ?? "The code"} on ${where}${digest ? `, digest ${digest}` : ""}`;
-}
-
-function changeList(/** @type {Schema.ChangeReply[]} */ changes, { isReversed = false } = {}) {
-  // As in the settings of the app, the page hides the value of a variable from every role.
-  const shown = (parameter, value) => {
-    if (value === null) return "not set";
-    return parameter.startsWith("env.") ? HIDDEN : String(value);
-  };
-  const rows = changes.map(({ parameter, before, after }) =>
-    h(
-      "span",
-      {},
-      h("code", {}, parameter),
-      " ",
-      h("del", {}, shown(parameter, isReversed ? after : before)),
-      " → ",
-      h("ins", {}, shown(parameter, isReversed ? before : after)),
-    ),
-  );
-  return h("div", { class: "diff release-changes" }, rows.length ? rows : "New code in the same place");
-}
-
-function goBackButton(/** @type {Context} */ context, /** @type {Schema.ReleaseReply} */ release, then) {
-  if (!release.can_go_back) return null;
-  const refusal = roleRefusal(context.session);
-  const run = async () => {
-    const isMeant = await confirm({
-      title: `Go back from release ${release.number}?`,
-      body: h(
-        "div",
-        { class: "release-way-back" },
-        changeList(release.changes, { isReversed: true }),
-        h("p", {}, release.way_back),
-        h("p", {}, "The workers restart one after the other, and finish their tasks."),
-      ),
-      action: "Go back",
-    });
-    if (!isMeant) return;
-    await context.api.post(context.api.path(release.app, "rollback"), { body: { release: release.number } });
-    toast(`Going back from release ${release.number}`);
-    await then();
-  };
-  return button("Go back", { icon: "restart", small: true, run, disabled: Boolean(refusal), title: refusal });
 }

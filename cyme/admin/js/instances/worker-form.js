@@ -19,6 +19,9 @@ const FLAGS = [
 const WIDE = new Set(["env", "text", "broker", "url", "names", "choices", "path"]);
 const BROKER_PARTS = ["hostname", "port", "userid", "password", "virtual_host", "vhost"];
 
+const SHIPPED =
+  "The code is shipped, and /bundle stands for its directory. A directory outside of it replaces that code.";
+
 const TITLES = {
   Connections: "Broker and results",
   Celery: "Celery options and settings",
@@ -47,6 +50,9 @@ export class WorkerForm {
     this.#before = before;
     this.#app = app;
     this.fields = Object.fromEntries(fieldsOf(noun).map((each) => [each.name, this.#field(each, queues)]));
+    // An operator may hide the arguments of tasks, but not show them.
+    const showing = this.fields.show_arguments.input.querySelector("option[value=true]");
+    showing.toggleAttribute("disabled", role !== "admin");
     // A new app begins with the user's own Celery application.
     const isNewApp = noun === "app" && !this.#before.name;
     const groups = isNewApp ? ["Code", ...GROUPS.filter((group) => group !== "Code")] : GROUPS;
@@ -82,6 +88,7 @@ export class WorkerForm {
       { class: "form-grid", disabled: isLocked },
       h("legend", { class: "hidden" }, group),
       isLocked && h("p", { class: "worker-form-note" }, "Log in with an admin token to change these settings."),
+      group === "Code" && !isLocked && this.#before.bundle && h("p", { class: "worker-form-note" }, SHIPPED),
       lead,
       fields.map((each) => this.fields[each.name].node),
     );

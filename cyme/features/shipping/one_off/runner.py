@@ -30,8 +30,9 @@ from cyme.peers.remote import remote
 
 logger = logging.getLogger(__name__)
 
-#: A branch runs this many commands at a time, and keeps the output of as many ended ones.
+#: A branch runs this many commands at a time, and keeps the output of this many ended ones.
 RUNS_MAX = 16
+ENDED_MAX = 48
 #: A read waits this many seconds for output.
 OUTPUT_WAIT_S = 5.0
 #: A start waits this many seconds for the application to load. Its caller then asks again.
@@ -67,7 +68,7 @@ class CommandRunner(UseCases):
         super().__post_init__()
         self._pool = Pool(RUNS_MAX)
         self._running: dict[tuple[str, str], Run] = {}  # by app and id
-        self._ended: Latest[tuple[str, str], Run] = Latest(RUNS_MAX)
+        self._ended: Latest[tuple[str, str], Run] = Latest(ENDED_MAX)
 
     def stop(self, timeout_s: float) -> None:
         self._pool.kill(timeout=timeout_s)
@@ -106,8 +107,10 @@ class CommandRunner(UseCases):
     def _get(self, app: str, command_id: str) -> Run:
         run = self._running.get((app, command_id)) or self._ended.get((app, command_id))
         if run is None:
-            advice = "It has ended long ago, or with a restart of its branch."
-            raise NotFound.of("command", command_id, advice)
+            raise NotFound(
+                f"Branch {self._peers.here!r} has no command {command_id} of {app}. A restart of the "
+                "branch ends its commands, and Cyme does not run them again. Check what it has done."
+            )
         return run
 
     # --- preparing ------------------------------------------------------------------------------
