@@ -160,7 +160,7 @@ class WorkerSpec:
             Kind.PATH,
             "Python",
             "The interpreter of a virtual environment: /srv/app/bin/python",
-            usual="the branch's own",
+            usual="the bundle's, or the branch's own",
             group=CODE,
             effect=Effect.RESTART,
             role=Role.ADMIN,

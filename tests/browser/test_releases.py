@@ -1,10 +1,14 @@
 """Releases on the screen of an app and on the charts, and restarts one after the other."""
 
+import sys
+
 import pytest
 from playwright.sync_api import expect
 
+from cyme.client import Client
 from tests.browser.actions import WORKER_MS, dialog, log_in, press
 from tests.browser.chromium import violations
+from tests.waiting import eventually
 
 
 @pytest.mark.rare
@@ -54,3 +58,47 @@ def test_several_instances_restart_one_after_the_other(workshop, open_page):
     )
     kinds = [each["kind"] for each in sorted(events, key=lambda each: each["at"])]
     assert kinds[-4:] == ["instance.restart-asked", "instance.started"] * 2
+
+
+@pytest.mark.rare
+def test_shipped_releases_show_their_doubts_and_what_the_role_may_do(
+    workshop, open_page, axe, tmp_path
+):
+    with Client(workshop.url, token=workshop.admin_token) as client:
+        app = client.add("shipped")
+        for version in (1, 2):
+            (tmp_path / "shop.py").write_text(f"import celery\napp = celery.Celery('v{version}')")
+            app.releases.ship(tmp_path, celery_app="shop", python=sys.executable).wait()
+
+    # A real doubt needs a minute of tasks.
+    listed = workshop.get("/shipped/releases/")
+    listed[0]["doubts"] = ["shop.pay raised KeyError once"]
+    group = {"id": "a", "count": 1, "exception": "KeyError", "message": "x", "example": "t"}
+    group |= {"names": ["shop.pay"], "apps": ["shipped"], "last_at": listed[0]["ended_at"]}
+    failures = {"groups": [{**group, "new_in_release": 2}], "is_complete": True}
+    page = open_page(workshop, "/admin/apps/shipped", alone=True)
+    page.route("**/shipped/releases/", lambda route: route.fulfill(json=listed))
+    page.route("**/cluster/failures/*", lambda route: route.fulfill(json=failures))
+    log_in(page, workshop, "operator")
+    doubt = page.locator(".notice", has_text="shop.pay raised KeyError once")
+    doubt.get_by_role("link", name="Show the failed tasks").click()
+    page.get_by_role("link", name="new in release 2").click()
+    expect(page.get_by_text("code kept")).to_be_visible()
+    for name in ("Go back", "Restore"):
+        expect(page.get_by_role("button", name=name)).to_be_disabled()
+    assert violations(page, axe) == []
+
+    press(page, "Deploy")
+    asked = dialog(page, "Deploy shipped")
+    expect(asked).to_contain_text("Only an administrator can ship new code")
+    expect(asked.get_by_label("Directory of the code")).to_have_count(0)
+    asked.get_by_text("Checks and speed").click()
+    asked.get_by_label("Go back if a doubt remains").check()
+    with page.expect_response("**/shipped/releases/?strict=true"):
+        press(asked, "Deploy the same code")
+    eventually(lambda: workshop.member("/shipped/releases/3/", "state") == "done", 60)
+
+    log_in(page, workshop, "admin")
+    press(page, "Restore")
+    press(dialog(page, "Restore release 1?"), "Restore")
+    eventually(lambda: workshop.member("/shipped/releases/1/", "code_state") == "current", 60)

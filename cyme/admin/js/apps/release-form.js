@@ -83,7 +83,7 @@ async function deploy(/** @type {Context} */ { api, session }, name) {
       h(
         "details",
         {},
-        h("summary", {}, "Gate and speed"),
+        h("summary", {}, "Checks and speed"),
         h(
           "div",
           { class: "form" },

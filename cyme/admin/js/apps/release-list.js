@@ -4,7 +4,7 @@
 
 import { fill, h, refill } from "../dom.js";
 import { plural } from "../format.js";
-import { badge, button, code, failed, notice, time } from "../parts.js";
+import { badge, button, code, failed, link, notice, time } from "../parts.js";
 import { toneOf } from "./release-annotations.js";
 import { changeList, rollbackButton } from "./rollback.js";
 import { waiting } from "../widgets/waiting.js";
@@ -45,7 +45,7 @@ export function releaseList(/** @type {Context} */ context, app) {
       h(
         "ul",
         { class: "row-list" },
-        shown.map((each) => releaseRow(each, rollbackButton(context, each, load))),
+        shown.map((each) => releaseRow(context, each, rollbackButton(context, each, load))),
       ),
       shown.length < releases.length &&
         h("p", { class: "row-more" }, button(`All ${releases.length} releases`, { small: true, run: showAll })),
@@ -80,7 +80,7 @@ function noRelease(app) {
   );
 }
 
-function releaseRow(/** @type {Schema.ReleaseReply} */ release, goBack) {
+function releaseRow(/** @type {Context} */ { href }, /** @type {Schema.ReleaseReply} */ release, goBack) {
   const progress = release.state === "running" && `${release.updated} of ${plural(release.instances, "instance")}. `;
   return h(
     "li",
@@ -98,14 +98,21 @@ function releaseRow(/** @type {Schema.ReleaseReply} */ release, goBack) {
     goBack,
     changeList(release),
     h("p", { class: "release-reason" }, progress, release.reason),
+    release.doubts.length > 0 && doubtsOf(release, href),
     release.shipment && shipmentParts(release.shipment, Boolean(release.ended_at)),
     release.code.map((each) => each.digest && h("p", { class: "release-reason" }, codeText(each))),
     release.unseen.length > 0 &&
       h("p", { class: "release-reason" }, `Not seen on the new code: ${release.unseen.join(", ")}`),
-    [...release.warnings, ...release.doubts.map((each) => `Doubt: ${each}`), release.waits_for].map(
+    [...release.warnings, release.waits_for].map(
       (body) => body && h("div", { class: "release-changes" }, notice({ kind: "warn", body })),
     ),
   );
+}
+
+function doubtsOf(/** @type {Schema.ReleaseReply} */ { app, doubts }, /** @type {Context["href"]} */ href) {
+  const failures = link("Show the failed tasks", href("tasks", { app, state: "FAILURE" }));
+  const body = [...doubts, failures].map((each) => h("div", {}, each));
+  return h("div", { class: "release-changes" }, notice({ kind: "warn", title: plural(doubts.length, "doubt"), body }));
 }
 
 function purposeOf(/** @type {Schema.ReleaseReply} */ { restores, undoes }) {

@@ -19,7 +19,7 @@ export function changeList(/** @type {Schema.ReleaseReply} */ { changes, shipmen
   };
   const rows = changes.map(({ parameter, before, after }) =>
     h(
-      "span",
+      "div",
       {},
       h("code", {}, parameter),
       " ",

@@ -108,8 +108,9 @@ class CommandRunner(UseCases):
         run = self._running.get((app, command_id)) or self._ended.get((app, command_id))
         if run is None:
             raise NotFound(
-                f"Branch {self._peers.here!r} has no command {command_id} of {app}. A restart of the "
-                "branch ends its commands, and Cyme does not run them again. Check what it has done."
+                f"Branch {self._peers.here!r} has no command {command_id} of {app}. A restart of "
+                "the branch ends its commands, and Cyme does not run them again. Check how far the "
+                "command has got."
             )
         return run
 

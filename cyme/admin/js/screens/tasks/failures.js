@@ -6,7 +6,7 @@
 import { h, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
 import { guarded } from "../../instances/instance-actions.js";
-import { button, failed, link, panel, time } from "../../parts.js";
+import { badge, button, failed, link, panel, time } from "../../parts.js";
 
 const SHOWN_FIRST = 5;
 
@@ -21,6 +21,11 @@ export function failureGroups(
   let asking = new AbortController();
   let showsAll = false;
 
+  const origin = (/** @type {Schema.FailureGroupReply} */ { apps, new_in_release: number }) => {
+    if (!number) return null;
+    const label = badge(`new in release ${number}`, "warn");
+    return [" ", apps.length === 1 ? link(label, href("apps", apps[0])) : label];
+  };
   const row = (/** @type {Schema.FailureGroupReply} */ group, isChosen) =>
     h(
       "li",
@@ -28,16 +33,15 @@ export function failureGroups(
       h(
         "div",
         { class: "split-text" },
-        h("p", {}, h("strong", {}, `${count(group.count)} × ${group.exception}`), ` in ${group.names.join(", ")}`),
-        h("p", { class: "failure-message" }, link(group.message, href("tasks", group.apps[0] || "-", group.example))),
         h(
           "p",
-          { class: "quiet" },
-          group.place && [h("code", {}, group.place), " · "],
-          group.new_in_release && `new in release ${group.new_in_release} · `,
-          "last ",
-          time(group.last_at),
+          {},
+          h("strong", {}, `${count(group.count)} × ${group.exception}`),
+          ` in ${group.names.join(", ")}`,
+          origin(group),
         ),
+        h("p", { class: "failure-message" }, link(group.message, href("tasks", group.apps[0] || "-", group.example))),
+        h("p", { class: "quiet" }, group.place && [h("code", {}, group.place), " · "], "last ", time(group.last_at)),
       ),
       h(
         "div",
