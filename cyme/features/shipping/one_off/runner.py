@@ -128,6 +128,11 @@ class CommandRunner(UseCases):
         invocation = replace(
             invocation, env={**invocation.env, **self._broker(app, instance, spec)}
         )
+        if not self._embedded.reaches(self._peers.here, name):
+            raise Conflict(
+                f"The app uses the embedded broker of branch {self._embedded.host(app)!r}. "
+                "Run the command there, because no worker would get the tasks that it sends here."
+            )
         instances = () if instance else self._records.instances_of(name)
         user = user_of(spec, (each.spec for each in instances))
         title = title_of(request.command, spec.secrets)

@@ -92,6 +92,7 @@ class OneOffCommands(UseCases):
         return max(
             able,
             key=lambda it: (
+                self._embedded.reaches(it.id, app.name),
                 it.id in owners,
                 it.runs_one_off_commands,
                 it.id == peers.here,
