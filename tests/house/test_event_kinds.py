@@ -58,6 +58,6 @@ def documented(document):
 def _subjects(kinds):
     return {kind.partition(".")[0] for kind in kinds} & {
         *("instance", "app", "queue", "branch", "cluster", "broker", "token", "session"),
-        *("schedule", "schedules", "scaling", "release", "limit"),
+        *("schedule", "schedules", "scaling", "release", "limit", "command"),
         *("alert", "task", "tasks", "worker"),
     }

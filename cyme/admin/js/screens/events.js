@@ -20,6 +20,7 @@ const KINDS = [
   "app",
   "queue",
   "release",
+  "command",
   "scaling",
   "schedule",
   "tasks",
