@@ -23,6 +23,7 @@ from cyme.features.shipping.dependencies.reading import (
     split_logins,
 )
 from cyme.features.shipping.dependencies.syntax import is_public
+from cyme.features.shipping.dependencies.uv import other_version
 from cyme.features.shipping.dependencies.values import Dependencies, Format
 from cyme.features.shipping.disk import check_room
 from cyme.features.shipping.locks import ITSELF, Lock
@@ -226,7 +227,11 @@ class Tools:
         cwd: Path | None = None,
         more: Mapping[str, str | None] | None = None,
     ) -> str:
-        uv = find_uv_bin(), "--no-progress", "--color=never"
+        plain = "--no-progress", "--color=never"
+        uv: list[str | Path] = [find_uv_bin(), *plain]
+        if cwd and (required := other_version(cwd)):  # in the project, this uv refuses all work
+            uv += ["--directory", self.scratch, "tool", "run", "--python", sys.executable]
+            uv += [f"--from=uv{required}", "uv", *plain, "--directory", cwd]
         return self._run(what, *uv, *arguments, cwd=cwd, more=more)
 
     def _run(

@@ -101,6 +101,13 @@ def test_a_machine_with_another_patch_adds_what_that_needs(site, monkeypatch):
     assert installed(site.ship({"requirements.txt": "outer"})) == {"outer", "tool"}
 
 
+def test_a_project_gets_the_uv_that_it_requires(site):
+    package_index.add_module(site.index, "uv", "0.1", source="raise SystemExit('the other uv')")
+    with pytest.raises(BuildFailed) as failure:
+        site.ship({"pyproject.toml": f'{PROJECT}[tool.uv]\nrequired-version = "0.1"'})
+    assert "the other uv" in failure.value.log
+
+
 BUILD = """
 import os, tool
 open(os.environ["PRODUCT"], "x")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -60,7 +61,7 @@ def text_of(path: Path) -> str:
         raise BuildFailed(f"{path.name} is larger than 16 MiB")
     content = path.read_bytes()
     try:
-        return decoded(content)
+        return re.sub(r"\r(?!\n)", "\n", decoded(content))
     except ValueError as exc:
         if b"\0" in content:
             raise BuildFailed(f"{path.name} cannot be read: {exc}") from exc

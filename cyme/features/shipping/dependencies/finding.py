@@ -9,13 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cyme.features.shipping.dependencies import pyproject, requirements, uv
-from cyme.features.shipping.dependencies.files import (
-    at,
-    inside,
-    project_in,
-    table_of,
-    well_formed,
-)
+from cyme.features.shipping.dependencies.files import at, inside, project_in, table_of, well_formed
 from cyme.features.shipping.programs import BuildFailed
 
 LOCKS = ("uv.lock", "pylock.toml", "poetry.lock", "pdm.lock", "Pipfile.lock")
@@ -65,7 +59,7 @@ def find(root: Path, workdir: str, named: str | None = None, earlier: str | None
         path, reason = root / earlier, "the app keeps its file"
     else:
         path = paths[0]
-        reason = "it is the project's lock" if path.name in LOCKS else "Cyme finds no lock in use"
+        reason = "it is the project's lock" if path.name in LOCKS else ""
     others = sorted(it for pattern in _OTHERS for it in directory_of(path).glob(pattern))
     used = {path, *(requirements.files_of(root, path) if path.suffix == ".txt" else ())}
     if path.name in LOCKS:

@@ -9,9 +9,7 @@ from typing import NamedTuple
 from packaging.requirements import Requirement
 from packaging.version import Version
 
-from cyme.features.shipping.dependencies.files import (
-    Table,
-)
+from cyme.features.shipping.dependencies.files import Table
 from cyme.features.shipping.dependencies.syntax import (
     ALWAYS,
     NEVER,
@@ -20,9 +18,7 @@ from cyme.features.shipping.dependencies.syntax import (
     normal,
     with_extras,
 )
-from cyme.features.shipping.dependencies.values import (
-    Selection,
-)
+from cyme.features.shipping.dependencies.values import Selection
 from cyme.features.shipping.programs import BuildFailed
 
 #: Markers can multiply the ways through a lock.

@@ -6,13 +6,8 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 
 from cyme.features.shipping.dependencies.graph import closure
-from cyme.features.shipping.dependencies.syntax import (
-    normal,
-)
-from cyme.features.shipping.dependencies.values import (
-    Dependencies,
-    Selection,
-)
+from cyme.features.shipping.dependencies.syntax import normal
+from cyme.features.shipping.dependencies.values import Dependencies, Selection
 from cyme.features.shipping.programs import BuildFailed
 from cyme.text.words import listed
 
@@ -22,7 +17,11 @@ _PACKAGES = {
     "fitz": "pymupdf", "mysqldb": "mysqlclient", "pil": "pillow", "pkg-resources": "setuptools",
     "sklearn": "scikit-learn", "skimage": "scikit-image",
 }  # fmt: skip
-MISSING = re.compile(r"No module named '([\w.]+)'|has no (celery)\b")
+#: Django, Celery and kombu replace the error of an import with sentences of their own.
+MISSING = re.compile(
+    r"No module named '([\w.]+)'|has no (celery)\b|Error loading (psycopg|MySQLdb)"
+    r"|install the (\w+) library|'NoneType' object has no attribute '(Redis)'"
+)
 
 
 def check(dependencies: Dependencies, selection: Selection) -> None:
@@ -60,7 +59,7 @@ def advice(
     """Return a sentence about the extra or the group that has a missing module; empty if none."""
     if not (missing := MISSING.search(error)):
         return ""
-    module = missing[1] or missing[2]
+    module = "".join(missing.groups(""))
     offers = [("extra", *it) for it in extras.items()] + [("group", *it) for it in groups.items()]
     matches = [
         (distance, len(packages), kind, name, package)
@@ -79,5 +78,5 @@ def _distance(module: str, package: str) -> int | None:
     """Return how much two names differ; None if they are unrelated. No lock names modules."""
     name = _PACKAGES.get(normal(module), normal(module))
     letters = "-?".join(name.replace("-", ""))
-    pattern = rf"(py|python|django|flask)?-?{letters}(py|-.*)?"
+    pattern = rf"(py|python|django|flask)?-?{letters}\d?(py|-.*)?"
     return abs(len(package) - len(name)) if re.fullmatch(pattern, package) else None

@@ -8,10 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from cyme.features.shipping.dependencies import pyproject
-from cyme.features.shipping.dependencies.files import (
-    Table,
-    at,
-)
+from cyme.features.shipping.dependencies.files import Table, at
 from cyme.features.shipping.dependencies.graph import Need, Package, needed
 from cyme.features.shipping.dependencies.syntax import (
     index_options,
@@ -22,10 +19,7 @@ from cyme.features.shipping.dependencies.syntax import (
     parsed,
     remote,
 )
-from cyme.features.shipping.dependencies.values import (
-    Dependencies,
-    Selection,
-)
+from cyme.features.shipping.dependencies.values import Dependencies, Selection
 from cyme.features.shipping.programs import BuildFailed
 
 

@@ -6,10 +6,7 @@ import hashlib
 import json
 from collections.abc import Iterator
 
-from cyme.features.shipping.dependencies.files import (
-    Table,
-    at,
-)
+from cyme.features.shipping.dependencies.files import Table, at
 from cyme.features.shipping.dependencies.syntax import (
     index_options,
     line_of,
@@ -18,10 +15,7 @@ from cyme.features.shipping.dependencies.syntax import (
     of_repository,
     remote,
 )
-from cyme.features.shipping.dependencies.values import (
-    Dependencies,
-    Selection,
-)
+from cyme.features.shipping.dependencies.values import Dependencies, Selection
 
 _SETTINGS = frozenset({"source", "requires", "scripts", "pipfile", "pipenv"})
 _IN_LOCK = {"packages": "default", "dev-packages": "develop"}

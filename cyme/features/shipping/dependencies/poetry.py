@@ -9,10 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from cyme.features.shipping.dependencies import pyproject
-from cyme.features.shipping.dependencies.files import (
-    Table,
-    at,
-)
+from cyme.features.shipping.dependencies.files import Table, at
 from cyme.features.shipping.dependencies.graph import Need, Package, needed
 from cyme.features.shipping.dependencies.syntax import (
     NEVER,
@@ -26,10 +23,7 @@ from cyme.features.shipping.dependencies.syntax import (
     remote,
     with_extras,
 )
-from cyme.features.shipping.dependencies.values import (
-    Dependencies,
-    Selection,
-)
+from cyme.features.shipping.dependencies.values import Dependencies, Selection
 
 
 def read(lock: Table, project: Table, selection: Selection, into: Dependencies) -> None:

@@ -6,20 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from cyme.features.shipping.dependencies.files import (
-    Table,
-    at,
-)
-from cyme.features.shipping.dependencies.syntax import (
-    applies,
-    normal,
-    parsed,
-)
-from cyme.features.shipping.dependencies.values import (
-    LOCAL,
-    Dependencies,
-    Selection,
-)
+from cyme.features.shipping.dependencies.files import Table, at
+from cyme.features.shipping.dependencies.syntax import applies, normal, parsed
+from cyme.features.shipping.dependencies.values import LOCAL, Dependencies, Selection
 from cyme.features.shipping.programs import BuildFailed
 
 

@@ -23,11 +23,7 @@ from cyme.features.shipping.dependencies.files import (
     table_of,
     well_formed,
 )
-from cyme.features.shipping.dependencies.values import (
-    LOGIN,
-    Dependencies,
-    Selection,
-)
+from cyme.features.shipping.dependencies.values import LOGIN, Dependencies, Selection
 from cyme.features.shipping.programs import BuildFailed
 
 _PINNED_LOGIN = re.compile(rf"(?m)^([\w.-]+) @ [\w+]+://({LOGIN.pattern})")
@@ -107,6 +103,7 @@ def staleness(path: Path, selection: Selection) -> tuple[str, str] | None:
             why = pyproject.unmet(project, lock.get("packages", ()), selection)
             commands = {"pdm": "pdm lock --update-reuse", "pip": "pip lock ."}
             command = commands.get(lock.get("created-by", ""), "uv export -o pylock.toml")
+    why = why if lock else "it is empty"
     return (why, command) if why else None
 
 

@@ -6,15 +6,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from cyme.features.shipping.dependencies.files import (
-    inside,
-    text_of,
-)
-from cyme.features.shipping.dependencies.values import (
-    LOCAL,
-    OPTION,
-    Dependencies,
-)
+from cyme.features.shipping.dependencies.files import inside, text_of
+from cyme.features.shipping.dependencies.values import LOCAL, OPTION, Dependencies
 
 _COMMENT = re.compile(r"(?m)(^|[ \t])#.*$")
 _INCLUDE = re.compile(r"(-r|--requirement|-c|--constraint)[\s=]*(?!.*://)(.+)")

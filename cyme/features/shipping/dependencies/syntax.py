@@ -14,9 +14,7 @@ from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from cyme.features.shipping.dependencies.files import (
-    Table,
-)
+from cyme.features.shipping.dependencies.files import Table
 
 ALWAYS, NEVER = 'python_version >= "3"', 'python_version < "3"'
 

@@ -6,32 +6,20 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatch
+from importlib import metadata
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 from packaging.specifiers import SpecifierSet
 
 from cyme.features.shipping.dependencies import pdm, pyproject
-from cyme.features.shipping.dependencies.files import (
-    Table,
-    at,
-    project_in,
-    table_of,
-)
+from cyme.features.shipping.dependencies.files import Table, at, project_in, table_of, well_formed
 from cyme.features.shipping.dependencies.graph import closure
-from cyme.features.shipping.dependencies.syntax import (
-    applies,
-    normal,
-    parsed,
-)
-from cyme.features.shipping.dependencies.values import (
-    Dependencies,
-    Format,
-    Selection,
-)
+from cyme.features.shipping.dependencies.syntax import applies, normal, parsed, ranges_of
+from cyme.features.shipping.dependencies.values import Dependencies, Format, Selection
 from cyme.text.words import listed
 
-_DIRECT = frozenset({"git", "url", "path", "directory", "editable", "virtual", "workspace"})
+_DIRECT = frozenset({"git", "url", "path", "directory", "editable", "virtual"})
 
 
 def read(lock: Table, directory: Path, selection: Selection, into: Dependencies) -> None:
@@ -99,6 +87,15 @@ def members_of(directory: Path) -> dict[str, Table]:
     return members
 
 
+@well_formed()
+def other_version(directory: Path) -> str | None:
+    """Return the range of uv that a project demands, unless the uv of Cyme is in it."""
+    own = directory / "uv.toml"
+    settings = table_of(own) if own.is_file() else at(project_in(directory), "tool", "uv")
+    required = ranges_of(settings.get("required-version", ""))[0]
+    return str(required) if required and metadata.version("uv") not in required else None
+
+
 def has_celery(lock: Table, project: Table) -> bool:
     """Return whether a member of a workspace could run a worker without the other members."""
     needs = {}
@@ -151,7 +148,9 @@ def _changed(
     wanted = [each for each in parsed(lines) if applies(each.marker, python, [extra])]
     locked = [each for each in locked if applies(each.get("marker"), python, [extra])]
     # The lock drops the range of a package that does not come from an index.
-    direct = {it["name"]: it for it in locked if it.keys() & _DIRECT}
+    direct = {it["name"] for it in locked if it.keys() & _DIRECT}
+    direct |= {name for name, source in sources.items() if "workspace" in source}
+    copies = {it["name"]: it for it in locked}
 
     def key(name: str, extras: Iterable[str], versions: object) -> tuple[str, object, object]:
         allowed = SpecifierSet("" if name in direct else str(versions))
@@ -160,15 +159,17 @@ def _changed(
     ours = {key(normal(each.name), each.extras, each.specifier) for each in wanted}
     theirs = {key(it["name"], it.get("extras", ()), it.get("specifier", "")) for it in locked}
     urls = {normal(each.name): each.url for each in wanted}
-    moved = {it for it in urls if _has_moved(urls[it], at(sources, it), at(direct, it))}
+    moved = {it for it in urls if _has_moved(urls[it], at(sources, it), at(copies, it))}
     return moved | {name for name, _, _ in ours ^ theirs}
 
 
 def _has_moved(url: str | None, source: Table | list[Table], locked: Table) -> bool:
     """Return whether a package has another kind of source, another file or another revision."""
-    if isinstance(source, list) or "marker" in source:
+    if isinstance(source, list) or source.keys() & {"marker", "workspace"}:
         return False
-    if bool(url or source.keys() & _DIRECT) != bool(locked):
+    if "index" in source:
+        return "index" not in locked
+    if bool(url or source.keys() & _DIRECT) != bool(locked.keys() & _DIRECT):
         return True
     path = urlsplit(source.get("url") or url or "").path
     if "url" in locked:
