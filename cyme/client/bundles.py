@@ -89,6 +89,10 @@ def make_bundle(
 
 
 def failure_text(made: Info) -> str:
+    if not made["log"]:  # no program has failed
+        return (
+            f"Nothing was deployed. Branch {made['branch']} reports: {made['detail'].rstrip('.')}."
+        )
     return f"No worker has restarted. The build failed on branch {made['branch']}: {made['detail']}"
 
 

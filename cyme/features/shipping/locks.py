@@ -29,6 +29,7 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     pins: str = ""  # a requirements file; empty if uv reads the project's own lock
     resolved_with: str = ""  # the Python with its patch, if Cyme has resolved the pins
     wished_python: str = ""  # comes first on a machine that has it
+    is_beyond_0_4: bool = False
     member: str = ""
     extras: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -39,16 +40,21 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     other_groups: dict[str, list[str]] = {}
 
     @property
-    def options(self) -> list[str]:
-        """The options of its deploy that Cyme 0.4 lacks."""
-        given = {"--extra": self.extras, "--group": self.groups, "--build": self.build}
+    def novelties(self) -> list[str]:
+        """What Cyme 0.4 lacks to build it."""
+        given = {
+            "--extra": self.extras,
+            "--group": self.groups,
+            "--build": self.build,
+            f"a reader for this {self.file}": self.is_beyond_0_4,
+        }
         return [name for name, value in given.items() if value]
 
     def selection(self, python: str) -> Selection:
         return Selection(python=python, extras=self.extras, groups=self.groups, member=self.member)
 
     def encoded(self) -> bytes:
-        format_ = self.format + (_WITH_OPTIONS if self.options else "")
+        format_ = self.format + (_WITH_OPTIONS if self.novelties else "")
         return msgspec.json.encode(msgspec.to_builtins(self) | {"format": format_})
 
     @classmethod

@@ -95,6 +95,7 @@ class Resolver:
             pins=pins + (ITSELF if has_itself else ""),
             resolved_with=resolved_with,
             wished_python=allowed.wish,
+            is_beyond_0_4=dependencies.is_beyond_0_4,
             member=selection.member,
             extras=selection.extras,
             groups=selection.groups,

@@ -182,11 +182,12 @@ class Bundles(UseCases):
 
     def _check_branches(self, lock: Lock) -> None:
         """An earlier branch could not build the bundle, and would drop its options in a deploy."""
-        for info in self._peers.infos() if lock.options else ():
+        for info in self._peers.infos() if lock.novelties else ():
             if not (info.is_absent or info.knows_build_options):
+                export = ", or export the lock for --requirements" if lock.is_beyond_0_4 else ""
                 raise BuildFailed(
                     f"branch {info.id} has Cyme {info.version}, which lacks "
-                    f"{listed(lock.options)}. Upgrade it first"
+                    f"{listed(lock.novelties)}. Upgrade it first{export}"
                 )
 
     def _lock_of(self, bundle: str | None) -> Lock | None:

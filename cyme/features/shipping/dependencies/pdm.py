@@ -27,6 +27,7 @@ def read(lock: Table, project: Table, selection: Selection, into: Dependencies) 
     pyproject.offer(project, into)
     _check_locked(lock, project, selection)
     into.add(index_options(at(project, "tool", "pdm", "source")))
+    into.is_beyond_0_4 = bool(into.options)  # otherwise the pins are all that it needs
     entries, older_files = lock.get("package", ()), at(lock, "metadata", "files")
     for entry, marker in _selected(entries, project, selection):
         key = f"{normal(entry['name'])} {entry.get('version')}"

@@ -33,6 +33,7 @@ def read(lock: Table, selection: Selection, into: Dependencies) -> None:
     into.groups = {name: set(map(normal, packages)) for name, packages in groups.items()}
     chosen = {name: it for each in selection.groups for name, it in at(groups, each).items()}
     for name, entry in (chosen | lock["default"]).items():
+        into.is_beyond_0_4 |= bool(entry.keys() & {"git", "path", "file"})
         keyed = " and ".join(f"{key} {entry[key]}" for key in _MARKERS if key in entry)
         marker = entry.get("markers") or keyed
         hashes = () if "git" in entry else entry.get("hashes", ())
