@@ -34,10 +34,9 @@ READERS = {
     ROOT / "cyme/application/worker_commands.py",
     ROOT / "cyme/models/worker_options.py",
     ROOT / "cyme/client/packing.py",
-    *(
-        ROOT / f"cyme/features/shipping/{it}.py"
-        for it in ("dependencies", "foreign_locks", "tools")
-    ),
+    ROOT / "cyme/client/git_versions.py",
+    ROOT / "cyme/features/shipping/tools.py",
+    *(ROOT / "cyme/features/shipping/dependencies").glob("*.py"),
 }
 MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)
 
@@ -53,6 +52,7 @@ FOREIGN_FLAGS = {
     *("--path", "--venv"),  # of Poetry and Pipenv
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
     *("--recursive", "--short"),  # of git
+    *("--no-dev", "--no-root", "--no-update", "--only", "--package", "--prod"),  # of installers
     "--now",  # of systemctl
     *("--home-dir", "--shell", "--system", "--user-group"),  # of useradd
     *("--askpass", "--tls", "--user"),  # of redis-cli
