@@ -138,3 +138,8 @@ def test_no_route_shows_a_viewer_a_secret(branch):
                     shown |= {template} if reply.status_code == 200 else set()
     assert {"/", "/{app}", "/instances", "/{app}/instances/{name}", "/queues", "/events"} < shown
     assert {"/metrics", "/cluster/vitals", "/openapi.json", "/branches/{branch}"} < shown
+
+
+def test_only_a_local_caller_gets_the_variables_of_a_command(branch):
+    options = {"json": {"command": ["sh"]}, "headers": ADMIN, "remote_addr": "192.0.2.77"}
+    assert branch.closed.post("/foo/invocations", **options).status_code == 403

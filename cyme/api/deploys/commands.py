@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal
 
+import psutil
 from msgspec import Meta, Struct
 
 from cyme.api.inputs import Flag, Text, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, path_of, reply
+from cyme.errors import Forbidden
 from cyme.features.shipping.one_off.runner import TIME_LIMIT_S, CommandRequest, branch_of
 from cyme.models.access import Role
 
@@ -131,6 +133,13 @@ class CommandsResource(Resource):
     )
     def prepare_command(self, req: ApiRequest, app: str) -> InvocationReply:
         """Record the event of a command that ``cyme-branch exec`` then starts itself."""
+        if not _is_of_this_machine(req.remote_addr):
+            raise Forbidden("Only a caller on the branch's machine may do this. Use 'cyme exec'.")
         request = CommandRequest(**req.given)
         how = self._service.commands.for_terminal(app, request, caller=req.caller)
         return InvocationReply(how.command, how.env, str(how.cwd))
+
+
+def _is_of_this_machine(address: str) -> bool:
+    own = {it.address.partition("%")[0] for some in psutil.net_if_addrs().values() for it in some}
+    return address.removeprefix("::ffff:").partition("%")[0] in own

@@ -19,7 +19,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError
 from cyme.features.shipping import programs
 from cyme.features.shipping.directories import BundleDirectories
-from cyme.features.shipping.invocations import invocation_of, note_of_written
+from cyme.features.shipping.invocations import broker_variable, invocation_of, note_of_written
 from cyme.features.shipping.programs import BuildFailed, Output, failure_of
 from cyme.features.shipping.rules.progress import NOT_REPEATED, open_command
 from cyme.greenlets.threads import in_thread
@@ -112,12 +112,14 @@ class ReleaseCommands(UseCases):
         spec = bundles.localized(release.after.spec, self._records.branch_dir)
         try:
             invocation = invocation_of(shlex.split(note.run.command), spec, self._interpreter)
+            # The new code loads after the command, so the running code shows who names the broker.
+            application = self._find_application(None, self._records.app(release.app))
             self._store(release, note)
             programs.run(
                 self._interpreter,
                 invocation.command,
                 what="it",
-                env=invocation.env,
+                env={**invocation.env, **broker_variable(spec, application, self._default_broker)},
                 cwd=invocation.cwd,
                 check=lambda: self._check_wanted(release),
                 output=running.output,

@@ -9,11 +9,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from cyme.application.launch import source_of
+from cyme.application.launch import BROKER_VARIABLE, source_of
 from cyme.application.locations import LOCATION_VARIABLE, location_of
+from cyme.brokers.urls import settled
 from cyme.interpreter import as_user
 from cyme.interpreter.programs import Interpreter, check_paths
-from cyme.models.records import WorkerSpec, env_map
+from cyme.models.application import Application
+from cyme.models.records import Broker, WorkerSpec, env_map
 from cyme.text.words import listed
 
 
@@ -49,6 +51,16 @@ def invocation_of(command: Sequence[str], spec: WorkerSpec, interpreter: Interpr
     }
     program = python if command[0] in {"python", "python3"} else command[0]
     return Invocation([program, *command[1:]], env, Path(workdir))
+
+
+def broker_variable(
+    spec: WorkerSpec, application: Application | None, default: Broker
+) -> dict[str, str]:
+    """Return the variable that leads a command's tasks to the broker of the workers."""
+    may_have_own = spec.application_name and (application is None or application.broker is not None)
+    if spec.broker is None and may_have_own:
+        return {}
+    return {BROKER_VARIABLE: settled(spec.broker or default).url}
 
 
 def note_of_written(files: Sequence[str]) -> str:

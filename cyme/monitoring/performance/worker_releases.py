@@ -34,7 +34,9 @@ def release_at(moment: float, instance: str, releases: Sequence[Release]) -> int
 def withdrawn(releases: Sequence[Release]) -> frozenset[int]:
     """Return the releases that have gone back, or that a rollback has undone."""
     reverted = {each.number for each in releases if each.state is ReleaseState.REVERTED}
-    undone = {number for each in completed(releases) for number in undone_by(each)}
+    undone: set[int] = set()
+    for each in reversed(completed(releases)):
+        undone = undone.union(undone_by(each)) - {each.restores}
     return frozenset(reverted | undone)
 
 

@@ -83,3 +83,5 @@ def test_a_return_restores_what_releases_have_changed_and_nothing_else():
     rollback = release(4, undoes=since.number, restores=1, state=ReleaseState.DONE)
     assert withdrawn([rollback, *history.latest_first]) == {2, 3}
     assert releases.rollback_purpose(rollback) == "returns to release 1"
+    forward = release(5, undoes=4, restores=3, state=ReleaseState.DONE)
+    assert withdrawn([forward, rollback, *history.latest_first]) == {2, 4}

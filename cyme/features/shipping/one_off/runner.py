@@ -11,14 +11,17 @@ from functools import partial
 
 from gevent.pool import Pool
 
-from cyme.application.launch import BROKER_VARIABLE
 from cyme.application.released import in_revision, wanted_spec
-from cyme.brokers.urls import settled
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotFound, Overloaded, WorkerStartFailed
 from cyme.features.shipping.directories import BundleDirectories
-from cyme.features.shipping.invocations import Invocation, invocation_of, note_of_written
+from cyme.features.shipping.invocations import (
+    Invocation,
+    broker_variable,
+    invocation_of,
+    note_of_written,
+)
 from cyme.features.shipping.one_off.run import NOT_STARTED, CommandOutput, Run
 from cyme.features.shipping.programs import failure_of
 from cyme.features.shipping.rules.one_off import title_of, user_of
@@ -151,14 +154,10 @@ class CommandRunner(UseCases):
         return spec
 
     def _broker(self, app: App, instance: Instance | None, spec: WorkerSpec) -> dict[str, str]:
-        """Return the variable that leads the command's tasks to the broker of the workers."""
         if spec.broker is None and spec.application_name is not None:
             with suppress(WorkerStartFailed):  # the command may be the repair
                 self._applications.insist_on(app, LOAD_WAIT_S)
-            application = self._find_application(instance, app)
-            if application is None or application.broker is not None:
-                return {}
-        return {BROKER_VARIABLE: settled(spec.broker or self._default_broker).url}
+        return broker_variable(spec, self._find_application(instance, app), self._default_broker)
 
     # --- running --------------------------------------------------------------------------------
 
