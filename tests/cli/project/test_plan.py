@@ -79,7 +79,7 @@ def test_code_that_does_not_load_creates_no_app(cli, house):
 @pytest.mark.parametrize("url", ["redis://:hush@127.0.0.1:7000/0", "redis://alias:7000/0"])
 def test_a_second_app_stops_unless_it_shares_on_purpose(cli, house, url):
     house.admin.apps.put("shop", {"celery_app": "shop", "broker": Broker(url)})
-    refusal = cli("deploy staging --from . env.API_KEY=hush", code=5).err
+    refusal = cli("deploy staging --from . --nowait env.API_KEY=hush", code=5).err
     assert "'broker=redis://:********@127.0.0.1:7000/2'" in refusal
     assert "hush" not in refusal
     assert house.service.apps.names() == ["shop"]
