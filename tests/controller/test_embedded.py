@@ -80,3 +80,21 @@ def test_only_that_machine_sends_scales_and_starts_workers(house):
         rules.check_machine(stray)
     house.members.answer = lambda *_: None
     assert house.service.scaler.duty.in_charge("shop") != "b1"
+
+
+def test_another_machine_is_asked_about_its_own_embedded_broker(house, monkeypatch):
+    diagnoses, keys = house.service.diagnoses, []
+
+    def ask(_leaders, _broker, call, **arguments):
+        keys.append(arguments["key"])
+        return call(**arguments)
+
+    monkeypatch.setattr(type(house.service.context.leaders), "ask", ask)
+    house.put()
+    diagnoses.why()
+    house.give_away("w1")
+    diagnoses.why()
+    assert ["127.0.0.1" in each for each in keys] == [True, False]
+    own, foreign = (diagnoses.diagnosis_here(each, None, timeout_s=3) for each in keys)
+    assert own.basis == foreign.basis
+    assert foreign != diagnoses.diagnosis_here("redis://other:1/0", None, timeout_s=3)
