@@ -29,6 +29,7 @@ from cyme.interpreter.children import output_file
 from cyme.interpreter.programs import Interpreter, are_unchanged
 from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource, application_of
+from cyme.models.bundles import bundle_in
 from cyme.models.parameters import uncontrolled
 from cyme.models.records import WorkerSpec
 from cyme.store.files import replace_file
@@ -132,7 +133,9 @@ class ApplicationLoader:
             "" if application.is_broker_overridden else uncontrolled(application.broker_url or "")
         )
         if lack := answer.get("lack_of_transport"):
-            reason = reason or f"{lack}; correct its URL, or install its driver for {source.python}"
+            is_built = bundle_in(source.python)  # nobody installs into such an environment by hand
+            where = "with the project's dependencies" if is_built else f"for {source.python}"
+            reason = reason or f"{lack}; correct its URL, or install its driver {where}"
         if reason:
             raise UnusableBroker(
                 f"The application {source.celery_app!r} cannot use its broker: {reason}"
@@ -158,6 +161,10 @@ class ApplicationLoader:
         data: Any = ast.literal_eval(answer) if answer else {"error": _last_line(output, status)}
         if not isinstance(data, Mapping):
             raise TypeError("it is not a map")
+        if "lacks" in data and bundle_in(source.python):
+            raise WorkerStartFailed(
+                f"No module named {data['lacks']!r} is among the installed dependencies."
+            )
         if "lacks" in data:
             raise WorkerStartFailed(
                 f"{source.python!r} has no {data['lacks']}. Install it there (pip install celery), "

@@ -384,6 +384,15 @@ def test_a_broker_that_cannot_work_is_refused_unless_another_is_set_in_cyme(proj
     assert applications(project).load(source(project, env=env)).celery
 
 
+def test_a_missing_driver_of_redis_is_named(project):
+    (project / "shop.py").write_text(
+        "import celery\napp = celery.Celery(broker='redis://127.0.0.1:1')\n"
+        "app.connection_for_read = lambda: None.Redis  # as kombu 5.6 does\n"
+    )
+    with pytest.raises(WorkerStartFailed, match="No module named 'redis'"):
+        applications(project).load(source(project))
+
+
 def test_what_is_missing_is_named(project):
     here = applications(project)
     venv.create(project / "venv", with_pip=False)

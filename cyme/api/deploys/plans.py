@@ -36,6 +36,7 @@ class DeployPlanReply(Struct, frozen=True, kw_only=True):
     server at which no queue would be ``shared``. ``periodic_origin`` is ``application`` or
     ``django``, and ``periodic_tasks`` is null if they are unknown.
     ``start_timeout`` is the time that a worker needs at most to answer, in seconds.
+    ``cores`` is Celery's default concurrency on that branch, once the application has loaded.
     """
 
     state: StepState
@@ -53,6 +54,7 @@ class DeployPlanReply(Struct, frozen=True, kw_only=True):
     separate_broker: str | None
     start_timeout: float
     warnings: Sequence[str]
+    cores: int | None
 
 
 class PlansResource(Resource):

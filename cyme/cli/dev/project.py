@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 import warnings
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain
@@ -18,18 +18,17 @@ from pathlib import Path
 from typing import Final
 
 from cyme.application.worker_commands import program_name
+from cyme.cli.dev.mentions import DEPTH_MAX, mentions_in, root_of, text_of
 from cyme.cli.dev.products import Product, by_files, by_hints
 from cyme.cli.dev.saves import files_in
 from cyme.cli.exits import BadUsage, CommandFailed
 from cyme.client.packing import is_private
 from cyme.importing import procfile
 from cyme.importing.files import services_in
-from cyme.importing.services import UNKNOWN, Sources, Unreadable, absolute
+from cyme.importing.services import UNKNOWN, Service, Sources, Unreadable, absolute
 from cyme.importing.workers import Process, processes_of
 from cyme.models.command_lines import WORKER, app_name
 
-#: An application's module is at most this many directories below the project's.
-DEPTH_MAX: Final = 3
 IMPORT_S: Final = 30.0
 
 _SETTINGS: Final = "DJANGO_SETTINGS_MODULE"
@@ -38,6 +37,7 @@ _PROCESS_FILES: Final = (
     "Procfile",
     *("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"),
 )
+_MANIFESTS: Final = ("pyproject.toml", "requirements.txt", "Pipfile")
 _OF_POOL: Final = re.compile(r"pool|m.._concurrency|--.*(time-limit|per-child|prefetch-multiplier)")
 #: For each tool, the file that shows its use, and the arguments that print its environment.
 _TOOLS: Final = {
@@ -63,6 +63,8 @@ class Found:
     is_command: bool = False
     #: The pool and the limits of each worker line of a Procfile.
     pools: Sequence[Mapping[str, object]] = ()
+    #: The options of a worker command in a README or a script, with that file.
+    unused_options: Sequence[str] = ()
 
     @property
     def name(self) -> str:
@@ -136,8 +138,9 @@ def applications_of(
     return (
         _in_process_files(directory, environ, for_deploy=for_deploy)
         or _installed(directory, by_files(directory, environ))
-        or _in_modules(directory, environ)
+        or _as_mentioned(_in_modules(directory, environ, _is_application), directory, environ)
         or _installed(directory, by_hints(directory, environ))
+        or _in_modules(directory, environ, _is_attribute)
     )
 
 
@@ -162,7 +165,7 @@ def _other_environments(
     directory: Path, environ: Mapping[str, str]
 ) -> Iterator[tuple[str | None, str]]:
     """Yield the environments outside of the project. Only their tools know where they are."""
-    has_poetry = "[tool.poetry" in _text(directory / "pyproject.toml")
+    has_poetry = "[tool.poetry" in text_of(directory / "pyproject.toml")
     for tool, (lock, *question) in _TOOLS.items():
         is_used = (directory / lock).is_file() or (tool == "Poetry" and has_poetry)
         if is_used and (program := shutil.which(tool.lower(), path=environ.get("PATH"))):
@@ -265,7 +268,7 @@ def _started_by(path: Path, sources: Sources) -> Iterator[Found]:
             env = parameters.get("env", {}) if service.mounts is None else {}
             name = parameters.get("worker_command") or parameters["celery_app"]
             if not UNKNOWN.search(name):
-                yield Found(
+                found = Found(
                     celery_app=name,
                     is_command="worker_command" in parameters,
                     origin=path.name,
@@ -274,6 +277,18 @@ def _started_by(path: Path, sources: Sources) -> Iterator[Found]:
                     queues=parameters.get("queues", ()),
                     pools=[_pool_of(process)] if is_procfile and is_worker else [],
                 )
+                is_local = service.mounts is None or found.is_command
+                yield found if is_local else _outside_container(found, service, sources.environ)
+
+
+def _outside_container(found: Found, service: Service, environ: Mapping[str, str]) -> Found:
+    """An image may have one subdirectory of the project, or the whole project as a package."""
+    package = Path(service.workdir or "/").name
+    for name in (found.celery_app, found.celery_app.removeprefix(f"{package}.")):
+        if root := root_of(name, [found.workdir]):
+            here = _below(root, name, found.origin, found.workdir, environ)
+            return replace(here, queues=found.queues)
+    return found
 
 
 def _pool_of(worker: Process) -> dict[str, object]:
@@ -284,17 +299,52 @@ def _pool_of(worker: Process) -> dict[str, object]:
 # --- modules -------------------------------------------------------------------------------------
 
 
-def _in_modules(directory: Path, environ: Mapping[str, str]) -> list[Found]:
+def _as_mentioned(guessed: list[Found], directory: Path, environ: Mapping[str, str]) -> list[Found]:
+    """Prefer the module of the project's own worker command, which often imports the tasks."""
+    mentions = list(mentions_in(directory))
+    if guessed:
+        mentions = [it for it in mentions if not _is_aside(it.module.relative_to(directory))]
+    modules = {each.module for each in mentions}
+    if len(modules) != 1:
+        return guessed
+    first = mentions[0]
+    origin = str(first.file.relative_to(directory))
+    found = _below(first.root, first.celery_app, origin, directory, environ)
+    # Another spelling of the same import would only change the app's record.
+    same = [it for it in guessed if directory / it.origin in modules and it.name == found.name]
+    options = (
+        f"{' '.join(each.options)} in {each.file.relative_to(directory)}"
+        for each in mentions
+        if each.options
+    )
+    return [
+        replace(
+            same[0] if len(same) == 1 else found,
+            queues=[*dict.fromkeys(name for each in mentions for name in each.queues)],
+            unused_options=[*dict.fromkeys(options)],
+        )
+    ]
+
+
+def _is_aside(relative: Path) -> bool:
+    return any(map(_NOT_THE_APPLICATION.fullmatch, relative.parts))
+
+
+def _in_modules(
+    directory: Path, environ: Mapping[str, str], is_wanted: Callable[[ast.expr | None], bool]
+) -> list[Found]:
     applications = []
     for path in sorted(map(Path, files_in(directory, DEPTH_MAX))):
         relative = path.relative_to(directory)
-        if path.suffix != ".py" or any(map(_NOT_THE_APPLICATION.fullmatch, relative.parts)):
+        if path.suffix != ".py" or _is_aside(relative):
+            continue
+        if not (variables := _applications_in(path, is_wanted)):
             continue
         root = _import_root(path, directory)
         module = ".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")
         applications += [
             _below(root, f"{module}:{variable}", str(relative), directory, environ)
-            for variable in _applications_in(path)
+            for variable in variables
         ]
     # Django's own application is in the package of its settings.
     usual = [
@@ -306,17 +356,18 @@ def _in_modules(directory: Path, environ: Mapping[str, str]) -> list[Found]:
 
 
 def _located(named: str, directory: Path, environ: Mapping[str, str]) -> Found:
-    """Return an application by its name, which may be that of a module in ``src``."""
+    """Return an application by its name, which may be that of a module in a subdirectory."""
     top = re.split("[.:]", named)[0]
     roots = (directory, directory / "src")
     with_it = (each for each in roots if (each / top).is_dir() or (each / f"{top}.py").is_file())
-    return _below(next(with_it, directory), named, "", directory, environ)
+    root = next(with_it, None) or root_of(named, [directory]) or directory
+    return _below(root, named, "", directory, environ)
 
 
 def _below(
     root: Path, celery_app: str, origin: str, directory: Path, environ: Mapping[str, str]
 ) -> Found:
-    if root == directory or (root / "manage.py").is_file():
+    if root == directory or (root / "manage.py").is_file() or _is_project(root):
         return Found(celery_app=celery_app, origin=origin, workdir=root)
     path = os.pathsep.join(filter(None, (str(root), environ.get("PYTHONPATH"))))
     return Found(celery_app=celery_app, origin=origin, workdir=directory, env={"PYTHONPATH": path})
@@ -334,28 +385,50 @@ def _import_root(path: Path, directory: Path) -> Path:
     if (root := next(roots, None)) is not None:
         return root
     packages = [each for each in inner if (each / "__init__.py").exists()]
-    return packages[-1].parent if packages else directory
+    if packages:
+        return packages[-1].parent
+    # A directory without __init__.py is a package all the same if the module imports from it.
+    imported = re.findall(r"(?m)^\s*(?:from|import) +(\w+|\.)", text_of(path))
+    projects = (it for it in inner if _is_project(it) and {it.name, "."}.isdisjoint(imported))
+    return next(projects, directory)
 
 
-def _applications_in(path: Path) -> list[str]:
+def _is_project(directory: Path) -> bool:
+    return any((directory / name).is_file() for name in _MANIFESTS)
+
+
+def _applications_in(path: Path, is_wanted: Callable[[ast.expr | None], bool]) -> list[str]:
     """Return the global variables of a module that get a Celery application."""
-    source = _text(path)
+    source = text_of(path)
     if "elery" not in source:
         return []
     try:
         with warnings.catch_warnings(action="ignore"):
-            statements = ast.parse(source).body
+            statements = list(_global_statements(ast.parse(source)))
     except (SyntaxError, ValueError, RecursionError):
         # The user needs to see that error, so the module has to be found.
         return re.findall(r"(?m)^(\w+) *= *Celery\(", source)[:1]
     names = [
         target.id
         for each in statements
-        if isinstance(each, ast.Assign | ast.AnnAssign) and _is_application(each.value)
+        if isinstance(each, ast.Assign | ast.AnnAssign) and is_wanted(each.value)
         for target in (each.targets[:1] if isinstance(each, ast.Assign) else [each.target])
         if isinstance(target, ast.Name)
     ]
     return list(dict.fromkeys(names))
+
+
+def _global_statements(node: ast.AST) -> Iterator[ast.AST]:
+    for each in ast.iter_child_nodes(node):
+        yield each
+        is_branch = isinstance(each, ast.If) and "__name__" not in ast.unparse(each.test)
+        if is_branch or isinstance(each, ast.Try | ast.With):
+            yield from _global_statements(each)
+
+
+def _is_attribute(value: ast.expr | None) -> bool:
+    """Recognize ``web.celery_app``. That is weak evidence, because it is often a second name."""
+    return isinstance(value, ast.Attribute) and value.attr in {"celery", "celery_app"}
 
 
 def _is_application(value: ast.expr | None) -> bool:
@@ -372,7 +445,7 @@ def _is_application(value: ast.expr | None) -> bool:
 
 def _settings_of(workdir: Path) -> str:
     """Return the module of settings that ``manage.py`` names; empty if there is none."""
-    named = _SETTINGS_DEFAULT.search(_text(workdir / "manage.py"))
+    named = _SETTINGS_DEFAULT.search(text_of(workdir / "manage.py"))
     return named[1] if named else ""
 
 
@@ -380,11 +453,4 @@ def _sets_settings(application: Found) -> bool:
     """Return whether the application chooses its settings, as it then does under Celery."""
     module = application.workdir.joinpath(*application.celery_app.partition(":")[0].split("."))
     files = (Path(f"{module}.py"), module / "__init__.py", module / "celery.py")
-    return any(_SETTINGS_DEFAULT.search(_text(each)) for each in files)
-
-
-def _text(path: Path) -> str:
-    try:
-        return Sources({}).text(path)
-    except Unreadable:
-        return ""
+    return any(_SETTINGS_DEFAULT.search(text_of(each)) for each in files)

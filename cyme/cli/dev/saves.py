@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -30,8 +30,14 @@ _FOREIGN: Final = frozenset({"__pycache__", "node_modules", "site-packages"})
 _OF_ENVIRONMENTS: Final = frozenset({"pyvenv.cfg", "conda-meta"})
 
 
-def files_in(directory: Path, depth_max: int = DEPTH_MAX) -> Iterator[str]:
-    """Yield the Python files and ``.env`` files of a project, those at its top first."""
+def _is_source(name: str) -> bool:
+    return _is_dotenv(name) if name.startswith(".") else name.endswith(".py")
+
+
+def files_in(
+    directory: Path, depth_max: int = DEPTH_MAX, is_wanted: Callable[[str], object] = _is_source
+) -> Iterator[str]:
+    """Yield some files of a project, those at its top first: by default, modules and ``.env``."""
     unread, left = deque([(str(directory), 0)]), ENTRIES_MAX
     while unread and left > 0:
         path, depth = unread.popleft()
@@ -45,7 +51,7 @@ def files_in(directory: Path, depth_max: int = DEPTH_MAX) -> Iterator[str]:
                 if entry.is_dir(follow_symlinks=False):
                     if not is_hidden and name not in _FOREIGN and depth < depth_max:
                         unread.append((entry.path, depth + 1))
-                elif _is_dotenv(name) if is_hidden else name.endswith(".py"):
+                elif is_wanted(name):
                     yield entry.path
 
 

@@ -14,7 +14,7 @@ from cyme.cli.dev.project import Found, ShippedSources
 from cyme.errors import InvalidRequest
 from cyme.importing import procfile
 from cyme.importing.services import UNKNOWN, Service, Sources, Unreadable
-from cyme.importing.workers import Process, processes_of
+from cyme.importing.workers import NO_CONCURRENCY, Process, processes_of
 from cyme.models.bundles import PLACE
 from cyme.models.command_lines import WORKER, app_name
 from cyme.models.parameters import check_command
@@ -171,5 +171,6 @@ def _notes(file: str, lines: Mapping[str, Service], sources: Sources) -> Iterato
     for name, line in lines.items():
         for note in line.notes:
             names.setdefault(UNKNOWN.sub(r"$\1", note), {})[name] = None
+    names.pop(NO_CONCURRENCY, None)  # the plan shows the concurrency
     for note, concerned in names.items():
         yield f"{', '.join([file, *concerned])}: {note}"

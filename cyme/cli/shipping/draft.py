@@ -14,7 +14,7 @@ from cyme.cli.project.options import DeployOptions
 from cyme.cli.project.procfile import Procfile, read_procfile
 from cyme.client.packing import Project
 from cyme.models.bundles import PLACE, subdirectory
-from cyme.text.words import listed
+from cyme.text.words import first_few, listed
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -73,7 +73,26 @@ def draft_of(
     if draft.workers:
         return draft
     worker = NewWorker(name=f"{name}-1", queues=(ALL_QUEUES, *found.queues))
-    return replace(draft, workers=[worker], unused=[*draft.unused, *_compose_notes(found)])
+    return replace(draft, workers=[worker], unused=[*draft.unused, *_option_notes(found)])
+
+
+def with_cores(draft: Draft, loaded: Row) -> Draft:
+    """Give a Procfile's workers Celery's default concurrency, unless a setting has another."""
+    settings = {each["name"]: each for each in loaded.get("settings", ())}
+    if not (cores := loaded.get("cores")) or settings["worker_concurrency"]["origin"] != "default":
+        return draft
+
+    def sized(worker: NewWorker) -> NewWorker:
+        pool = worker.parameters.get("pool", settings["worker_pool"]["value"])
+        if not worker.origin or "max_concurrency" in worker.parameters or pool == "solo":
+            return worker
+        return replace(
+            worker,
+            origin=f"{worker.origin}, and the cores of {loaded['branch']}",
+            parameters={**worker.parameters, "min_concurrency": cores, "max_concurrency": cores},
+        )
+
+    return replace(draft, workers=[*map(sized, draft.workers)])
 
 
 def _find(directory: Path, named: Row, env: Mapping[str, str]) -> Found:
@@ -122,9 +141,11 @@ def _has_src_layout(directory: Path) -> bool:
     return is_package and has_packages and not any(directory.glob("src/*.py"))
 
 
-def _compose_notes(application: Found) -> Iterator[str]:
+def _option_notes(application: Found) -> Iterator[str]:
     if "compose" in application.origin:
         yield f"the worker options and variables in {application.origin}; 'cyme import' reads them"
+    elif options := application.unused_options:
+        yield f"{first_few(options, 3)}; pool=, max_concurrency= and arguments= set such options"
 
 
 def _with_procfile(draft: Draft, name: str, app: Row, procfile: Procfile) -> Draft:

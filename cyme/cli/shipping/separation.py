@@ -67,10 +67,10 @@ def _command(name: str, value: str) -> str:
     """Return the user's command with another value of a parameter, and without secrets."""
     typed = click.get_current_context().meta["arguments"]
     words = [each for each in typed if each != "--dry-run" and not each.startswith(f"{name}=")]
-    return f"  cyme {shlex.join(map(_masked, [*words, f'{name}={value}']))}"
+    return f"  cyme {shlex.join(map(masked_word, [*words, f'{name}={value}']))}"
 
 
-def _masked(word: str) -> str:
+def masked_word(word: str) -> str:
     name, has_value, _ = word.partition("=")
     return f"{name}={MASK}" if has_value and is_secret_name(name) else masked_in(word)
 

@@ -7,7 +7,7 @@ has created, so that the next try is a first deploy again.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from math import inf
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
@@ -20,8 +20,8 @@ from cyme.cli.parameters import parameters_with_files
 from cyme.cli.project.options import DeployOptions
 from cyme.cli.project.packing import report
 from cyme.cli.rows import as_row
-from cyme.cli.shipping import periodic
-from cyme.cli.shipping.draft import Draft, draft_of
+from cyme.cli.shipping import drift, periodic
+from cyme.cli.shipping.draft import Draft, draft_of, with_cores
 from cyme.cli.shipping.plan import Plan, dependencies
 from cyme.cli.shipping.separation import check_apart, with_known_password
 from cyme.cli.shipping.workers import FirstWorkers, lacks_worker
@@ -69,8 +69,8 @@ class Shipping:
             session.out_lines(map(one_line, project.files))
             report(session, project, self.options.build)
             try:
-                if app is not None:
-                    self._plan(project, app)
+                if app is not None and not (draft := self._plan(project, app).draft).workers:
+                    self._compare(self._worker_lines(project, app, draft.changes))
             except CymeError as exc:
                 session.warn(f"The deploy would stop: {error_text(exc)}")
         session.info("This was a dry run: nothing was changed.")
@@ -88,13 +88,30 @@ class Shipping:
             else:
                 plan = self._plan(project, app)
                 changes, bundle = plan.draft.changes, plan.bundle
+            lines = self._worker_lines(project, app, changes)
         members = {**changes, **self.options.rollout, **bundles.shipment_members(project)}
         members["bundle"] = bundle["bundle"]
         if plan is not None and plan.draft.workers:
             code = self._first_release(plan, members, finish, app)
             return code or self._send_periodic(is_first=True)
         code = finish(releases.start(session, self.app, members))
+        if code == Exit.OK:
+            self._compare(lines)
         return code or self._send_periodic(is_first=False)
+
+    def _worker_lines(self, project: Project, app: Row, changes: Mapping[str, Any]) -> Draft | None:
+        """Return the draft that a first deploy would have, if its workers are a Procfile's."""
+        if not application_of(app):
+            return None
+        draft = draft_of(self.app, app, changes, project, self.options, needs_workers=True)
+        return draft if draft.procfile.workers else None
+
+    def _compare(self, lines: Draft | None) -> None:
+        try:
+            if lines is not None:
+                drift.report(self.session, self.app, lines)
+        except ClientError as exc:
+            self.session.warn(f"Cyme cannot compare the Procfile's workers: {error_text(exc)}")
 
     def _app_row(self) -> Row:
         check_name("app", self.app)
@@ -142,8 +159,7 @@ class Shipping:
         given = self._given(project, app)
         draft = draft_of(self.app, app, given, project, options, needs_workers=needs_workers)
         bundle = self._bundle(project, draft.changes)
-        plan = Plan(self.app, options, draft, bundle, self._load(draft, bundle))
-        plan.show(session)
+        plan = self._show_plan(draft, bundle)
         failed_step = plan.loaded.get("failed_step")
         if failed_step and not needs_workers:  # its instances may have settings of their own
             session.warn(_failure(plan.loaded))
@@ -152,6 +168,12 @@ class Shipping:
             session.warn("It may need --before, so Cyme checks its queues after that command.")
         else:
             self._check(plan)
+        return plan
+
+    def _show_plan(self, draft: Draft, bundle: Row) -> Plan:
+        loaded = self._load(draft, bundle)
+        plan = Plan(self.app, self.options, with_cores(draft, loaded), bundle, loaded)
+        plan.show(self.session)
         return plan
 
     def _load(self, draft: Draft, bundle: Row) -> Row:
@@ -207,8 +229,7 @@ class Shipping:
     def _start(self, plan: Plan, workers: FirstWorkers) -> None:
         rollout = self.options.rollout
         if plan.loaded.get("failed_step"):
-            plan = replace(plan, loaded=self._load(plan.draft, plan.bundle))
-            plan.show(self.session)
+            plan = self._show_plan(plan.draft, plan.bundle)
             self._check(plan)
         workers.create(plan.draft)
         workers.watch(

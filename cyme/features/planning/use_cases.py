@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
@@ -62,6 +63,7 @@ class DeployPlan:
     separate_broker: str | None = None
     start_timeout: float = START_TIMEOUT_S
     warnings: tuple[str, ...] = ()
+    cores: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +180,7 @@ class Plans(UseCases):
         return replace(
             plan,
             settings=tuple(settings_in_use(app, application, self._default_broker)),
+            cores=os.cpu_count(),
             is_embedded=broker.is_embedded,
             queues=declared,
             consumed=application.consumed,

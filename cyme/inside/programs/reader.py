@@ -125,6 +125,8 @@ def lack_of_transport(app: Any) -> str:
         app.connection_for_read().transport  # noqa: B018 - this imports the driver
     except (ImportError, KeyError) as exc:
         return str(exc.args[0] if exc.args else exc)
+    except AttributeError as exc:  # kombu puts None in place of the missing module
+        return "No module named 'redis'" if "no attribute 'Redis'" in str(exc) else ""
     except Exception:  # noqa: BLE001 - a worker gets the URL in a form that Celery can read
         return ""
     return ""

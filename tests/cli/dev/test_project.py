@@ -11,6 +11,8 @@ from tests.cli.dev.projects import write
 APP = "app = Celery('shop')\n"
 MANAGE = "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n"
 PACKAGE = {"shop/__init__.py": "", "shop/celery.py": APP}
+ENTRY = {"entry.py": "from shop.celery import app\nimport shop.tasks"}
+EXAMPLE = {"examples/demo.py": APP, "examples/README.md": "celery -A examples.demo worker"}
 AIRFLOW = "services: {w: {command: celery worker, environment: {AIRFLOW__CORE__EXECUTOR: a}}}"
 COMPOSE = """\
 services:
@@ -30,6 +32,24 @@ services:
         ({"shop/worker.py": APP}, "shop.worker:app"),
         ({"web.py": "app = Flask('web')\njobs = celery_init_app(app)"}, "web:jobs"),
         ({"make.py": "jobs = create_app().extensions['celery']"}, "make:jobs"),
+        ({"web.py": "jobs = create_app().celery_app"}, "web:jobs"),
+        ({**PACKAGE, "web.py": "jobs = web.celery"}, "shop.celery:app"),
+        ({"tasks.py": f"if DEBUG:\n {APP}else:\n {APP}"}, "tasks:app"),
+        ({**PACKAGE, "run.py": f"if __name__ == '__main__':\n {APP}"}, "shop.celery:app"),
+        ({**PACKAGE, "README.md": "celery -A shop worker"}, "shop.celery:app"),
+        ({**PACKAGE, "README.md": "celery -A renamed worker"}, "shop.celery:app"),
+        ({**PACKAGE, "jobs.py": APP, "Makefile": "w:\n\tcelery -A jobs \\\n worker"}, "jobs:app"),
+        ({**PACKAGE, **ENTRY, "README.md": "Run `celery -A entry.app worker`."}, "entry.app"),
+        ({**ENTRY, "Dockerfile": 'CMD ["celery", "--app=entry", "worker"]'}, "entry"),
+        (
+            {**PACKAGE, "shop/a.py": "import celery", "README": "celery -A a worker"},
+            "shop.celery:app",
+        ),
+        ({"src/shop.py": APP, "compose.yml": COMPOSE}, "shop"),
+        (EXAMPLE, "examples.demo"),
+        ({**EXAMPLE, **PACKAGE}, "shop.celery:app"),
+        ({**PACKAGE, "compose.yml": COMPOSE.replace("-A shop", "-A app.shop")}, "shop"),
+        ({"jobs/requirements.txt": "", "jobs/run.py": f"import jobs.mail\n{APP}"}, "jobs.run:app"),
         ({"tasks.py": APP + "def broken(:\n"}, "tasks:app"),
         ({**PACKAGE, "tests/app.py": APP, "e/pyvenv.cfg": "", "e/app.py": APP}, "shop.celery:app"),
         ({**PACKAGE, "manage.py": MANAGE, "script.py": APP}, "shop.celery:app"),
@@ -53,6 +73,29 @@ def test_several_applications_are_listed_and_one_can_be_named(tmp_path):
 def test_a_package_in_src_is_imported_from_there(tmp_path, named):
     found = find_application(write(tmp_path / "src", PACKAGE).parent, named, {})
     assert (found.workdir, found.env) == (tmp_path, {"PYTHONPATH": str(tmp_path / "src")})
+
+
+@pytest.mark.parametrize(
+    ("files", "at_top", "named"),
+    [
+        (PACKAGE, {}, None),
+        (PACKAGE, {}, "shop"),
+        ({"shop.py": APP}, {}, None),
+        (PACKAGE, {"compose.yml": COMPOSE}, None),
+    ],
+)
+def test_a_project_in_a_subdirectory_runs_there(tmp_path, files, at_top, named):
+    backend = write(tmp_path / "backend", {**files, "requirements.txt": ""})
+    found = find_application(write(tmp_path, at_top), named, {})
+    assert (found.name, found.workdir, found.env) == ("shop", backend, {})
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_script_gives_its_queues_and_names_its_other_options(tmp_path, encoding):
+    script = "celery -A shop worker \\\r\n -Q a,b -P solo\r\ncelery -A shop worker -Q $OTHER"
+    (tmp_path / "run.sh").write_bytes(script.encode(encoding))
+    found = find_application(write(tmp_path, PACKAGE), None, {})
+    assert (found.queues, found.unused_options) == (["a", "b"], ["-P solo in run.sh"])
 
 
 def test_django_gets_the_settings_of_manage_py_unless_others_are_chosen(tmp_path):

@@ -94,3 +94,44 @@ def test_without_waiting_the_release_still_finds_its_app(cli, house):
 def test_a_password_does_not_follow_its_mask_to_another_server(cli, house):
     house.admin.apps.put("shop", {})
     assert "masked" in cli("deploy x --from . broker=redis://:********@other:7000/2", code=2).err
+
+
+@pytest.mark.usefixtures("house")
+@pytest.mark.parametrize(
+    ("options", "words", "has_cores"),
+    [("", "", True), ("-c 2", "", False), ("-P solo", "", False), ("", "max_concurrency=2", False)],
+)
+def test_a_line_has_the_default_concurrency_of_celery(
+    cli, tmp_path, monkeypatch, options, words, has_cores
+):
+    monkeypatch.setattr("os.cpu_count", lambda: 7)
+    (tmp_path / "Procfile").write_text(f"w: celery -A shop worker {options}")
+    plan = cli(f"deploy shop --from . --dry-run {words}").err
+    assert ("min_concurrency=7 max_concurrency=7" in plan) is has_cores
+
+
+@pytest.mark.usefixtures("house")
+@pytest.mark.parametrize(
+    ("lines", "verbs"),
+    [
+        (["-Q mails -P threads", ""], []),
+        (["-c 4 --time-limit 9", "-Q mails"], ["set", "set"]),
+        (["", "-Q mails,pdf"], ["create", "create", "delete"]),
+        ([""], ["delete"]),
+    ],
+)
+def test_a_later_deploy_names_the_commands_that_apply_the_procfile(cli, tmp_path, lines, verbs):
+    def commands():
+        output = cli("deploy shop --from . --dry-run").err.splitlines()
+        return [each.removeprefix("  cyme ") for each in output if each.startswith("  cyme ")]
+
+    cli("create app shop celery_app=shop")
+    cli("create instance shop-1 shop-3 -a shop max_concurrency=2")
+    cli("create instance shop-2 by-hand -a shop queues=mails pool=threads")
+    procfile = (f"w{number}: celery -A shop worker {it}\n" for number, it in enumerate(lines))
+    (tmp_path / "Procfile").write_text("".join(procfile))
+    printed = commands()
+    assert [each.split()[0] for each in printed] == verbs
+    for each in printed:
+        cli(f"{each} --yes" if each.startswith("delete") else each)
+    assert not commands()

@@ -134,3 +134,10 @@ def test_a_version_from_git_travels_in_the_archive(tmp_path):
         archives.unpack(project.archive, tmp_path / "code")
     version = f"1.3.dev1+g{project.commit[:7]}"
     assert of_version(tmp_path / "code") == {"PDM_BUILD_SCM_VERSION": version}
+
+
+def test_the_advice_for_celery_names_the_extra_of_the_driver_too():
+    extras = {"jobs": ["celery"], "redis": ["redis"]}
+    assert "--extra jobs, and --extra redis" in offers.advice(
+        "No module named 'celery'", extras, {}
+    )

@@ -69,7 +69,10 @@ def advice(
     ]
     if matches:
         *_, kind, name, package = min(matches)
-        return f"The {kind} {name} has {package}, and is not installed. Add --{kind} {name}."
+        # Without Celery, no load can show the broker, whose driver would be the next failure.
+        lacks_driver = module == "celery" and "redis" in extras and name != "redis"
+        more = ", and --extra redis if the broker is Redis" if lacks_driver else ""
+        return f"The {kind} {name} has {package}, and is not installed. Add --{kind} {name}{more}."
     others = listed([f"--{kind} {name}" for kind, name, _ in offers])
     return f"The deploy is without {others}, which may have that module." if offers else ""
 
