@@ -127,11 +127,19 @@ class Resolver:
         override = self.tools.variables.get(pythons.OVERRIDE)
         allowed = in_thread(lambda: pythons.allowed(self.code, file, self.workdir, override))
         kept = "" if self.choices.upgrade else pythons.minor_of(self.earlier.python)
+        image = in_thread(lambda: pythons.of_image(self.code, self.workdir))
+        # A forgotten Dockerfile must not move an app that exists, not even with --upgrade.
+        if override or self.earlier.python:
+            image = image if image == pythons.minor_of(self.earlier.python) else ""
         python = self.tools.create_environment(
-            *allowed.requests(kept, OWN_MINOR), wish=allowed.wish, origin=allowed.origin
+            *allowed.requests(kept, image, OWN_MINOR), wish=allowed.wish, origin=allowed.origin
         )
         is_kept = not str(allowed) and pythons.minor_of(python) != OWN_MINOR
         self.python_origin = "the earlier release" if is_kept else allowed.origin
+        if image and image != pythons.minor_of(python):
+            self._warn(f"The Dockerfile has Python {image}, and the workers get {python}.")
+        elif image and allowed.within(OWN_MINOR) and image != OWN_MINOR:
+            self.python_origin = "Dockerfile"
         if allowed.wish not in {"", python}:
             self._warn(
                 f"{allowed.origin} names Python {allowed.wish}. A machine without it takes another "

@@ -118,6 +118,18 @@ def test_the_python_of_a_project(tmp_path, files, requests):
     assert pythons.allowed(tmp_path, "requirements.txt", "").requests("3.11") == requests
 
 
+@pytest.mark.parametrize(
+    ("text", "minor"),
+    [
+        ("FROM node:20\r\nFROM --platform=x library/python:3.9.2-slim AS app", "3.9"),
+        ("# FROM python:3.12\nFROM python:3.7", ""),
+    ],
+)
+def test_the_python_of_a_dockerfile(tmp_path, text, minor):
+    write(tmp_path, {"Dockerfile": text})
+    assert pythons.of_image(tmp_path, "backend") == minor
+
+
 def test_files_that_disagree_on_python_are_refused_with_the_way_on(tmp_path):
     write(tmp_path, {**requiring(">=3.12.2"), ".python-version": "3.12.1"})
     with pytest.raises(BuildFailed, match=r"env\.UV_PYTHON=3\.12"):

@@ -9,6 +9,7 @@ from cyme.features.shipping.dependencies.graph import closure
 from cyme.features.shipping.dependencies.syntax import normal
 from cyme.features.shipping.dependencies.values import Dependencies, Selection
 from cyme.features.shipping.programs import BuildFailed
+from cyme.models.parameters import SAFE_BROKER_SCHEMES
 from cyme.text.words import listed
 
 #: Well-known modules whose name is no part of their package's name.
@@ -70,8 +71,8 @@ def advice(
     if matches:
         *_, kind, name, package = min(matches)
         # Without Celery, no load can show the broker, whose driver would be the next failure.
-        lacks_driver = module == "celery" and "redis" in extras and name != "redis"
-        more = ", and --extra redis if the broker is Redis" if lacks_driver else ""
+        drivers = sorted(extras.keys() & SAFE_BROKER_SCHEMES - {name}) if module == "celery" else []
+        more = "".join(f", and --extra {each} if that is the broker" for each in drivers)
         return f"The {kind} {name} has {package}, and is not installed. Add --{kind} {name}{more}."
     others = listed([f"--{kind} {name}" for kind, name, _ in offers])
     return f"The deploy is without {others}, which may have that module." if offers else ""
