@@ -90,6 +90,7 @@ def test_another_machine_is_asked_about_its_own_embedded_broker(house, monkeypat
         return call(**arguments)
 
     monkeypatch.setattr(type(house.service.context.leaders), "ask", ask)
+    house.admin.queues.put("shop", "mails")
     house.put()
     diagnoses.why()
     house.give_away("w1")
