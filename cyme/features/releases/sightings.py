@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import NamedTuple
 
 from cyme.features.releases.rules.fleet import BranchReport, Fleet
@@ -17,7 +18,9 @@ from cyme.models.records import (
     Release,
     ReleaseState,
 )
+from cyme.models.releases import completed
 from cyme.models.tasks import TaskState
+from cyme.monitoring.performance.worker_releases import withdrawn
 from cyme.monitoring.vitals import TaskSighting
 
 FAILED = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED, TaskState.RETRY)
@@ -81,8 +84,10 @@ class RejectedCode:
                 # Overwritten files stay until the next release.
                 until = successor.updated_at if each.is_in_place else each.updated_at
                 self._periods.append(_Period(each.created_at, until, tried))
-            elif undone := next((one for one in earlier if one.number == each.undoes), None):
-                self._periods.append(_Period(undone.created_at, each.updated_at, None))
+        undone = withdrawn(earlier)
+        for successor, each in pairwise(completed(earlier)):
+            if each.number in undone:
+                self._periods.append(_Period(each.created_at, successor.updated_at, None))
 
     def ran(self, instance: str, at: float) -> bool:
         return any(each.covers(instance, at) for each in self._periods)
