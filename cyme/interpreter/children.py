@@ -86,6 +86,8 @@ def spawn(
     ]
     actions = [*standard_files, *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable_files())]
     words = [_SHELL, "-c", _GO_AND_BECOME, cwd, *command]
+    loop: Any = gevent.get_hub().loop
+    loop.install_sigchld()  # else the signal of a first child that ends at once is lost
     try:
         pid = os.posix_spawn(
             _SHELL, words, dict(env), file_actions=actions, setsid=True, setsigdef=_RESTORED_SIGNALS
