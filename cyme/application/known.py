@@ -42,6 +42,7 @@ HEARD_S = 60.0
 #: Applications for which the time of that question is remembered.
 HEARD_MAX = 1024
 FAILURES_MAX = 1024
+CHECKED_MAX = 16
 
 #: The spec of unchanged records is reused for this many seconds. It depends on directories too.
 SPEC_KEPT_S = 10.0
@@ -107,6 +108,7 @@ class KnownApplications:
         self._failures: Latest[ApplicationSource, Failure] = Latest(FAILURES_MAX)
         self._heard_at: Latest[ApplicationSource, float] = Latest(HEARD_MAX)
         self._specs: Latest[User, _KeptSpec] = Latest(SPECS_MAX)
+        self._checked: Latest[ApplicationSource, Application] = Latest(CHECKED_MAX)
         self._breaks = 0  # how many loads were given up
         self.first_targets = FirstTargets()
         self.builds = Builds()
@@ -328,7 +330,15 @@ class KnownApplications:
     def check_for(self, spec: WorkerSpec) -> Application | None:
         """Try the code of a release, and change no answers; raises as ``load``."""
         source = self._source(spec)
-        return None if source is None else self._attempt(self._applications.check, source)
+        if source is None:
+            return None
+        application = self._checked[source] = self._attempt(self._applications.check, source)
+        return application
+
+    def checked(self, spec: WorkerSpec) -> Application | None:
+        """Return what ``check_for`` has found lately, and load nothing."""
+        source = self._source(spec)
+        return None if source is None else self._checked.get(source)
 
     def break_off_for(self, spec: WorkerSpec) -> None:
         if (source := self._source(spec)) is not None:

@@ -14,7 +14,7 @@ Laws:
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from hashlib import sha256
@@ -469,8 +469,15 @@ def _with_broker(
     if broker == application.broker_url and not application.is_broker_overridden:
         others = {name: value for name, value in env.items() if name != BROKER_VARIABLE}
         return {**env_map(spec), **others}
-    named = _BY_DIRECTION.keys() & application.said
-    return {**env, **{_BY_DIRECTION[name]: broker for name in named}, **SETS_BROKER}
+    return {**env, **broker_overrides(broker, application.said)}
+
+
+def broker_overrides(
+    url: str, settings: Collection[str], variables: Collection[str] = ()
+) -> dict[str, str]:
+    """Return the variables that make a broker win over the settings and variables of some code."""
+    directed = (it for name, it in _BY_DIRECTION.items() if name in settings or it in variables)
+    return {**dict.fromkeys((BROKER_VARIABLE, *directed), url), **SETS_BROKER}
 
 
 def _declarations(queues: Sequence[Queue], named: Sequence[str]) -> Mapping[str, str]:

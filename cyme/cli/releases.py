@@ -198,7 +198,7 @@ def _explain_delay(session: Session, release: Row) -> None:
     if release["state"] == "first" and release["kind"] == "deploy":
         session.info(
             "One worker of each group is watched until it has run 20 tasks and no doubt is open, "
-            "or for up to 2 minutes (--watch sets another time)."
+            "or until the time of --watch is over (by default up to 2 minutes)."
         )
 
 

@@ -57,7 +57,9 @@ class EmbeddedApps:
         if named and named.is_embedded and named.password == self._default_broker.password:
             return self._peers.here
         for each in sorted(self._records.instances_of(app.name), key=_age):
-            if self._counts(each) and self.is_embedded(app, each):
+            # Own variables give an instance its own load, of which this branch may know nothing.
+            is_like_app = each.spec.application_name is None and self._broker(each, app) is None
+            if self._counts(each) and self.is_embedded(app, None if is_like_app else each):
                 return each.owner
         return None
 

@@ -366,7 +366,7 @@ class Service:
         self.bundles = Bundles(context, blobs, transfers, directories)
         self.builder = Builder(context, blobs, transfers, directories, parts.known_applications)
         self._release_commands = ReleaseCommands(
-            context, parts.interpreter, directories, root / "commands"
+            context, parts.interpreter, directories, parts.known_applications, root / "commands"
         )
         self._command_runner = CommandRunner(
             context, parts.interpreter, directories, self.applications

@@ -97,6 +97,7 @@ def test_a_release_is_ready_after_all_builds_and_its_command():
     assert (progress.is_ready(step), step.reason) == (False, "branch b1 runs 'migrate'")
     assert progress.is_ready(progress.with_command(step, MIGRATE._replace(state="done")))
     assert progress.with_command(step, progress.lost(MIGRATE)).state is ReleaseState.FAILED
+    assert "whether the command has begun" in progress.lost(MIGRATE).detail
     assert releases.way_back(step).endswith("A rollback does not undo 'migrate'.")
 
 

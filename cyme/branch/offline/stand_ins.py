@@ -76,7 +76,7 @@ class NoApplications:
         return None
 
     last_good = is_behind = is_outdated = is_here = is_due = has_failed = source = _nothing
-    load_for = of_spec = check_for = break_off_for = doubt_password_of = _nothing
+    load_for = of_spec = check_for = checked = break_off_for = doubt_password_of = _nothing
     failures = tuple
     spec_in_use = staticmethod(explicit_spec)
 

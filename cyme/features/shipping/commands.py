@@ -15,18 +15,19 @@ from pathlib import Path
 import msgspec
 from gevent.pool import Group
 
+from cyme.application.known import KnownApplications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError
 from cyme.features.shipping import programs
 from cyme.features.shipping.directories import BundleDirectories
-from cyme.features.shipping.invocations import broker_variable, invocation_of, note_of_written
+from cyme.features.shipping.invocations import Invocation, invocation_of, note_of_written
 from cyme.features.shipping.programs import BuildFailed, Output, failure_of
 from cyme.features.shipping.rules.progress import NOT_REPEATED, open_command
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
 from cyme.models import bundles
 from cyme.models.bundles import CommandRun, StepState
-from cyme.models.records import App, Release, ReleaseState
+from cyme.models.records import App, Release, ReleaseState, WorkerSpec
 from cyme.peers.remote import remote
 from cyme.store.files import flush, replace_file
 
@@ -53,6 +54,7 @@ class _Running:
 class ReleaseCommands(UseCases):
     _interpreter: Interpreter
     _bundle_directories: BundleDirectories
+    _known: KnownApplications
     _directory: Path
 
     def __post_init__(self) -> None:
@@ -111,15 +113,13 @@ class ReleaseCommands(UseCases):
         note, state, detail = running.note, StepState.FAILED, ""
         spec = bundles.localized(release.after.spec, self._records.branch_dir)
         try:
-            invocation = invocation_of(shlex.split(note.run.command), spec, self._interpreter)
-            # The new code loads after the command, so the running code shows who names the broker.
-            application = self._find_application(None, self._records.app(release.app))
+            invocation = self._invocation(release.app, note.run.command, spec)
             self._store(release, note)
             programs.run(
                 self._interpreter,
                 invocation.command,
                 what="it",
-                env={**invocation.env, **broker_variable(spec, application, self._default_broker)},
+                env=invocation.env,
                 cwd=invocation.cwd,
                 check=lambda: self._check_wanted(release),
                 output=running.output,
@@ -136,6 +136,15 @@ class ReleaseCommands(UseCases):
         with suppress(OSError):  # the first note still prevents a second run
             self._store(release, replace(note, run=outcome))
         note.run = outcome
+
+    def _invocation(self, app: str, command: str, spec: WorkerSpec) -> Invocation:
+        invocation = invocation_of(shlex.split(command), spec, self._interpreter)
+        if spec.broker is None and not self._embedded.reaches(self._peers.here, app):
+            return invocation  # no worker reads the embedded broker of this machine
+        # Only a plan loads the new code before the command. Else the running code stands for it.
+        running = self._find_application(None, self._records.app(app))
+        application = self._known.checked(spec) or running
+        return invocation.with_broker(spec, application, self._default_broker)
 
     def _check_wanted(self, release: Release) -> None:
         """End the command only at a caller's request. Half a migration is worse than a whole."""

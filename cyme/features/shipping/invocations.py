@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from cyme.application.launch import BROKER_VARIABLE, source_of
+from cyme.application.launch import broker_overrides, source_of
 from cyme.application.locations import LOCATION_VARIABLE, location_of
 from cyme.brokers.urls import settled
 from cyme.interpreter import as_user
@@ -24,6 +24,16 @@ class Invocation:
     command: Sequence[str]
     env: Mapping[str, str] = field(repr=False)
     cwd: Path
+
+    def with_broker(
+        self, spec: WorkerSpec, application: Application | None, default: Broker
+    ) -> Invocation:
+        """Lead the command's tasks to the broker of the workers."""
+        may_have_own = spec.application_name and (application is None or application.broker)
+        if spec.broker is None and may_have_own:
+            return self
+        url, settings = settled(spec.broker or default).url, application.said if application else ()
+        return replace(self, env={**self.env, **broker_overrides(url, settings, self.env)})
 
     def as_user(self, user: str, group: str) -> Invocation:
         if not (user or group):
@@ -51,16 +61,6 @@ def invocation_of(command: Sequence[str], spec: WorkerSpec, interpreter: Interpr
     }
     program = python if command[0] in {"python", "python3"} else command[0]
     return Invocation([program, *command[1:]], env, Path(workdir))
-
-
-def broker_variable(
-    spec: WorkerSpec, application: Application | None, default: Broker
-) -> dict[str, str]:
-    """Return the variable that leads a command's tasks to the broker of the workers."""
-    may_have_own = spec.application_name and (application is None or application.broker is not None)
-    if spec.broker is None and may_have_own:
-        return {}
-    return {BROKER_VARIABLE: settled(spec.broker or default).url}
 
 
 def note_of_written(files: Sequence[str]) -> str:

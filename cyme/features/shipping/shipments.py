@@ -52,10 +52,21 @@ class Shipments(UseCases):
             )
 
     def _runner(self, release: Release, branches: list[BranchId]) -> BranchId:
-        """Prefer a machine with a worker, which reaches the database, and spare the driver."""
-        owners = self._owners_of(release)
+        """Prefer a machine with a worker, which reaches the database, and spare the driver.
+
+        Without workers, this branch has made the plan, and knows the broker of the new code.
+        """
+        owners, here = self._owners_of(release), self._peers.here
         alive = {each.id for each in self._peers.infos() if each.is_alive} - self._peers.unanswered
-        return max(branches, key=lambda it: (it in alive, it in owners, it != self._peers.here))
+        return max(
+            branches,
+            key=lambda it: (
+                it in alive,
+                self._embedded.reaches(it, release.app),
+                it in owners,
+                it != here if owners else it == here,
+            ),
+        )
 
     def _owners_of(self, release: Release) -> set[BranchId]:
         return {each.owner for each in self._records.instances_of(release.app)}

@@ -6,7 +6,7 @@ import logging
 import secrets
 import signal
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 
 from gevent.pool import Pool
@@ -16,12 +16,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotFound, Overloaded, WorkerStartFailed
 from cyme.features.shipping.directories import BundleDirectories
-from cyme.features.shipping.invocations import (
-    Invocation,
-    broker_variable,
-    invocation_of,
-    note_of_written,
-)
+from cyme.features.shipping.invocations import Invocation, invocation_of, note_of_written
 from cyme.features.shipping.one_off.run import NOT_STARTED, CommandOutput, Run
 from cyme.features.shipping.programs import failure_of
 from cyme.features.shipping.rules.one_off import title_of, user_of
@@ -128,9 +123,10 @@ class CommandRunner(UseCases):
             invocation = invocation_of(request.command, spec, self._interpreter)
         except WorkerStartFailed as exc:
             raise Conflict(f"The command cannot run on {self._peers.here}. {exc.detail}") from exc
-        invocation = replace(
-            invocation, env={**invocation.env, **self._broker(app, instance, spec)}
-        )
+        with suppress(WorkerStartFailed):  # the command may be the repair
+            self._applications.insist_on(app, LOAD_WAIT_S)
+        application = self._find_application(instance, app)
+        invocation = invocation.with_broker(spec, application, self._default_broker)
         if not self._embedded.reaches(self._peers.here, name):
             raise Conflict(
                 f"The app uses the embedded broker of branch {self._embedded.host(app)!r}. "
@@ -152,12 +148,6 @@ class CommandRunner(UseCases):
                 "has its own code with --instance."
             )
         return spec
-
-    def _broker(self, app: App, instance: Instance | None, spec: WorkerSpec) -> dict[str, str]:
-        if spec.broker is None and spec.application_name is not None:
-            with suppress(WorkerStartFailed):  # the command may be the repair
-                self._applications.insist_on(app, LOAD_WAIT_S)
-        return broker_variable(spec, self._find_application(instance, app), self._default_broker)
 
     # --- running --------------------------------------------------------------------------------
 

@@ -6,13 +6,14 @@ A start goes to one branch, and to no other if that does not answer. So it canno
 from __future__ import annotations
 
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, InvalidRequest, NotFound
+from cyme.errors import Conflict, InvalidRequest, NotFound, OwnerUnreachable
 from cyme.features.shipping.invocations import Invocation
 from cyme.features.shipping.one_off.run import CommandOutput
 from cyme.features.shipping.one_off.runner import CommandRequest, CommandRunner, branch_of
 from cyme.features.shipping.rules.keeping import could_run
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId
+from cyme.peers.peers import ABSENT_RETRY_AFTER_S
 
 _ACTION = "run a command"
 
@@ -117,7 +118,12 @@ class OneOffCommands(UseCases):
         info = self._peers.info(branch_of(command_id))
         if info is None:
             raise NotFound.of("command", command_id, "'cyme events' shows the ids of commands.")
-        self._peers.check_present(info.id, "A command ends with its branch.")
+        if info.is_absent and info.id != self._peers.here:
+            raise OwnerUnreachable(
+                f"Branch {info.id!r} has started the command, and is now down or cut off. Check "
+                "how far the command has got before you repeat it.",
+                retry_after_s=ABSENT_RETRY_AFTER_S,
+            )
         return info.id
 
 

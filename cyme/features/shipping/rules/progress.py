@@ -53,7 +53,9 @@ def with_command(release: Release, run: CommandRun) -> Release:
 
 def lost(run: CommandRun) -> CommandRun:
     """Return a run whose branch is gone."""
-    detail = f"the branch is gone, and Cyme cannot tell how far the command got. {NOT_REPEATED}"
+    is_waiting = run.state == StepState.WAITING
+    unknown = "whether the command has begun" if is_waiting else "how far the command got"
+    detail = f"the branch is gone, and Cyme cannot tell {unknown}. {NOT_REPEATED}"
     return run._replace(state=StepState.FAILED, detail=detail)
 
 
