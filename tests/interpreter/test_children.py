@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import subprocess
 import sys
 
 import gevent
@@ -92,3 +93,18 @@ def test_a_missing_path_is_an_exit_with_a_reason(tmp_path):
     child = start(tmp_path, "", cwd=tmp_path / "gone")
     assert child.ended.wait(10) not in {0, None}
     assert "gone" in (tmp_path / "log").read_text()
+
+
+def test_the_end_of_a_first_child_is_noticed_however_soon_it_comes():
+    script = """
+import os, gevent
+from cyme.interpreter.children import spawn
+
+def until_ended(*arguments, start=os.posix_spawn, **options):
+    return os.waitid(os.P_PID, start(*arguments, **options), os.WEXITED | os.WNOWAIT).si_pid
+
+os.posix_spawn = until_ended
+gevent.sleep(0.01)
+spawn(["true"], env={}, cwd="/").ended.get(timeout=5)
+"""
+    subprocess.run([sys.executable, "-c", script], check=True, timeout=60)

@@ -6,7 +6,8 @@ has created, so that the next try is a first deploy again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from math import inf
 from pathlib import PurePosixPath
@@ -20,6 +21,7 @@ from cyme.cli.parameters import parameters_with_files
 from cyme.cli.project.options import DeployOptions
 from cyme.cli.project.packing import report
 from cyme.cli.rows import as_row
+from cyme.cli.session import AWAY
 from cyme.cli.shipping import drift, periodic
 from cyme.cli.shipping.draft import Draft, draft_of, with_cores
 from cyme.cli.shipping.plan import Plan, dependencies
@@ -78,7 +80,7 @@ class Shipping:
     def deploy(self, finish: Callable[[Row], int]) -> int:
         """Ship the project. ``finish`` follows a release, and returns its exit code."""
         session, app, plan = self.session, self._app_row(), None
-        with self.options.packed(app) as project:
+        with self.options.packed(app) as project, _changing_nothing():
             report(session, project, self.options.build)
             if app.get("bundle") and not lacks_worker(session, self.app):
                 changes = self._given(project, app)
@@ -271,6 +273,15 @@ class Shipping:
         elif is_wanted or (is_first and periodic.offer(session, self.app)):
             return periodic.take_over(session, self.app)
         return Exit.OK
+
+
+@contextmanager
+def _changing_nothing() -> Iterator[None]:
+    try:
+        yield
+    except AWAY as exc:
+        advice = "Nothing was deployed either way, so you can repeat the command."
+        raise CommandFailed(f"{error_text(exc)} {advice}", exit_of(exc)) from exc
 
 
 def _failure(loaded: Row) -> str:

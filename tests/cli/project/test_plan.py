@@ -1,9 +1,11 @@
 """The plan of a first deploy, against a branch whose builds and loads are fakes."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from cyme.client.errors import Timeout
 from cyme.client.releases import Releases
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchInfo
@@ -135,3 +137,9 @@ def test_a_later_deploy_names_the_commands_that_apply_the_procfile(cli, tmp_path
     for each in printed:
         cli(f"{each} --yes" if each.startswith("delete") else each)
     assert not commands()
+
+
+def test_a_plan_without_an_answer_has_deployed_nothing(cli, house, monkeypatch):
+    monkeypatch.setattr(Releases, "plan", Mock(side_effect=Timeout("b1 did not answer.")))
+    assert "Nothing was deployed" in cli("deploy shop --from .", code=7).err
+    assert house.writes == 0

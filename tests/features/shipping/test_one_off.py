@@ -1,8 +1,6 @@
 """The output of a one-off command, with a slow reader and without one."""
 
 import os
-import subprocess
-import sys
 
 import gevent
 import pytest
@@ -64,18 +62,3 @@ def test_a_command_keeps_its_bundle_from_any_directory(start, tmp_path):
     run, _ = start("cd /; echo moved; sleep 30; true")
     run.read(0, 0, 20)
     assert BundleDirectories(tmp_path / "bundles", None).in_use() == {BUNDLE}
-
-
-def test_the_end_of_a_first_child_is_noticed_however_soon_it_comes():
-    script = """
-import os, gevent
-from cyme.interpreter.children import spawn
-
-def until_ended(*arguments, start=os.posix_spawn, **options):
-    return os.waitid(os.P_PID, start(*arguments, **options), os.WEXITED | os.WNOWAIT).si_pid
-
-os.posix_spawn = until_ended
-gevent.sleep(0.01)
-spawn(["true"], env={}, cwd="/").ended.get(timeout=5)
-"""
-    subprocess.run([sys.executable, "-c", script], check=True, timeout=60)

@@ -99,7 +99,7 @@ def instance_down(worker: WorkerFacts) -> Finding:
         advice = (
             "If the branch has ended, start it again on its machine. If it runs, check the "
             "network. Other branches will soon take over the workers that ended with it, unless "
-            "they are pinned."
+            "they are pinned or use its embedded broker."
         )
     text = f"{worker.instance} has been in the state {worker.state} for {duration(worker.state_s)}"
     if worker.is_watched:

@@ -55,7 +55,10 @@ def lost(run: CommandRun) -> CommandRun:
     """Return a run whose branch is gone."""
     is_waiting = run.state == StepState.WAITING
     unknown = "whether the command has begun" if is_waiting else "how far the command got"
-    detail = f"the branch is gone, and Cyme cannot tell {unknown}. {NOT_REPEATED}"
+    detail = (
+        f"the branch is gone, and Cyme cannot tell {unknown}. If the branch is only cut off, the "
+        f"command may still run. {NOT_REPEATED}"
+    )
     return run._replace(state=StepState.FAILED, detail=detail)
 
 
