@@ -181,6 +181,13 @@ def test_a_task_that_is_not_done_is_reported_with_how_to_go_on(cli):
     assert "is not done after 0.2 s; it is PENDING. 'cyme wait task" in ran.err
 
 
+def test_without_results_and_events_a_task_may_have_run(cli, branch):
+    task = cli("queue shop orders http://t/").out.strip()
+    branch.tasks.outcomes[task] = TaskOutcome(state=TaskState.PENDING, note="it uses rpc://")
+    ran = cli(f"wait task {task} -a shop --wait-timeout 0.2", code=Exit.TIMED_OUT)
+    assert f"cannot tell whether the task {task} has run: it uses rpc://" in ran.err
+
+
 def test_pauses_a_queue_until_it_is_resumed(cli, branch):
     assert "'cyme resume orders -a shop'" in cli("pause orders -a shop").err
     assert branch.service.find.app("shop").paused_queues == ("orders",)

@@ -162,10 +162,9 @@ def finish(session: Session, app: str, task: str) -> int:
             results.append(awaited.wait(min(left_s, _RESULT_REQUEST_S)))
         except TaskPending as exc:
             if is_last:
+                why = _why_pending(awaited, exc.state, timeout_s)
                 raise CommandFailed(
-                    f"The task {task} is not done after {timeout_s:g} s; it is {exc.state}. 'cyme "
-                    f"wait task {task} -a {app}' continues to wait.",
-                    Exit.TIMED_OUT,
+                    f"{why} 'cyme wait task {task} -a {app}' continues to wait.", Exit.TIMED_OUT
                 ) from exc
         return bool(results)
 
@@ -182,6 +181,18 @@ def finish(session: Session, app: str, task: str) -> int:
         session.warn(f"The task {task} ended with {result.state}.")
         return Exit.FAILED
     return Exit.OK
+
+
+def _why_pending(task: Task, state: str, timeout_s: float) -> str:
+    """Without a stored result and without events, a task that has run is still ``PENDING``."""
+    with suppress(ClientError):
+        if state == "PENDING" and (result := task.result()).state == state and result.note:
+            return (
+                f"Cyme cannot tell whether the task {task.uuid} has run: {result.note}, and no "
+                f"worker has reported it in {timeout_s:g} s. It still waits, or the workers send "
+                "no task events (worker_send_task_events)."
+            )
+    return f"The task {task.uuid} is not done after {timeout_s:g} s; it is {state}."
 
 
 def _lines(session: Session, value: Any) -> Iterator[str]:

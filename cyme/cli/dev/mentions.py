@@ -23,12 +23,9 @@ _FILES: Final = re.compile(
     r"(?i)readme(\.md|\.rst|\.txt)?|(make|just|pip)file|.*dockerfile.*|.*\.(sh|service)"
     r"|(pyproject|fly|railway)\.toml|(render|taskfile|.*compose.*)\.ya?ml"
 )
-_COMMAND: Final = re.compile(r"\bcelery +((?:-|worker\b)[^\n`;&|#]{,1000})")
+_COMMAND: Final = re.compile(r"\bcelery +((?:-|worker\b)[^\n`;&|#>]{,1000})")
 _APPLICATION: Final = re.compile(r"(?<!\S)(?:-A *|--app[ =]+)([\w.:]{1,200})(?!\S)")
 _QUEUES: Final = re.compile(r"(?<!\S)(?:-Q *|--queues[ =]+)([\w.,-]+)(?!\S)")
-_OF_POOL: Final = re.compile(
-    r"(?<!\S)(?:-[Pc] *|--(?:pool|concurrency|autoscale|[\w-]*(?:limit|child))[ =]+)[\w,]+"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,15 +35,15 @@ class Mention:
     root: Path  # the module is imported from here
     module: Path
     queues: Sequence[str]
-    options: Sequence[str]  # of its pool and its limits
+    words: Sequence[str]  # after "celery"
 
 
 def mentions_in(directory: Path) -> Iterator[Mention]:
     """Yield the worker commands, those at the top of the project first."""
     files = map(Path, files_in(directory, DEPTH_MAX, _FILES.fullmatch))
     for file in sorted(files, key=lambda each: (len(each.parts), each)):
-        # A command may be a list of strings, as in a Dockerfile.
-        text = re.sub(r"""["'],|["'\[\]\t\xa0]|\\\n""", " ", text_of(file))
+        # A command may be a list of strings, as in a Dockerfile, or have several lines.
+        text = re.sub(r"""["'],|["'\[\]\t\xa0]|\\\n|\n +(?=--?\w)""", " ", text_of(file))
         for command in _COMMAND.findall(text):
             named = _APPLICATION.search(command)
             if not named or {"worker", "multi"}.isdisjoint(command.replace(named[0], "").split()):
@@ -60,7 +57,7 @@ def mentions_in(directory: Path) -> Iterator[Mention]:
                     root=root,
                     module=module,
                     queues=[*filter(is_declarable, queues)],
-                    options=[" ".join(each.split()) for each in _OF_POOL.findall(command)],
+                    words=re.sub("= +", "=", command).split(),
                 )
 
 

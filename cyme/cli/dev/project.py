@@ -30,13 +30,11 @@ from cyme.importing.workers import Process, processes_of
 from cyme.models.command_lines import WORKER, app_name
 
 IMPORT_S: Final = 30.0
+COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 
 _SETTINGS: Final = "DJANGO_SETTINGS_MODULE"
 _SETTINGS_DEFAULT: Final = re.compile(rf"""{_SETTINGS}["']\]?\s*[,=]\s*["']([\w.]+)["']""")
-_PROCESS_FILES: Final = (
-    "Procfile",
-    *("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"),
-)
+_PROCESS_FILES: Final = ("Procfile", *COMPOSE_FILES)
 _MANIFESTS: Final = ("pyproject.toml", "requirements.txt", "Pipfile")
 _OF_POOL: Final = re.compile(r"pool|m.._concurrency|--.*(time-limit|per-child|prefetch-multiplier)")
 #: For each tool, the file that shows its use, and the arguments that print its environment.
@@ -63,8 +61,6 @@ class Found:
     is_command: bool = False
     #: The pool and the limits of each worker line of a Procfile.
     pools: Sequence[Mapping[str, object]] = ()
-    #: The options of a worker command in a README or a script, with that file.
-    unused_options: Sequence[str] = ()
 
     @property
     def name(self) -> str:
@@ -281,10 +277,14 @@ def _started_by(path: Path, sources: Sources) -> Iterator[Found]:
                 yield found if is_local else _outside_container(found, service, sources.environ)
 
 
+def names_outside(celery_app: str, container: Service) -> tuple[str, str]:
+    """Return an application's possible names. An image may have the project as one package."""
+    return celery_app, celery_app.removeprefix(f"{Path(container.workdir or '/').name}.")
+
+
 def _outside_container(found: Found, service: Service, environ: Mapping[str, str]) -> Found:
-    """An image may have one subdirectory of the project, or the whole project as a package."""
-    package = Path(service.workdir or "/").name
-    for name in (found.celery_app, found.celery_app.removeprefix(f"{package}.")):
+    """An image may have only one subdirectory of the project."""
+    for name in names_outside(found.celery_app, service):
         if root := root_of(name, [found.workdir]):
             here = _below(root, name, found.origin, found.workdir, environ)
             return replace(here, queues=found.queues)
@@ -312,16 +312,10 @@ def _as_mentioned(guessed: list[Found], directory: Path, environ: Mapping[str, s
     found = _below(first.root, first.celery_app, origin, directory, environ)
     # Another spelling of the same import would only change the app's record.
     same = [it for it in guessed if directory / it.origin in modules and it.name == found.name]
-    options = (
-        f"{' '.join(each.options)} in {each.file.relative_to(directory)}"
-        for each in mentions
-        if each.options
-    )
     return [
         replace(
             same[0] if len(same) == 1 else found,
             queues=[*dict.fromkeys(name for each in mentions for name in each.queues)],
-            unused_options=[*dict.fromkeys(options)],
         )
     ]
 

@@ -41,12 +41,14 @@ class Procfile:
 
     Attributes:
         name: Its path in the project; empty if the project has none.
+        part: What the file calls one of its commands; empty if they have no names.
         app_parameters: The broker, backend and variables of all workers, and beat's settings.
         release: The command of the line ``release``, in a form that ``--before`` takes.
         unused: A sentence for each other line or option that has no effect.
     """
 
     name: str = ""
+    part: str = "line"
     workers: Sequence[Worker] = ()
     app_parameters: Mapping[str, Any] = field(default_factory=dict, repr=False)
     has_beat: bool = False

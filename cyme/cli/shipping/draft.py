@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,9 +12,10 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.last_queue import application_of
 from cyme.cli.project.options import DeployOptions
 from cyme.cli.project.procfile import Procfile, read_procfile
+from cyme.cli.project.worker_commands import read_commands
 from cyme.client.packing import Project
 from cyme.models.bundles import PLACE, subdirectory
-from cyme.text.words import first_few, listed
+from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -29,7 +30,7 @@ _CONCURRENCY = frozenset({"min_concurrency", "max_concurrency"})
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewWorker:
     name: str
-    origin: str = ""  # its line of a Procfile
+    origin: str = ""  # of its worker command
     queues: Sequence[str]  # without any, it follows the application's defaults
     parameters: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
@@ -69,15 +70,15 @@ def draft_of(
     draft = Draft(changes=changes, application=found.celery_app, origins=origins)
     if not needs_workers:
         return draft
-    draft = _with_procfile(draft, name, app, read_procfile(project.root, found, env))
+    draft = _with_procfile(draft, name, app, _stated(project.root, found, env))
     if draft.workers:
         return draft
     worker = NewWorker(name=f"{name}-1", queues=(ALL_QUEUES, *found.queues))
-    return replace(draft, workers=[worker], unused=[*draft.unused, *_option_notes(found)])
+    return replace(draft, workers=[worker])
 
 
 def with_cores(draft: Draft, loaded: Row) -> Draft:
-    """Give a Procfile's workers Celery's default concurrency, unless a setting has another."""
+    """Give each worker command Celery's default concurrency, unless a setting has another."""
     settings = {each["name"]: each for each in loaded.get("settings", ())}
     if not (cores := loaded.get("cores")) or settings["worker_concurrency"]["origin"] != "default":
         return draft
@@ -141,11 +142,19 @@ def _has_src_layout(directory: Path) -> bool:
     return is_package and has_packages and not any(directory.glob("src/*.py"))
 
 
-def _option_notes(application: Found) -> Iterator[str]:
-    if "compose" in application.origin:
-        yield f"the worker options and variables in {application.origin}; 'cyme import' reads them"
-    elif options := application.unused_options:
-        yield f"{first_few(options, 3)}; pool=, max_concurrency= and arguments= set such options"
+def _stated(root: Path, application: Found, env: Mapping[str, str]) -> Procfile:
+    procfile = read_procfile(root, application, env)
+    if procfile.workers:
+        return procfile
+    other = read_commands(root, application, env)
+    return replace(
+        procfile,
+        name=other.name or procfile.name,
+        part=other.part,
+        workers=other.workers,
+        has_beat=procfile.has_beat or other.has_beat,
+        unused=[*procfile.unused, *other.unused],
+    )
 
 
 def _with_procfile(draft: Draft, name: str, app: Row, procfile: Procfile) -> Draft:
@@ -167,7 +176,7 @@ def _with_procfile(draft: Draft, name: str, app: Row, procfile: Procfile) -> Dra
     workers = [
         NewWorker(
             name=f"{name}-{number}",
-            origin=f"{procfile.name}, line {each.name}",
+            origin=procfile.name + (f", {procfile.part} {each.name}" if procfile.part else ""),
             queues=each.queues,
             parameters=kept(each.parameters),
         )

@@ -26,6 +26,7 @@ NAMES_SHOWN_MAX = 8
 _LABEL_CHARS = 16
 _COLUMNS_MIN = 60
 _UNKNOWN = "unknown until the application has loaded"
+_ONE_PROCESS = "'celery worker' would start a process for each core; max_concurrency=N allows more"
 _PERIODIC_ORIGINS = {"application": "beat_schedule", "django": "django-celery-beat"}
 _WORKER_SETTINGS = {"pool": "worker_pool", "max_concurrency": "worker_concurrency"}
 
@@ -109,12 +110,17 @@ class Plan:
         if not self.draft.workers:
             yield "those that the app has"
         for each in self.draft.workers:
-            stated = [f"queues={_few(self._queues(each)).replace(', ', ',') or 'all'}"]
+            unnamed = "all" if each.queues else "unknown"
+            stated = [f"queues={_few(self._queues(each)).replace(', ', ',') or unnamed}"]
             for name, value in each.parameters.items():
                 is_env = name == "env"
                 stated += [f"env.{it}" for it in value] if is_env else [_pair(name, value)]
             origin = f"from {each.origin}" if each.origin else "all that the project names"
             yield ", ".join([f"{each.name}: {' '.join(stated)} ({origin})", *self._inherited(each)])
+            if not each.origin and self.setting("worker_concurrency").get("origin") == "default":
+                yield _ONE_PROCESS
+            elif "pool" in each.parameters and not self.draft.procfile.part:
+                yield "if that pool is meant for a developer's computer, pool=prefork replaces it"
 
     def _inherited(self, worker: NewWorker) -> Iterator[str]:
         for parameter, name in _WORKER_SETTINGS.items():
@@ -153,7 +159,7 @@ class Plan:
             yield f"{_the('file', files)}; --env-file sets the app's variables"
         if procfile.release not in (None, options.before):
             command = shell_word(procfile.release or "")
-            yield f"the line release of {procfile.name}; --before {command} runs it"
+            yield f"the line release of the Procfile; --before {command} runs it"
         if procfile.has_beat and not options.take_over:
             yield f"the beat of {procfile.name}; --take-over replaces it"
         consumed = {name for each in self.draft.workers for name in self._queues(each)}

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import releases
-from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
+from cyme.cli.exits import BadUsage, CommandFailed, Exit, error_text, exit_of
 from cyme.cli.last_queue import application_of
 from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.parameters import parameters_with_files
@@ -103,10 +103,13 @@ class Shipping:
 
     def _worker_lines(self, project: Project, app: Row, changes: Mapping[str, Any]) -> Draft | None:
         """Return the draft that a first deploy would have, if its workers are a Procfile's."""
-        if not application_of(app):
+        if not application_of(app) or self.session.given.nowait:
             return None
-        draft = draft_of(self.app, app, changes, project, self.options, needs_workers=True)
-        return draft if draft.procfile.workers else None
+        try:
+            draft = draft_of(self.app, app, changes, project, self.options, needs_workers=True)
+        except (BadUsage, CymeError, OSError):  # a comparison is no reason to stop a deploy
+            return None
+        return draft if draft.procfile.workers and draft.procfile.part == "line" else None
 
     def _compare(self, lines: Draft | None) -> None:
         try:

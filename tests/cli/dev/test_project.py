@@ -91,11 +91,11 @@ def test_a_project_in_a_subdirectory_runs_there(tmp_path, files, at_top, named):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_script_gives_its_queues_and_names_its_other_options(tmp_path, encoding):
+def test_a_script_gives_its_queues(tmp_path, encoding):
     script = "celery -A shop worker \\\r\n -Q a,b -P solo\r\ncelery -A shop worker -Q $OTHER"
     (tmp_path / "run.sh").write_bytes(script.encode(encoding))
     found = find_application(write(tmp_path, PACKAGE), None, {})
-    assert (found.queues, found.unused_options) == (["a", "b"], ["-P solo in run.sh"])
+    assert found.queues == ["a", "b"]
 
 
 def test_django_gets_the_settings_of_manage_py_unless_others_are_chosen(tmp_path):

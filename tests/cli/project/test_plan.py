@@ -143,3 +143,37 @@ def test_a_plan_without_an_answer_has_deployed_nothing(cli, house, monkeypatch):
     monkeypatch.setattr(Releases, "plan", Mock(side_effect=Timeout("b1 did not answer.")))
     assert "Nothing was deployed" in cli("deploy shop --from .", code=7).err
     assert house.writes == 0
+
+
+COMPOSE = """
+services:
+  mail:
+    command: celery -A shop -b redis://redis worker -Q mails -P threads -c ${N:-8} -f /log/mail
+    environment: {DB_HOST: db}
+  pdf: {command: "celery -A shop:app worker --time-limit 9 --uid 7", scale: 2}
+  debug: {command: celery -A shop worker, profiles: [debug]}
+"""
+
+
+@pytest.mark.usefixtures("house")
+def test_the_workers_of_compose_keep_their_options_but_not_their_container(cli, tmp_path):
+    (tmp_path / "compose.yml").write_text(COMPOSE)
+    (tmp_path / ".env").write_text("N=1")
+    used, _, unused = cli("deploy shop --from . --dry-run").err.partition("not used")
+    assert "queues=mails pool=threads min_concurrency=8 max_concurrency=8 (from compose" in used
+    assert "shop-3: queues=celery arguments=--time-limit=9 min_concurrency=" in used
+    for each in ("service debug", "DB_HOST", "--uid", "--logfile", "broker of"):
+        assert (each in used, each in unused) == (False, True)
+
+
+@pytest.mark.usefixtures("house")
+@pytest.mark.parametrize(
+    ("options", "is_taken"),
+    [('--pool="solo" -l debug > log', True), ("-c 4", False), ("-P solo $(MORE)", False)],
+)
+def test_a_readme_gives_its_options_if_all_commands_agree(cli, tmp_path, options, is_taken):
+    (tmp_path / "README.md").write_text("Run `celery -A shop worker -P solo` first.")
+    (tmp_path / "run.sh").write_text(f"celery -A shop.app worker {options}")
+    plan = cli("deploy shop --from . --dry-run").err
+    assert ("queues=celery pool=solo (from README.md)" in plan) is is_taken
+    assert ("a process for each core" in plan) is ("which differ" in plan) is not is_taken
