@@ -110,12 +110,20 @@ def _dockerfile(build: Definition, sources: Sources) -> Definition:
     instructions: Definition = {}
     with suppress(Unreadable, KeyError):
         text = sources.text(Path(build["context"], build.get("dockerfile") or "Dockerfile"))
+        text = _up_to(str(build.get("target") or ""), text)
         pattern = r"(?im)^\s*(WORKDIR|CMD|ENTRYPOINT)[ \t]+(.+?)\s*$"
         for key, value in re.findall(pattern, text.replace("\\\n", " ")):
             instructions[key.upper()] = value if key.upper() == "WORKDIR" else ["sh", "-c", value]
             with suppress(ValueError, RecursionError):
                 instructions[key.upper()] = json.loads(value)
     return instructions
+
+
+def _up_to(stage: str, dockerfile: str) -> str:
+    """Return a Dockerfile without the stages behind the one that a service builds."""
+    pattern = rf"(?im)^FROM .* AS +{re.escape(stage)}[ \t]*$(?s:.*?)(?=^FROM )"
+    found = re.search(pattern, dockerfile)
+    return dockerfile[: found.end()] if found else dockerfile
 
 
 def _set_directories(

@@ -308,3 +308,11 @@ def test_a_worker_that_keeps_its_beat_is_stopped_before_the_new_one_starts(impor
     assert "-B" in result.workers["clock"]["arguments"]
     assert result.imported.stop_beats == ["supervisorctl stop 'clock:*'"]
     assert result.imported.stop_workers == ["supervisorctl stop 'plain:*'"]
+
+
+def test_a_service_runs_the_command_of_its_build_target(imported):
+    files = {
+        "compose.yml": "services: {w: {build: {target: jobs}}, web: {build: {target: web}}}",
+        "Dockerfile": "FROM a as jobs\nCMD celery -A shop worker\nFROM a AS web\nCMD gunicorn x",
+    }
+    assert list(imported(files).workers) == ["w"]

@@ -141,3 +141,14 @@ def test_the_advice_for_celery_names_the_extra_of_the_driver_too():
     assert "--extra jobs, and --extra redis" in offers.advice(
         "No module named 'celery'", extras, {}
     )
+
+
+@pytest.mark.parametrize("module", ["shop.py", "other.py"])
+def test_poetry_is_known_by_its_build_backend(read, module):
+    project = f'{STANDARD}[build-system]\nbuild-backend = "poetry.core.masonry.api"'
+    found = read({"pyproject.toml": project, module: ""})
+    assert (found.requirements, found.installs_itself) == ([], module == "shop.py")
+
+
+def test_only_an_older_setuptools_has_pkg_resources():
+    assert "'setuptools<81'" in offers.advice("No module named 'pkg_resources'", {}, {})

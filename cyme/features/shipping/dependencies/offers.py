@@ -15,7 +15,7 @@ from cyme.text.words import listed
 #: Well-known modules whose name is no part of their package's name.
 _PACKAGES = {
     "attr": "attrs", "bs4": "beautifulsoup4", "crypto": "pycryptodome", "cv2": "opencv",
-    "fitz": "pymupdf", "mysqldb": "mysqlclient", "pil": "pillow", "pkg-resources": "setuptools",
+    "fitz": "pymupdf", "mysqldb": "mysqlclient", "pil": "pillow",
     "sklearn": "scikit-learn", "skimage": "scikit-image",
 }  # fmt: skip
 #: Django, Celery and kombu replace the error of an import with sentences of their own.
@@ -57,10 +57,12 @@ def unselected(
 def advice(
     error: str, extras: Mapping[str, Sequence[str]], groups: Mapping[str, Sequence[str]]
 ) -> str:
-    """Return a sentence about the extra or the group that has a missing module; empty if none."""
+    """Return a sentence about the extra, group or package with a missing module; empty if none."""
     if not (missing := MISSING.search(error)):
         return ""
     module = "".join(missing.groups(""))
+    if module == "pkg_resources":  # older environments had it without a requirement
+        return "Add 'setuptools<81' to the project's dependencies: it has that module."
     offers = [("extra", *it) for it in extras.items()] + [("group", *it) for it in groups.items()]
     matches = [
         (distance, len(packages), kind, name, package)

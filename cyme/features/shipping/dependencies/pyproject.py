@@ -19,7 +19,7 @@ def read(project: Table, selection: Selection, into: Dependencies) -> None:
     offer(project, into)
     into.arguments += [f"--group={each}" for each in selection.groups]
     dynamic = own.get("dynamic", ())
-    is_built = "build-system" in project and "poetry" not in tools
+    is_built = "build-system" in project and not is_of_poetry(project)
     is_built &= at(tools, "pdm", "distribution") is not False
     if uv.get("package", is_built) or "dependencies" in dynamic:
         into.add([itself(selection)])
@@ -29,6 +29,12 @@ def read(project: Table, selection: Selection, into: Dependencies) -> None:
     into.arguments += [f"--extra={each}" for each in selection.extras]
     into.is_project, into.settings = True, (uv, lines)
     into.has_local = bool(uv.get("sources")) or any(map(LOCAL.match, lines))
+
+
+def is_of_poetry(project: Table) -> bool:
+    """Since version 2, Poetry writes no table of its own into a new project."""
+    backend = str(at(project, "build-system", "build-backend"))
+    return "poetry" in at(project, "tool") or backend.startswith("poetry")
 
 
 def itself(selection: Selection) -> str:

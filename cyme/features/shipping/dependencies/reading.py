@@ -48,7 +48,7 @@ def read_dependencies(root: Path, file: str, selection: Selection) -> Dependenci
         raise BuildFailed("the Pipfile has no lock. Create it: pipenv lock")
     elif path.name == "pyproject.toml":
         pyproject.read(project, selection, into)
-        if "poetry" in at(project, "tool") and into.is_project:
+        if pyproject.is_of_poetry(project) and into.is_project:
             into.installs_itself = poetry.installs_itself(project, directory)
     elif path.name == "setup.py":
         into.add([pyproject.itself(selection)])
