@@ -125,7 +125,5 @@ def test_the_runs_of_a_failed_release_are_not_those_of_the_earlier_code():
     how = {"state": ReleaseState.FAILED, "tried": ("w1",), "updated_at": 200.0}
     assert [release_at(at, "w1", [deploy(**how)]) for at in (50, 150, 250)] == [0, 43, 0]
     assert [release_of(name, [deploy(is_in_place=True, **how)]) for name in ("w1", "w2")] == [43, 0]
-    assert rejected([deploy(number=44, state=ReleaseState.DONE, undoes=7), deploy(**how)]) == {
-        7,
-        43,
-    }
+    rollback = deploy(number=46, state=ReleaseState.DONE, undoes=45)
+    assert rejected([rollback, deploy(**how)]) == {43, 45}

@@ -57,6 +57,7 @@ def test_only_kept_code_can_be_restored():
     assert [it.number for it in history.latest_first if history.can_restore(it)] == [6, 5, 4, 3]
     with pytest.raises(Conflict, match="release 2 is gone"):
         history.check(history.latest_first[-2])
+    history.check(history.latest_first[2])
     failed = release(9, state=ReleaseState.FAILED)
     assert history.code_state(failed) is None
     with pytest.raises(Conflict, match="never completed"):
@@ -71,6 +72,7 @@ def test_code_in_place_stays_until_a_deploy_finds_it_overwritten():
     _, back = releases.rolled_back(history.running, history.since(history.latest_first[-1]), 5)
     assert (back.deployed, back.links) == (linked("/1", "a").deployed, (("/3", "/1"),))
     history = history_of(linked("/1", ""), linked("/1", "b"))
+    assert states(history) == ["current", "current"]  # nothing shows that the files differ
     history.latest_first[0] = replace(history.latest_first[0], is_in_place=True)
     assert states(history) == ["gone", "current"]
 
