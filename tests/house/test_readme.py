@@ -53,6 +53,7 @@ FOREIGN_FLAGS = {
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
     *("--recursive", "--short"),  # of git
     *("--no-dev", "--no-root", "--no-update", "--only", "--package", "--prod"),  # of installers
+    *("--exclude-queues", "--scheduler"),  # of celery worker
     "--now",  # of systemctl
     *("--home-dir", "--shell", "--system", "--user-group"),  # of useradd
     *("--askpass", "--tls", "--user"),  # of redis-cli
