@@ -29,6 +29,7 @@ class KnownBranchReply(Figures, frozen=True, kw_only=True):
     since: datetime | None  # not known without a running branch
     heard_s: float
     accused_by: str | None
+    gone: bool  # whether it is absent and no longer counts
     instances: int
 
 
@@ -85,6 +86,7 @@ def branch_reply(branch: BranchInfo, instances: int, vitals: BranchVitals | None
         BranchReply,
         branch,
         since=branch.since or None,
+        gone=branch.is_gone,
         sup_interval=branch.sup_interval_s,
         labels=dict(branch.labels),
         capacity=branch.instances_max,
@@ -155,6 +157,7 @@ class BranchesResource(Resource):
                 MemberReply,
                 each,
                 since=each.since or None,
+                gone=each.is_gone,
                 instances=count(each.id),
                 epochs=view.epochs.get(each.id, 0),
             )

@@ -18,7 +18,7 @@ from cyme.cluster.authority import Authority
 from cyme.cluster.codec import wire
 from cyme.cluster.driver import Driver
 from cyme.cluster.members import ClusterMembers
-from cyme.cluster.memory_file import ClusterMemory, Remembered
+from cyme.cluster.memory_file import ClusterMemory, LastLife, Remembered
 from cyme.cluster.protocol.messages import Hello, Sender
 from cyme.cluster.protocol.node import NodeSettings
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
@@ -72,7 +72,7 @@ class ClusterSetup:
         )
         self.links.open()
         tag = wire.cluster_tag(settings.cluster)
-        node = node_settings(base, self.links, memory.begin_life(), served_at)
+        node = node_settings(base, self.links, memory.begin_life(_new_life(base)), served_at)
         check_profile(node, tag)
         self.driver = Driver(
             node,
@@ -81,7 +81,7 @@ class ClusterSetup:
             records=base.records,
             journal=base.journal,
             clock=base.clock,
-            remember=lambda branches: writing.apply(memory.keep_branches, (branches,)),
+            remember=lambda it: writing.apply(memory.keep_branches, (it.branches, it.gone)),
             on_halt=self._halt,
         )
         self.members = ClusterMembers(
@@ -166,18 +166,30 @@ def secret_of(settings: Settings) -> bytes:
     return ensure_secret(shared_dir(settings) / f"{settings.cluster}.secret")
 
 
+def _new_life(base: Base) -> LastLife:
+    settings = base.settings
+    secret_file = settings.cluster_secret or shared_dir(settings) / f"{settings.cluster}.secret"
+    return LastLife(
+        branch=base.branch_id,
+        nonce=secrets.token_hex(_NONCE_BYTES),
+        cluster=settings.cluster,
+        secret_file=str(secret_file.absolute()),
+    )
+
+
 def node_settings(
     base: Base, links: ZmqLinks, remembered: Remembered, served_at: socket.socket | None
 ) -> NodeSettings:
     """Return the settings of this branch's node."""
     settings = base.settings
+    assert remembered.life is not None
     return NodeSettings(
         branch=BranchId(base.branch_id),
         boot=remembered.boot,
         profile=Profile(
             calls_at=links.calls_at,
             heartbeats_at=links.heartbeats_at,
-            nonce=secrets.token_hex(_NONCE_BYTES),
+            nonce=remembered.life.nonce,
             url=url_of(served_at, settings),
             port=None if served_at is None else served_at.getsockname()[1],
             loglevel=settings.loglevel,
@@ -193,6 +205,9 @@ def node_settings(
         joins=tuple(f"tcp://{peer}" for peer in settings.join),
         is_alone=settings.alone,
         known=remembered.branches,
+        gone=remembered.gone,
+        # Only a restore gives the records of other branches to one that has never met any.
+        is_restored=remembered.boot == 1 and not (remembered.branches or settings.join),
         policy=OwnershipPolicy(takeover_s=settings.takeover_s),
         size_of=wire.size_of,
     )

@@ -2,7 +2,8 @@
 
 A running branch stops its workers itself, because it knows their stop timeouts. The command stops
 those that are left, because the branch may be stopped or dead, or may die meanwhile. It reads no
-database and asks no broker, which may be why the branch is dead.
+database and asks no broker, which may be why the branch is dead. Last, it reports to the other
+branches that no worker is left.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from cyme.branch.directory import LOCK_FILE, WORKERS_DIR, BranchDirectory
 from cyme.branch.options import options, split
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.brokers.embedded.idle import RENDEZVOUS
-from cyme.errors import DirectoryLocked, StartupError
+from cyme.errors import CymeError, DirectoryLocked, StartupError
 from cyme.models.workers import Process
 from cyme.settings import read_settings, shared_dir
 from cyme.supervisor.celery_multi.known_workers import KnownWorkers
@@ -41,8 +42,8 @@ def shutdown(**given: Any) -> None:
     """Stop the branch, its workers and the embedded broker, before the machine goes down.
 
     The workers finish their tasks first, even if their branch does not run. The command waits for
-    them without a limit; TERM or Ctrl-C makes them drop their tasks. The next start of the branch
-    starts them again.
+    them without a limit; TERM or Ctrl-C makes them drop their tasks. Other branches then take
+    the instances over at once. The next start of the branch brings them back.
     """
     settings = read_settings(*split(given)).settings
     patience = _Patience()
@@ -52,12 +53,23 @@ def shutdown(**given: Any) -> None:
         with closing(BranchDirectory(settings.instance_dir)) as directory:
             _stop_branch(directory, patience)
             left = _stop_workers(directory.path / WORKERS_DIR, patience)
+            if not left:
+                _say_farewell(directory.path)
     state = shared_dir(settings)
     for rendezvous in state.glob(f"*/{RENDEZVOUS}"):
         if EmbeddedBroker(state, rendezvous.parent.name).stop(_BROKER_S):
             click.echo("The embedded broker is stopped.")
     if left:
         raise StartupError(f"These workers have not ended: {listed(left)}.")
+
+
+def _say_farewell(directory: Path) -> None:
+    from cyme.branch.farewell import say_farewell  # noqa: PLC0415 - it loads ZeroMQ and gevent
+
+    try:
+        say_farewell(directory)
+    except CymeError as exc:  # the machine must go down anyway
+        click.echo(f"{exc.detail} Its instances may wait up to ten minutes for a takeover.")
 
 
 class _Patience:

@@ -156,7 +156,7 @@ def start_supervisor(
     lifetimes.step(
         "finding running workers and starting the supervisor",
         supervisor.start,
-        end=lambda: _stop(supervisor, settings, with_workers=lifetimes.is_for_good),
+        end=lambda: _stop(supervisor, settings, cluster, with_workers=lifetimes.is_for_good),
         end_title="stopping the supervisor",
     )
     stalls = StallMonitor(
@@ -187,14 +187,16 @@ def start_supervisor(
     return supervisor
 
 
-def _stop(supervisor: Supervisor, settings: Settings, *, with_workers: bool) -> None:
-    if with_workers:
-        _stop_workers(supervisor, settings)
+def _stop(
+    supervisor: Supervisor, settings: Settings, cluster: ClusterSetup, *, with_workers: bool
+) -> None:
+    if with_workers and _stop_workers(supervisor, settings):
+        cluster.driver.note_workers_stopped()
     supervisor.stop(PART_STOP_TIMEOUT_S)
 
 
-def _stop_workers(supervisor: Supervisor, settings: Settings) -> None:
-    """Stop all workers and wait for them; periodically log those that still run."""
+def _stop_workers(supervisor: Supervisor, settings: Settings) -> bool:
+    """Stop all workers, and return whether they ended; periodically log those that still run."""
     logger.info("stopping all workers")
     limit_s = inf
     if settings.stop_timeout_s is not None:
@@ -205,8 +207,9 @@ def _stop_workers(supervisor: Supervisor, settings: Settings) -> None:
         left = listed(supervisor.running())
         if time.monotonic() >= deadline:
             logger.error("not all workers ended within %g s: %s", limit_s, left)
-            return
+            return False
         logger.info("waiting until the workers have finished their tasks: %s", left)
+    return True
 
 
 def policy_of(settings: Settings) -> Policy:

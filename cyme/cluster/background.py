@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 
 import gevent
 from gevent.pool import Pool
 
+from cyme.cluster.protocol.actions import Remember
 from cyme.cluster.protocol.messages import ITEMS_MAX
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -96,10 +97,10 @@ class RecordMerger:
 class KnownAddresses:
     """Saves the latest addresses of known branches in the background; ``remember`` may block."""
 
-    def __init__(self, remember: Callable[[Mapping[str, str]], None], log: RateLimitedLog) -> None:
+    def __init__(self, remember: Callable[[Remember], None], log: RateLimitedLog) -> None:
         self._remember = remember
         self._log = log
-        self._latest: Mapping[str, str] | None = None  # None once it is saved
+        self._latest: Remember | None = None  # None once it is saved
         self._keeping = PeriodicTask(
             self._keep,
             period_s=lambda: None if self._latest is None else RETRY_S,
@@ -116,7 +117,7 @@ class KnownAddresses:
         with gevent.Timeout(timeout_s, False):
             self._keep()
 
-    def take(self, branches: Mapping[str, str]) -> None:
+    def take(self, branches: Remember) -> None:
         self._latest = branches
         self._keeping.wake()
 

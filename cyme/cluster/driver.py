@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 import secrets
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -117,7 +117,7 @@ class Driver:
         records: RecordStore,
         journal: Journal,
         clock: Clock,
-        remember: Callable[[Mapping[str, str]], None],
+        remember: Callable[[Remember], None],
         on_halt: Callable[[str], None],
     ) -> None:
         self.node = Node(settings, records.records())
@@ -150,6 +150,7 @@ class Driver:
         self._ticking: gevent.Greenlet | None = None
         self._joined = Signalled()
         self._halted = ""
+        self._has_stopped_workers = False
         self._ticked_at = float("-inf")
         self._rate_limit = RateLimit(EVENTS_AT_ONCE_MAX, EVENTS_PER_S)
         self._performers = self._table_of_performers()
@@ -193,8 +194,12 @@ class Driver:
         self.do(self.node.leave(self.now()))
         self._rpc.finish(timeout_s)
 
+    def note_workers_stopped(self) -> None:
+        """Have ``stop`` report that no worker is left, so that the others take over at once."""
+        self._has_stopped_workers = True
+
     def stop(self) -> None:
-        self.do(self.node.left(self.now()))
+        self.do(self.node.left(self.now(), has_stopped_workers=self._has_stopped_workers))
         if self._ticking is not None:
             self._ticking.kill(timeout=PART_STOP_TIMEOUT_S)
         for stop in (self._stamping.stop, self._merger.stop, self._rpc.stop):
@@ -377,7 +382,7 @@ class Driver:
             Perform: self._rpc.take,
             ReportEvent: self._record,
             Halt: lambda action: self._halt(action.reason),
-            Remember: lambda action: self._addresses.take(action.branches),
+            Remember: self._addresses.take,
         }
 
     def _listen(self, listen: Listen) -> None:

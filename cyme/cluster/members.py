@@ -46,7 +46,7 @@ class ClusterMembers:
     def ids(self) -> Sequence[BranchId]:
         return [statement.branch for statement in self._cluster.statements()]
 
-    def gone(self) -> Sequence[BranchId]:
+    def absent(self) -> Sequence[BranchId]:
         absent = (
             statement.branch
             for statement in self._cluster.statements()
@@ -150,7 +150,8 @@ class ClusterMembers:
     def _info(self, statement: Statement) -> BranchInfo:
         now, wall = self.clock.monotonic(), self.clock.wall()
         me = statement.branch == self._cluster.me
-        since = self._started_at if me else self._cluster.state_since(statement.branch)
+        member = self._cluster.members.get(statement.branch)
+        since = self._started_at if member is None else member.entered_at
         profile = statement.profile
         return BranchInfo(
             id=statement.branch,
@@ -171,6 +172,7 @@ class ClusterMembers:
             since=wall - (now - since),
             heard_s=0.0 if me else max(0.0, now - self._cluster.heard_at(statement.branch)),
             accused_by=None if statement.by == statement.branch else statement.by,
+            is_gone=self._cluster.is_gone(statement.branch),
         )
 
     # --- calls ----------------------------------------------------------------------------------

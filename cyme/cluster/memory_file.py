@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, dataclass, field, replace
 from itertools import islice, repeat
 from pathlib import Path
 
@@ -27,6 +27,16 @@ _FILE_BYTES_MAX = 1 << 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LastLife:
+    """What a farewell needs when the branch no longer runs (``cyme.branch.farewell``)."""
+
+    branch: str
+    nonce: str
+    cluster: str
+    secret_file: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Remembered:
     """The saved state: the branch's boot counter, and the ids of other branches by endpoint.
 
@@ -36,6 +46,8 @@ class Remembered:
     boot: int = 0
     branches: Mapping[str, str] = field(default_factory=dict)
     drained: bool = False
+    gone: frozenset[str] = frozenset()  # those of the branches that no longer counted
+    life: LastLife | None = None
 
 
 class ClusterMemory:
@@ -43,24 +55,24 @@ class ClusterMemory:
         self._path = directory / MEMORY_FILE
         self._known = Remembered()
 
-    def begin_life(self) -> Remembered:
+    def begin_life(self, life: LastLife | None = None) -> Remembered:
         """Increment the boot counter durably, and return the saved state.
 
         Raises:
             StorageUnavailable: The file cannot be written.
         """
         remembered = self.read()
-        self._write(replace(remembered, boot=remembered.boot + 1))
+        self._write(replace(remembered, boot=remembered.boot + 1, life=life))
         return self._known
 
-    def keep_branches(self, branches: Mapping[str, str]) -> None:
+    def keep_branches(self, branches: Mapping[str, str], gone: Collection[str] = ()) -> None:
         """Save the addresses of branches.
 
         Raises:
             StorageUnavailable: The file cannot be written. It is unchanged.
         """
         some = dict(islice(branches.items(), BRANCHES_MAX))
-        self._write(replace(self._known, branches=some))
+        self._write(replace(self._known, branches=some, gone=frozenset(gone)))
 
     def keep_drained(self, drained: bool) -> None:
         self._write(replace(self._known, drained=drained))
@@ -74,6 +86,8 @@ class ClusterMemory:
                 boot=int(stored["boot"]),
                 branches=dict(zip(map(str, stored["endpoints"]), map(str, ids), strict=False)),
                 drained=bool(stored["drained"]),
+                gone=frozenset(map(str, stored.get("gone", ()))),
+                life=LastLife(**stored["life"]) if stored.get("life") else None,
             )
         except FileNotFoundError:
             return Remembered()
@@ -88,6 +102,8 @@ class ClusterMemory:
             "drained": remembered.drained,
             "endpoints": list(remembered.branches),
             "branches": list(remembered.branches.values()),
+            "gone": sorted(remembered.gone),
+            "life": asdict(remembered.life) if remembered.life else None,
         }
         try:
             replace_file(self._path, json.dumps(stored))

@@ -78,7 +78,7 @@ class EmbeddedApps:
         if not self.is_embedded(app):
             return None
         host = self.bound_to(app) or self.last_used(app) or BranchId(app.stamp.origin)
-        return host if self._peers.info(host) else min(each.id for each in self._peers.infos())
+        return host if self._peers.info(host) else min(each.id for each in self._peers.counted())
 
     def reaches(self, branch: BranchId, app: str) -> bool:
         """Return whether a branch would use the same broker as the workers of an app."""

@@ -16,7 +16,7 @@ class Members(Protocol):
     def ids(self) -> Sequence[BranchId]:
         """Return the ids of all known branches, sorted."""
 
-    def gone(self) -> Sequence[BranchId]:
+    def absent(self) -> Sequence[BranchId]:
         """Return the branches that have failed or left, and those that were deleted, sorted."""
 
     def info(self, branch: str) -> BranchInfo | None:
@@ -45,7 +45,7 @@ class Members(Protocol):
         """Return a value that changes when this branch finds that it was paused."""
 
     def remembered(self) -> Sequence[BranchId]:
-        """Return the branches of the last life that have neither appeared nor been deleted."""
+        """Return the branches of the last life that have not appeared, and are not gone."""
 
     def forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], *, timeout_s: float

@@ -8,7 +8,7 @@ it. The rule of SWIM (Das, Gupta and Motivala, 2002) orders the statements:
 3. Within one incarnation, the more severe state wins.
 
 A branch raises its own incarnation to refute a statement. Another branch raises it only to delete
-the branch, so that the deletion wins over all earlier statements.
+the branch or to announce its farewell, which must win over all earlier statements.
 """
 
 from __future__ import annotations
@@ -65,6 +65,9 @@ class Statement:
     state: BranchState
     by: BranchId
     profile: Profile
+    has_stopped_workers: bool = False  # whether it left no worker behind
+    #: Only in a sync: for how many seconds it has been absent, if the sender counts it as gone.
+    gone_s: float | None = None
 
     @property
     def order(self) -> tuple[int, int, int, str]:
@@ -75,6 +78,11 @@ class Statement:
     def deletes(self) -> bool:
         """Whether it deletes the branch permanently. Only another branch can state that."""
         return self.state is BranchState.LEFT and self.by != self.branch
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the branch has left, and the others need not wait for its return."""
+        return self.deletes or self.has_stopped_workers
 
     @property
     def life(self) -> tuple[int, str]:

@@ -60,6 +60,10 @@ class Peers:
         """Return all known branches, including this one and those that are absent."""
         return [info for each in self._members.ids() if (info := self.info(each))]
 
+    def counted(self) -> list[BranchInfo]:
+        """Return the branches that are present or expected back, without those that are gone."""
+        return [info for info in self.infos() if not info.is_gone]
+
     def others(self) -> list[BranchId]:
         """Return the other branches that have not failed or left."""
         return [info.id for info in self.infos() if info.id != self.here and not info.is_absent]

@@ -102,7 +102,7 @@ class OrphanWorkers(PeriodicTask):
         self._is_outdated = True
 
     def observe(self) -> None:
-        gone = self.members.gone()
+        gone = self.members.absent()
         self._record_processes(gone)
         if not self.members.is_unfenced():
             return

@@ -210,7 +210,7 @@ class FakeMembers:
     def ids(self) -> Sequence[BranchId]:
         return sorted(self._infos)
 
-    def gone(self) -> Sequence[BranchId]:
+    def absent(self) -> Sequence[BranchId]:
         absent = (info.id for info in self._infos.values() if info.state in _GONE)
         return sorted({*absent, *self.deleted})
 

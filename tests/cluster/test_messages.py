@@ -97,7 +97,8 @@ ORDER = {
     "StatusUpdate": (
         "instance branch epoch boot seq state reason pids restarts since change is_blocked"
     ),
-    "Statement": "branch boot incarnation state by profile",
+    "Statement": "branch boot incarnation state by profile has_stopped_workers gone_s",
+    "Farewell": "sender nonce",
     "Profile": (
         "calls_at heartbeats_at nonce protocol url port loglevel logfile numc "
         "sup_interval_s instances_max version labels drained"

@@ -168,7 +168,7 @@ class OfflineMembers(OnlyOnline):
     def ids(self) -> Sequence[BranchId]:
         return [self._info.id]
 
-    def gone(self) -> Sequence[BranchId]:
+    def absent(self) -> Sequence[BranchId]:
         """Return no branches, because other branches are not tracked offline."""
         return []
 

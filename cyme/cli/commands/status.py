@@ -83,7 +83,9 @@ def _cluster(session: Session) -> dict[str, Any]:
         with suppress(ClientError):
             others = unmanaged.present(session)
     findings: Sequence[Row] = diagnosis.get("findings", [])
-    lost = [row for row in branches if row.get("state") not in _WELL_BRANCHES]
+    blamed = {(each.get("remedy") or {}).get("branch") for each in findings}
+    gone = [row for row in branches if _is_note(row) and row["id"] not in blamed]
+    lost = [row for row in branches if row.get("state") not in _WELL_BRANCHES and row not in gone]
     here: Row = next((row for row in branches if row["id"] == cluster.get("branch")), {})
     # With --local the branch is not running and cannot sync, so its fence is no problem.
     is_fenced = bool(cluster.get("fenced")) and here.get("state") != "left"
@@ -102,6 +104,7 @@ def _cluster(session: Session) -> dict[str, Any]:
         "branch": cluster.get("branch"),
         "fenced": is_fenced,
         "branches": dict(Counter(str(row.get("state")) for row in branches)),
+        "gone": {row["id"]: row["state"] for row in gone},
         "instances": dict(Counter(_state(row, is_well=row not in bad) for row in instances)),
         "unmanaged_workers": {row["node"]: row["state"] for row in others},
         **{name: diagnosis.get(name) for name in ("waiting", "depth", "reserved")},
@@ -126,6 +129,10 @@ def _diagnosis(session: Session) -> Row:
     return diagnosis
 
 
+def _is_note(branch: Row) -> bool:
+    return bool(branch.get("gone")) and not branch.get("instances")
+
+
 def _seems_well(row: Row) -> bool:
     if row.get("state") == "stopped":
         return not row.get("is_enabled", True)
@@ -139,8 +146,15 @@ def _state(row: Row, *, is_well: bool) -> str:
     return "restarting" if is_restarting else str(row.get("state"))
 
 
+def _branches_lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
+    counted = Counter(cluster["branches"]) - Counter(cluster["gone"].values())
+    yield f"branches   {_counted(session, counted)}"
+    if cluster["gone"]:
+        yield f"gone       {one_line(listed(list(cluster['gone'])))} (no instance is left there)"
+
+
 def _lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
-    yield f"branches   {_counted(session, cluster['branches'])}"
+    yield from _branches_lines(session, cluster)
     yield from _workers_lines(session, cluster)
     yield from _waiting_lines(cluster)
     if cluster["ok"]:

@@ -41,6 +41,7 @@ from cyme.cluster.protocol.messages import (
     Buckets,
     Call,
     Digest,
+    Farewell,
     Gossip,
     GossipItem,
     Heartbeat,
@@ -245,7 +246,7 @@ PROFILE = RowFormat(
     version=_short,
     labels=listed(pair(_words, _words), PAIRS_MAX),
 )
-STATEMENT = RowFormat(Statement)
+STATEMENT = RowFormat(Statement, appended=2, gone_s=_duration | None)
 
 #: A letter identifies the kind of an item in every message.
 LETTERS: Mapping[str, RowFormat[Item]] = {
@@ -400,6 +401,7 @@ MESSAGES: Mapping[bytes, RowFormat[Message]] = {
     b"w": RowFormat(Welcome, statements=listed(TYPES[Statement], STATEMENTS_MAX)),
     b"p": RowFormat(Ping),
     b"o": RowFormat(Pong),
+    b"f": RowFormat(Farewell, nonce=_short),
     b"q": RowFormat(PingRequest),
     b"m": RowFormat(Missed),
     b"d": RowFormat(

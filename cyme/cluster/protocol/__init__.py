@@ -11,7 +11,7 @@ Each file has one concept:
   about them. ``item_table`` has the digests of the shared items, and checks their plausibility.
 * ``peers`` tracks the other branches, with ``joining``, ``pings``, ``peer_selection`` (which
   branches this one listens to), ``failure_detector`` (when silence is a failure) and ``identity``
-  (another branch with the same id).
+  (another branch with the same id). ``departures`` decides which absent ones no longer count.
 * ``exchange`` receives items, through ``gossip`` and ``sync``.
 * ``fence`` stops a branch from acting while it may have lost its instances.
 * ``ownership`` decides which branch runs an instance, through ``takeover`` from a branch that is

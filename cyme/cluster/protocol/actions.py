@@ -144,6 +144,7 @@ class Remember:
     """The known branches changed: save their ids, by address, for the next start."""
 
     branches: Mapping[str, str]
+    gone: frozenset[str] = frozenset()  # those of them that the next life need not wait for
 
 
 NodeAction = (

@@ -23,10 +23,16 @@ class ClusterState:
         members: The other branches.
         table: The items that all branches share.
         fence: Whether this branch may act on its instances.
+        lost: The owners in restored records. Their machines are lost, unless they appear.
     """
 
     def __init__(
-        self, local: LocalBranch, records: Iterable[Record] = (), *, fenced: bool = False
+        self,
+        local: LocalBranch,
+        records: Iterable[Record] = (),
+        *,
+        fenced: bool = False,
+        is_restored: bool = False,
     ) -> None:
         self.local = local
         self.members = Membership()
@@ -37,6 +43,7 @@ class ClusterState:
         self._away: dict[BranchId, set[str]] = {}
         for record in records:
             self.put(0.0, record)
+        self.lost = frozenset(self._owned if is_restored else ())
 
     @property
     def me(self) -> BranchId:
@@ -76,6 +83,15 @@ class ClusterState:
             return self.local.state
         statement = self.statement_of(branch)
         return None if statement is None else statement.state
+
+    def is_gone(self, branch: str) -> bool:
+        member = self.members.get(branch)
+        return member is not None and member.is_gone
+
+    def has_no_workers(self, branch: str) -> bool:
+        """Return whether a branch is known to have left no worker behind."""
+        statement = self.statement_of(branch)
+        return branch in self.lost if statement is None else statement.has_stopped_workers
 
     def state_since(self, branch: str) -> float:
         member = self.members.get(branch)

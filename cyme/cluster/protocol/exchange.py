@@ -7,7 +7,9 @@ sync.
 
 from __future__ import annotations
 
-from cyme.cluster.protocol.actions import Link, MergeRecords, NodeAction
+from dataclasses import replace
+
+from cyme.cluster.protocol.actions import Link, MergeRecords, NodeAction, SendBack
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.gossip import GossipOutbox
 from cyme.cluster.protocol.item_table import ItemTable, is_plausible
@@ -129,16 +131,27 @@ class ItemExchange:
             case Buckets():
                 self._actions += self._syncs.on_buckets(now, link, message)
             case Summaries():
-                self._actions += self._sync.on_summaries(link, message)
+                self._send_items(now, self._sync.on_summaries(link, message))
             case _:
                 items, answers = self._sync.on_items(link, message)
-                self._actions += answers
+                self._send_items(now, answers)
                 for item in items:
                     # Do not gossip synced items, because the other branches sync too. If every
                     # branch did, the traffic for a newcomer would be cubic in the members.
                     self._take(now, item)
                 if len(items) >= MANY_ITEMS:
                     self._syncs.soon(message.sender.branch)
+
+    def _send_items(self, now: float, answers: list[NodeAction]) -> None:
+        with_age = self._cluster.members.with_age
+        for answer in answers:
+            assert isinstance(answer, SendBack)
+            assert isinstance(answer.message, Items)
+            items = (
+                with_age(now, each) if isinstance(each, Statement) else each
+                for each in answer.message.items
+            )
+            self._actions.append(SendBack(answer.link, replace(answer.message, items=tuple(items))))
 
     def _take(self, now: float, item: Item) -> bool:
         """Handle an item; return whether it is plausible, and so may be passed on."""

@@ -12,7 +12,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import islice
 
 #: The start ends after this many seconds, even if no branch answered.
@@ -39,14 +39,21 @@ class Joining:
     Attributes:
         known: The ids of the branches of the last life that have not appeared yet, by endpoint. An
             id is empty if an earlier version saved it.
+        gone: Those of them that were gone in the last life.
     """
 
     def __init__(
-        self, joins: Sequence[str], known: Mapping[str, str], *, is_alone: bool = False
+        self,
+        joins: Sequence[str],
+        known: Mapping[str, str],
+        *,
+        gone: Collection[str] = (),
+        is_alone: bool = False,
     ) -> None:
         self._alone_s = 0.0 if is_alone else JOIN_ALONE_S
         self._joins = list(dict.fromkeys(joins))
         self.known = dict(islice(known.items(), KNOWN_MAX))
+        self.gone = frozenset(gone)
         self._greet_at = float("-inf")
         self._ends_at = float("inf")
         self.joined = False
@@ -60,6 +67,10 @@ class Joining:
 
     def forget(self, branch: str) -> None:
         self.known = {endpoint: id_ for endpoint, id_ in self.known.items() if id_ != branch}
+
+    def awaited(self) -> set[str]:
+        """Return the branches of the last life that have not appeared, and were not gone."""
+        return set(self.known.values()) - self.gone - {""}
 
     def is_due(self, now: float) -> bool:
         return now >= self._greet_at

@@ -9,12 +9,14 @@ Laws:
 * A statement that others still remember does not bring back a forgotten branch.
 * A deleted branch is remembered as deleted until it is forgotten like any absent branch. So a
   branch that missed the deletion learns of it, and does not bring the deleted branch back.
+* A gone branch has the same age everywhere, so a stream of new branches does not keep it known.
+  In a full table it makes room for a present branch.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cyme.cluster.protocol.failure_detector import SILENCE_S, Suspicion
 from cyme.cluster.protocol.messages import Sender
@@ -40,6 +42,7 @@ class LocalBranch:
     profile: Profile
     incarnation: int = 0
     state: BranchState = BranchState.ALIVE
+    has_stopped_workers: bool = False
 
     @property
     def sender(self) -> Sender:
@@ -54,6 +57,7 @@ class LocalBranch:
             state=self.state,
             by=self.id,
             profile=self.profile,
+            has_stopped_workers=self.has_stopped_workers,
         )
 
 
@@ -68,6 +72,7 @@ class Member:
         direct_at: When it was last heard directly.
         digests: Its digests and this branch's, at its latest heartbeat.
         compared: Whether a sync was scheduled for those digests.
+        gone_since: When its absence began, if it is gone (``departures``); otherwise None.
     """
 
     statement: Statement
@@ -76,6 +81,16 @@ class Member:
     direct_at: float = float("-inf")
     digests: tuple[int | None, ...] = ()
     compared: bool = False
+    gone_since: float | None = None
+
+    @property
+    def is_gone(self) -> bool:
+        return self.gone_since is not None
+
+    @property
+    def entered_at(self) -> float:
+        """When it entered its state, which may be before this branch learned of that."""
+        return self.since if self.gone_since is None else self.gone_since
 
     @property
     def id(self) -> BranchId:
@@ -125,6 +140,7 @@ class Membership:
         self._members: dict[BranchId, Member] = {}
         self.suspects: dict[BranchId, Suspicion] = {}
         self._forgotten: Latest[BranchId, Statement] = Latest(FORGOTTEN_MAX)
+        self._missed: set[BranchId] = set()
         # Cached until a statement is accepted, because it is read often and changes rarely.
         self._present: list[Member] | None = None
 
@@ -151,8 +167,24 @@ class Membership:
         return self._present
 
     def failed(self) -> list[Member]:
+        """Return the failed members, the latest failure first."""
         failed = [each for each in self._members.values() if each.state is BranchState.FAILED]
-        return sorted(failed, key=lambda member: member.id)
+        return sorted(failed, key=lambda member: (-member.entered_at, member.id))
+
+    def missed(self) -> list[Member]:
+        """Return the members that are absent and not gone, sorted by id."""
+        return [self._members[id_] for id_ in sorted(self._missed)]
+
+    def mark_gone(self, member: Member, since: float) -> None:
+        member.gone_since, member.heard_at = since, min(member.heard_at, since)
+        self._missed.discard(member.id)
+
+    def with_age(self, now: float, statement: Statement) -> Statement:
+        """Return a statement as a sync sends it."""
+        member = self._members.get(statement.branch)
+        if member is None or not member.is_gone:
+            return statement
+        return replace(statement, gone_s=now - member.entered_at)
 
     def heard(self, now: float, branch: BranchId, boot: int) -> bool:
         """Record direct contact with a branch; return whether ``boot`` is its known life."""
@@ -178,7 +210,7 @@ class Membership:
             return MembershipChange(before, before, disputed=True)
         member.statement = statement
         if statement.state is not before.state or statement.life != before.life:
-            member.since = now
+            member.since, member.gone_since = now, None
         if statement.by == statement.branch:
             member.heard_at = max(member.heard_at, now)
         self._changed(now, member)
@@ -193,11 +225,22 @@ class Membership:
         gone = [
             id_
             for id_, member in self._members.items()
-            if not member.present and now > member.since + GONE_S
+            if not member.present and now > member.entered_at + GONE_S
         ]
-        for id_ in gone:
+        return self._forget(gone)
+
+    def make_room(self) -> list[BranchId]:
+        """If the table is full, forget the member that has been gone the longest."""
+        if len(self._members) < MEMBERS_MAX:
+            return []
+        gone = sorted((each.entered_at, each.id) for each in self if each.is_gone)
+        return self._forget([id_ for _, id_ in gone[:1]])
+
+    def _forget(self, branches: list[BranchId]) -> list[BranchId]:
+        for id_ in branches:
             self._forgotten[id_] = self._members.pop(id_).statement
-        return gone
+            self._missed.discard(id_)
+        return branches
 
     def _meet(self, now: float, statement: Statement) -> MembershipChange:
         if len(self._members) >= MEMBERS_MAX or self._is_forgotten(statement):
@@ -216,6 +259,10 @@ class Membership:
     def _changed(self, now: float, member: Member) -> None:
         """Start or end the suspicion of a member, according to its state."""
         self._present = None
+        if member.present or member.is_gone:
+            self._missed.discard(member.id)
+        else:
+            self._missed.add(member.id)
         if member.state is not BranchState.SUSPECT:
             self.suspects.pop(member.id, None)
             return

@@ -140,6 +140,17 @@ class PingRequest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Farewell:
+    """The life of the sender with this nonce has ended, and now its workers have ended too.
+
+    ``cyme-branch shutdown`` sends it in the name of the branch. A ``Pong`` confirms it.
+    """
+
+    sender: Sender
+    nonce: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Missed:
     """The sender, an older branch, lacks ``Gossip`` messages from ``first`` to ``last``."""
 
@@ -239,6 +250,7 @@ Directed = (
     | Ping
     | Pong
     | PingRequest
+    | Farewell
     | Missed
     | Gossip
     | Digest

@@ -19,6 +19,7 @@ from cyme.cluster.protocol.messages import (
     Buckets,
     Call,
     Digest,
+    Farewell,
     Gossip,
     Heartbeat,
     Items,
@@ -61,6 +62,8 @@ class NodeSettings:
         joins: The endpoints that the user named. They are greeted indefinitely.
         is_alone: Whether the user expects no other branch, so that the start awaits no beacon.
         known: The branches that were known at the end of the last life, by their endpoints.
+        gone: Those of them that were gone then.
+        is_restored: Whether the records come from the backup of a cluster that is lost.
         size_of: Estimates the bytes that an item takes in a message.
     """
 
@@ -71,6 +74,8 @@ class NodeSettings:
     joins: tuple[str, ...] = ()
     is_alone: bool = False
     known: Mapping[str, str] = field(default_factory=dict)
+    gone: frozenset[str] = frozenset()
+    is_restored: bool = False
     policy: OwnershipPolicy = field(default_factory=OwnershipPolicy)
     size_of: Callable[[Item], int] = lambda _item: 400
 
@@ -92,8 +97,12 @@ class Node:
         self._me = me
         self._actions: list[NodeAction] = []
         self._random = Random(settings.seed)  # noqa: S311 - not used for secrets
-        self.cluster = ClusterState(me, records, fenced=bool(settings.known))
-        self._joining = Joining(settings.joins, settings.known, is_alone=settings.is_alone)
+        self.cluster = ClusterState(
+            me, records, fenced=bool(settings.known), is_restored=settings.is_restored
+        )
+        self._joining = Joining(
+            settings.joins, settings.known, gone=settings.gone, is_alone=settings.is_alone
+        )
         self._pings = Pings(me)
         self._calls = CallTable(me)
         self._outbox = GossipOutbox(me, settings.size_of)
@@ -101,6 +110,7 @@ class Node:
         self._syncs = SyncSchedule(sync, self.cluster, pings=self._pings, random=self._random)
         self._peers = PeerTracker(
             self.cluster,
+            policy=settings.policy,
             joining=self._joining,
             pings=self._pings,
             outbox=self._outbox,
@@ -127,8 +137,8 @@ class Node:
         return self._joining.joined
 
     def remembered(self) -> list[BranchId]:
-        """Return the branches of the last life that have neither appeared nor been deleted."""
-        return sorted({BranchId(each) for each in self._joining.known.values() if each})
+        """Return the branches of the last life that have not appeared, and are not gone."""
+        return sorted(map(BranchId, self._joining.awaited()))
 
     # --- time -----------------------------------------------------------------------------------
 
@@ -200,7 +210,9 @@ class Node:
 
     def on_message(self, now: float, link: Link | None, message: Message) -> list[NodeAction]:
         """Handle a message; ``link`` leads back to its sender, and is None if it was published."""
-        if message.sender.branch != self._me.id:
+        if isinstance(message, Farewell) and link is not None:
+            self._peers.on_farewell(now, link, message)  # it is no sign of life
+        elif message.sender.branch != self._me.id:
             self.cluster.fence.heard()
             self._peers.heard(now, link, message)
             self._receive(now, link, message)
@@ -339,12 +351,12 @@ class Node:
         self._peers.identity.announce_change()
         return self._done(now)
 
-    def left(self, now: float) -> list[NodeAction]:
+    def left(self, now: float, *, has_stopped_workers: bool = False) -> list[NodeAction]:
         """Announce that this branch has stopped, and flush all gossip.
 
         The messages are sent three times, because no branch can sync with this one afterwards.
         """
-        self._me.state = BranchState.LEFT
+        self._me.state, self._me.has_stopped_workers = BranchState.LEFT, has_stopped_workers
         self._peers.identity.announce_change()
         last: list[NodeAction] = []
         while self._outbox.waits:

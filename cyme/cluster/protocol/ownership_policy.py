@@ -22,6 +22,8 @@ from cyme.models.records import App, BranchId, Instance
 #: The states in which a branch takes instances. A leaving branch is present, but not for long.
 TAKING = frozenset({BranchState.ALIVE, BranchState.SUSPECT})
 
+_TAKEOVER_S = 30.0
+
 Labels = tuple[tuple[str, str], ...]
 
 
@@ -39,10 +41,10 @@ class OwnershipPolicy:
     Attributes:
         takeover_s: The grace period, from the later of the owner's failure and the record's
             arrival. None disables takeovers.
-        majority_factor: Multiplies the grace period while more than half of the branches are
-            failed.
+        majority_factor: Multiplies the grace period while more than half of the counted
+            branches are failed.
         rank_s: Each candidate waits this much longer than the one before it.
-        leave_s: The grace period for the instances of a branch that stopped on request.
+        leave_s: The grace period after a branch stopped on request, and left its workers running.
         retry_s: The pause after an inconclusive check or a failed write. The pauses between
             attempts to take an instance back start with it, and double up to ``retry_s_max``.
         alive_s: The pause before a living worker of an absent branch is checked again.
@@ -59,7 +61,7 @@ class OwnershipPolicy:
         standby_max: The most instances that are examined or prepared at the same time.
     """
 
-    takeover_s: float | None = 30.0
+    takeover_s: float | None = _TAKEOVER_S
     majority_factor: float = 6.0
     rank_s: float = 5.0
     leave_s: float = 600.0
@@ -74,6 +76,11 @@ class OwnershipPolicy:
     write_s: float = 30.0
     tries_max: int = 5
     standby_max: int = 8
+
+    @property
+    def minority_s(self) -> float:
+        """How long a minority assumes that it is the side that is cut off."""
+        return (_TAKEOVER_S if self.takeover_s is None else self.takeover_s) * self.majority_factor
 
 
 def settled(now: float, view: ClusterState, policy: OwnershipPolicy) -> bool:
@@ -101,9 +108,12 @@ class TakeoverOrder:
         self._able: list[tuple[BranchId, frozenset[tuple[str, str]]]] = []
         self._candidates: dict[Labels, tuple[BranchId, ...]] = {}
 
-    def update(self, view: ClusterState) -> None:
+    def update(self, view: ClusterState, running_s: float = 0.0) -> None:
+        """Follow the view of a branch that started ``running_s`` seconds ago."""
         statements = view.statements()
-        self._most_failed = _most_failed(view, statements)
+        self._most_failed = _most_failed(
+            view, statements, is_new=running_s < self._policy.minority_s
+        )
         self._able = [
             (each.branch, frozenset(each.profile.labels))
             for each in statements
@@ -113,14 +123,16 @@ class TakeoverOrder:
         ]
         self._candidates = {}
 
-    def grace_s(self, state: BranchState | None) -> float | None:
-        """Return the grace period for the instances of a branch in this state, in seconds.
+    def grace_s(self, view: ClusterState, owner: BranchId) -> float | None:
+        """Return the grace period for the instances of a branch, in seconds.
 
         Return None if they must not be taken over.
         """
-        match state:
+        match view.state(owner):
             case _ if self._policy.takeover_s is None:
                 return None
+            case BranchState.LEFT | None if view.has_no_workers(owner):
+                return 0.0
             case BranchState.FAILED | None:
                 return self._policy.takeover_s * (
                     self._policy.majority_factor if self._most_failed else 1.0
@@ -139,14 +151,18 @@ class TakeoverOrder:
         return _rank(instance.name, branch, candidates) if branch in candidates else None
 
 
-def _most_failed(view: ClusterState, statements: Sequence[Statement]) -> bool:
-    """Return whether more than half of the members are failed.
+def _most_failed(view: ClusterState, statements: Sequence[Statement], *, is_new: bool) -> bool:
+    """Return whether more than half of the members that have neither left nor gone are failed.
 
-    An unknown branch that owns instances counts as failed. Otherwise, after a power cut, the first
-    branch to start would consider itself the whole cluster. Deleted branches do not count.
+    Soon after the start, an unknown branch that owns instances counts as failed. Otherwise, after a
+    power cut, the first branch to start would consider itself the whole cluster.
     """
-    states = [each.state for each in statements if each.state is not BranchState.LEFT]
-    missed = set(view.owners()).difference(view.deleted())
+    states = [
+        each.state
+        for each in statements
+        if each.state is not BranchState.LEFT and not view.is_gone(each.branch)
+    ]
+    missed = set(view.owners() if is_new else ()).difference(view.deleted(), view.lost)
     unknown = sum(view.state(owner) is None for owner in missed)
     return 2 * (states.count(BranchState.FAILED) + unknown) > len(states) + unknown
 

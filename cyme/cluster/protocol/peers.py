@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable
 from dataclasses import replace
 from random import Random
 
@@ -17,13 +17,23 @@ from cyme.cluster.protocol.actions import (
 )
 from cyme.cluster.protocol.calls import CallTable
 from cyme.cluster.protocol.cluster_state import ClusterState
-from cyme.cluster.protocol.failure_detector import FailureDetector, LocalHealth
+from cyme.cluster.protocol.departures import newly_gone
+from cyme.cluster.protocol.failure_detector import SILENCE_S, FailureDetector, LocalHealth
 from cyme.cluster.protocol.gossip import GossipOutbox
 from cyme.cluster.protocol.identity import Identity
 from cyme.cluster.protocol.item_table import is_plausible
 from cyme.cluster.protocol.joining import Joining
-from cyme.cluster.protocol.membership import MembershipChange
-from cyme.cluster.protocol.messages import Hello, Message, Ping, PingRequest, Pong, Welcome
+from cyme.cluster.protocol.membership import GONE_S, Member, MembershipChange
+from cyme.cluster.protocol.messages import (
+    Farewell,
+    Hello,
+    Message,
+    Ping,
+    PingRequest,
+    Pong,
+    Welcome,
+)
+from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.cluster.protocol.peer_selection import Rings
 from cyme.cluster.protocol.pings import CONFRONT_S, Pings
 from cyme.cluster.protocol.sync import SyncSchedule
@@ -33,6 +43,14 @@ from cyme.models.records import BranchId
 
 #: The range of the random pause between pings to one of the failed branches, in seconds.
 TRY_FAILED_S = (2.4, 3.6)
+
+#: The latest failures are the likeliest to be a partition. This many of them get half of those
+#: pings, and this many gone branches are still greeted after a restart.
+LATEST_TRIED = 2
+GONE_REMEMBERED_MAX = 16
+
+#: A farewell raises the incarnation by this much, beyond any last statement that was missed here.
+FAREWELL_STEP = 1_000
 
 #: The number of other branches that are asked to ping a silent branch.
 HELPERS = 3
@@ -52,6 +70,7 @@ class PeerTracker:
         self,
         cluster: ClusterState,
         *,
+        policy: OwnershipPolicy,
         joining: Joining,
         pings: Pings,
         outbox: GossipOutbox,
@@ -63,6 +82,7 @@ class PeerTracker:
         self._cluster = cluster
         self._me = cluster.local
         self._members = cluster.members
+        self._policy = policy
         self._joining = joining
         self._pings = pings
         self._outbox = outbox
@@ -83,7 +103,7 @@ class PeerTracker:
         )
         self._changed = False
         self._listening: frozenset[str] = frozenset()
-        self._remembered: Mapping[str, str] = dict(joining.known)
+        self._remembered = Remember(dict(joining.known), joining.gone)
         self._next_try = 0.0
         self._next_forget = 0.0
 
@@ -101,16 +121,28 @@ class PeerTracker:
         if self._joining.is_over(now) and not self.identity.checking:
             self._join()
         self._detect(now)
+        for member in newly_gone(now, self._cluster, self._policy):
+            self._mark_gone(member, member.since)
+            if not member.statement.is_final:
+                self._report(member.id, "gone", "no longer counts, unless it returns")
         if now >= self._next_try:
             self._next_try = now + self._random.uniform(*TRY_FAILED_S)
             if failed := self._members.failed():
-                member = self._random.choice(failed)
+                member = self._random.choice(self._random.choice([failed, failed[:LATEST_TRIED]]))
                 self._actions += self._pings.confront(now, member.statement)
         if now >= self._next_forget:
             self._next_forget = now + FORGET_PERIOD_S
-            for branch in self._members.forget_gone(now):
-                self._cluster.table.drop(("branch", branch))
-                self._changed = True
+            self._drop(self._members.forget_gone(now))
+
+    def _drop(self, forgotten: Iterable[BranchId]) -> None:
+        for branch in forgotten:
+            self._cluster.table.drop(("branch", branch))
+            self._changed = True
+
+    def _mark_gone(self, member: Member, since: float) -> None:
+        self._members.mark_gone(member, since)
+        self._joining.forget(member.id)
+        self._changed = True
 
     def forgive(self, now: float, late_s: float) -> None:
         self._health.worse()
@@ -131,14 +163,25 @@ class PeerTracker:
         if listening != self._listening:
             self._listening = listening
             self._actions.append(Listen(listening))
-        # Skip entries without an id, because such a branch cannot be recognized at a new address.
-        remembered = {endpoint: id_ for endpoint, id_ in self._joining.known.items() if id_}
-        for member in self._members:
-            if member.state is not BranchState.LEFT:
-                remembered[member.calls_at] = member.id
+        remembered = self._to_remember()
         if remembered != self._remembered:
             self._remembered = remembered
-            self._actions.append(Remember(remembered))
+            self._actions.append(remembered)
+
+    def _to_remember(self) -> Remember:
+        """Return the addresses for the next life. A reused address belongs to its latest branch."""
+        # Skip entries without an id, because such a branch cannot be recognized at a new address.
+        known = [(endpoint, id_) for endpoint, id_ in self._joining.known.items() if id_]
+        members = [*self._members.present(), *self._members.failed()]
+        gone = {each.id for each in members if each.is_gone} | {
+            id_ for _, id_ in known if id_ in self._joining.gone and not self._members.get(id_)
+        }
+        pairs = [*((each.calls_at, each.id) for each in members), *known]
+        latest_gone = [pair for pair in pairs if pair[1] in gone][:GONE_REMEMBERED_MAX]
+        branches: dict[str, str] = {}
+        for endpoint, id_ in [pair for pair in pairs if pair[1] not in gone] + latest_gone:
+            branches.setdefault(endpoint, id_)
+        return Remember(branches, frozenset(gone.intersection(branches.values())))
 
     def _detect(self, now: float) -> None:
         probed, suspected = self._detector.due(now)
@@ -179,8 +222,29 @@ class PeerTracker:
         member = self._members.get(statement.branch)
         if not is_plausible(None if member is None else member.statement, statement):
             return False
-        self._take(now, statement, gossiped=gossiped)
+        if member is None and statement.state in PRESENT:
+            self._drop(self._members.make_room())
+        gone_s = statement.gone_s
+        statement = statement if gone_s is None else replace(statement, gone_s=None)
+        if member is not None or gone_s is None or statement.state in PRESENT:
+            self._take(now, statement, gossiped=gossiped)
+        elif self._members.take(now, statement).taken:
+            # It went before this branch came, so its failure is no event here.
+            self._cluster.table.put(statement)
+            self._mark_gone(self._members[statement.branch], now - min(gone_s, GONE_S))
         return True
+
+    def on_farewell(self, now: float, link: Link, farewell: Farewell) -> None:
+        """Announce that the workers of an ended life have stopped, and confirm that."""
+        member = self._members.get(farewell.sender.branch)
+        is_that_life = member is not None and member.statement.profile.nonce == farewell.nonce
+        if member is not None and is_that_life and not member.statement.is_final:
+            if member.present and now - member.direct_at <= SILENCE_S:
+                return  # the sender may have a copy of the directory; if not, it asks again
+            left = replace(member.statement, state=BranchState.LEFT, by=member.id)
+            incarnation = left.incarnation + FAREWELL_STEP
+            self._take(now, replace(left, incarnation=incarnation, has_stopped_workers=True))
+        self._actions.append(SendBack(link, self._pings.pong(0)))
 
     def delete(self, now: float, branch: str) -> None:
         """Declare that an absent branch is permanently gone; a present branch is not affected."""
@@ -225,11 +289,13 @@ class PeerTracker:
         if after.deletes or after.state in PRESENT:
             self._joining.forget(branch)
         if before is None or _status(before) != _status(after):
-            kind, reason = _event(before, after)
-            data = {"branch": branch}
-            self._actions.append(
-                ReportEvent(f"branch.{kind}", f"branch {branch!r} {reason}", data=data)
-            )
+            self._report(branch, *_event(before, after))
+
+    def _report(self, branch: BranchId, kind: str, reason: str) -> None:
+        data = {"branch": branch}
+        self._actions.append(
+            ReportEvent(f"branch.{kind}", f"branch {branch!r} {reason}", data=data)
+        )
 
     # --- messages -------------------------------------------------------------------------------
 
@@ -349,13 +415,15 @@ class PeerTracker:
 
 
 def _status(statement: Statement) -> tuple[object, ...]:
-    return (statement.state, statement.life, statement.deletes)
+    return (statement.state, statement.life, statement.deletes, statement.has_stopped_workers)
 
 
 def _event(before: Statement | None, after: Statement) -> tuple[str, str]:
     where = after.profile.calls_at
     if after.deletes:
         return "deleted", f"was deleted permanently through {after.by!r}"
+    if after.has_stopped_workers:
+        return "left", "stopped on request, with all its workers"
     if after.state is BranchState.ALIVE and (before is None or before.deletes):
         return "joined", f"is in the cluster, at {where}"
     return {

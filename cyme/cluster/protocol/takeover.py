@@ -9,7 +9,9 @@ Laws:
 * After its check, an instance is taken over only if its owner, its epoch and the owner's state are
   unchanged.
 * The pause after a failed attempt ends when the instance or its app changes, because the change may
-  be the fix.
+  be the fix. It also ends when the owner reports that its workers have stopped.
+* That report replaces the grace period, but not the check. It is part of the statement about one
+  life, so the next start of the owner ends it.
 """
 
 from __future__ import annotations
@@ -36,6 +38,9 @@ from cyme.models.records import BranchId, Instance
 TAKEOVER_SEARCH_PERIOD_S = 1.0
 ORPHANS_MAX = 100
 
+#: An instance's configuration, and whether its owner has left no worker behind.
+_Circumstances = tuple[Configuration, bool]
+
 
 @dataclass(slots=True, kw_only=True)
 class _Takeover:
@@ -43,14 +48,14 @@ class _Takeover:
 
     Attributes:
         record: Its latest record, with the same owner and epoch as when the takeover began.
-        configuration: The configuration that is examined.
+        circumstances: Those under which it is examined.
         rank: How many candidates came before this branch.
         deadline: When the wait for the result ends (monotonic seconds).
         doubt: Why the examination could not show that no worker answers.
     """
 
     record: Instance
-    configuration: Configuration
+    circumstances: _Circumstances
     rank: int
     deadline: float
     writing: bool = False
@@ -62,7 +67,7 @@ class _Pause:
     """Why an orphan is left alone for a while, and until when (monotonic seconds)."""
 
     until: float
-    configuration: Configuration
+    circumstances: _Circumstances
     cause: str
     reason: str
 
@@ -106,7 +111,7 @@ class Takeovers:
         some = list(islice(self._orphans, ORPHANS_MAX))
         if not some and now >= self._next_look:
             self._next_look = now + TAKEOVER_SEARCH_PERIOD_S
-            self._look()
+            self._look(now - self._began)
             some = list(islice(self._orphans, ORPHANS_MAX))
         turns = sorted(
             turn for name in some if name not in taken and (turn := self._turn(now, name))
@@ -179,13 +184,13 @@ class Takeovers:
 
     # --- looking for orphans --------------------------------------------------------------------
 
-    def _look(self) -> None:
+    def _look(self, running_s: float) -> None:
         """Restart the search for orphans, and drop the pauses of former orphans."""
         gone = self._view.owners_gone()
         if not gone:  # the usual case; skip the order, whose cost grows with the cluster
             self._pauses, self._orphans = {}, iter(())
             return
-        self._order.update(self._view)
+        self._order.update(self._view, running_s)
         self._pauses = {
             name: pause
             for name, pause in self._pauses.items()
@@ -194,7 +199,7 @@ class Takeovers:
         self._orphans = (
             record.name
             for owner in gone
-            if self._order.grace_s(self._view.state(owner)) is not None
+            if self._order.grace_s(self._view, owner) is not None
             for record in self._view.owned_by(owner)
         )
 
@@ -214,7 +219,7 @@ class Takeovers:
         turn = gone_since + grace_s + rank * self._policy.rank_s
         pause = self._pauses.get(name)
         rests_until = turn
-        if pause is not None and pause.configuration == self._view.configuration(record):
+        if pause is not None and pause.circumstances == self._circumstances(record):
             rests_until = pause.until
         return (turn, name, rank) if now >= max(turn, rests_until) else None
 
@@ -224,7 +229,10 @@ class Takeovers:
             return None
         if self._view.me in {record.owner, record.home}:
             return None
-        return self._order.grace_s(self._view.state(record.owner))
+        return self._order.grace_s(self._view, record.owner)
+
+    def _circumstances(self, record: Instance) -> _Circumstances:
+        return self._view.configuration(record), self._view.has_no_workers(record.owner)
 
     def _may_take_over(self, now: float) -> bool:
         return settled(now, self._view, self._policy) and takes(self._view)
@@ -236,7 +244,7 @@ class Takeovers:
         assert record is not None
         takeover = _Takeover(
             record=record,
-            configuration=self._view.configuration(record),
+            circumstances=self._circumstances(record),
             rank=rank,
             deadline=now + self._policy.examine_s,
         )
@@ -283,8 +291,8 @@ class Takeovers:
         record = takeover.record
         self._takeovers.pop(record.name, None)
         last = self._pauses.get(record.name)
-        self._pauses[record.name] = _Pause(now + pause_s, takeover.configuration, cause, reason)
-        if last is not None and (last.configuration, last.cause) == (takeover.configuration, cause):
+        self._pauses[record.name] = _Pause(now + pause_s, takeover.circumstances, cause, reason)
+        if last is not None and (last.circumstances, last.cause) == (takeover.circumstances, cause):
             return []
         data = {"owner": record.owner, "epoch": record.epoch, "again_s": pause_s}
         return [

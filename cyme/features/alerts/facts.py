@@ -213,7 +213,12 @@ class OwnFindings:
 
     def _of_branches(self, of_parts: tuple[Finding, ...]) -> Iterator[Finding]:
         now, branches = self._sources.clock.wall(), tuple(self._sources.peers.infos())
-        for finding in silent_branches(ClusterFacts(now=now, branches=branches, observed=of_parts)):
+        stranded = (
+            it for each in branches if each.is_gone for it in self._records.instances_owned(each.id)
+        )
+        owners = {str(each.name): each.owner for each in stranded}
+        facts = ClusterFacts(now=now, branches=branches, owners=owners, observed=of_parts)
+        for finding in silent_branches(facts):
             [branch] = subjects_of(finding)
             is_early = 0 <= now - (finding.since or 0.0) < SIGNS_S
             is_due = not is_early or self._book.is_open(AlertKey(AlertKind.BRANCH_FAILED, branch))

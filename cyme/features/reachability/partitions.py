@@ -108,6 +108,8 @@ class Partitions(UseCases):
         signs as soon as it misses them.
         """
         infos, doubted = self._peers.infos(), self._doubted()
+        # Machines that died earlier must not crowd out those behind a partition.
+        infos.sort(key=lambda it: (it.is_gone, -it.since))
         failed = [it for it in infos if it.state is BranchState.FAILED]
         missed = [it for it in infos if it.state in _MISSED or (it.is_alive and it.id in doubted)]
         if not missed:
@@ -117,8 +119,12 @@ class Partitions(UseCases):
         def sign(writer: str, reader: str) -> str:
             return sha256(repr((cluster, writer, reader)).encode()).hexdigest()[:16]
 
-        readers = self._peers.ranking_among(f"branch {here}", missed)[:WITNESSES_MAX]
-        own = [sign(here, each) for each in readers]
+        readers = {
+            reader
+            for some in (missed, [it for it in missed if not it.is_gone], missed[:WITNESSES_MAX])
+            for reader in self._peers.ranking_among(f"branch {here}", some)[:WITNESSES_MAX]
+        }
+        own = [sign(here, each) for each in sorted(readers)]
         reported = [it.id for it in failed if self._peers.is_first(f"branch {it.id}")]
         by_sign = {sign(each, here): each for each in reported[:BRANCHES_MAX]}
         usable = [it for it, view in self._brokers.views() if view.up and it.kind.has_identity]

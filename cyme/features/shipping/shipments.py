@@ -100,8 +100,12 @@ class Shipments(UseCases):
 
         A verdict from here would replace theirs when the network heals.
         """
-        members = [it for it in self._peers.infos() if it.state is not BranchState.LEFT]
         involved = {run.branch, *(it.branch for it in (release.shipment or Shipment()).builds)}
+        members = [
+            it
+            for it in self._peers.infos()
+            if it.state is not BranchState.LEFT and (it.id in involved or not it.is_gone)
+        ]
         if not any(it.is_absent and it.id in involved for it in members):
             return False
         # The branches behind a cut do not count as failed at the same moment.

@@ -211,7 +211,7 @@ class Life:
         self.world.halted(self, action.reason)
 
     def _remember(self, action: Remember) -> None:
-        self.machine.disk.known = action.branches
+        self.machine.disk.known, self.machine.disk.gone = action.branches, action.gone
 
     def write(
         self,

@@ -55,6 +55,7 @@ class Disk:
     records: dict[Key, Record] = field(default_factory=dict)
     boot: int = 0
     known: Mapping[str, str] = field(default_factory=dict)
+    gone: frozenset[str] = frozenset()
     full: bool = False
     tokens: tuple[TokenName, ...] = ()
 

@@ -129,7 +129,7 @@ class Branch:
         self.node = Node(settings, self.disk.values())
         self.cluster = self.node.cluster
         self.disk_s = 0.005
-        self.known = settings.known
+        self.known, self.gone = settings.known, settings.gone
         self.hears = frozenset()
         self.up = False
         self.paused = False
@@ -274,6 +274,7 @@ class Network:
             "at": at or branch.host,
             "nonce": f"{branch.settings.profile.nonce}'",
             "known": branch.known,
+            "gone": branch.gone,
             "records": tuple(branch.disk.values()),
             **changes,
         }
@@ -350,7 +351,7 @@ class Network:
             case Listen():
                 branch.hears = action.endpoints
             case Remember():
-                branch.known = action.branches
+                branch.known, branch.gone = action.branches, action.gone
             case MergeRecords():
                 self._store(branch, action.records, here=False)
             case Write():

@@ -224,7 +224,7 @@ function absent(id, /** @type {Context} */ { href, live }) {
 
 function actions(/** @type {BranchRow} */ branch, /** @type {Context} */ { api, session, live }) {
   if (!session.may("operator")) return [];
-  if (isGone(branch)) {
+  if (isAbsent(branch)) {
     return [
       button("Delete", { icon: "trash", kind: "danger", run: () => remove(live.branches.get(branch.id), api, live) }),
     ];
@@ -237,9 +237,14 @@ function actions(/** @type {BranchRow} */ branch, /** @type {Context} */ { api, 
   ];
 }
 
-const isGone = (/** @type {BranchRow} */ branch) => ["failed", "left"].includes(branch.state);
+const isAbsent = (/** @type {BranchRow} */ branch) => ["failed", "left"].includes(branch.state);
 
 function story(/** @type {BranchRow} */ branch) {
+  if (branch.gone && !branch.instances)
+    return notice({
+      title: "This branch is gone",
+      body: "No instance is left on it. Unless it returns, the cluster forgets it after three days.",
+    });
   if (branch.state === "failed") {
     return notice({
       kind: "error",
@@ -259,6 +264,8 @@ function story(/** @type {BranchRow} */ branch) {
         "It is marked as failed unless it answers within a few seconds.",
     });
   }
+  if (branch.gone)
+    return notice({ title: "This branch was stopped", body: "Other branches take over its unpinned instances." });
   if (branch.state === "left")
     return notice({ title: "This branch was stopped", body: "Its workers keep running until it starts again." });
   if (branch.drained)

@@ -33,6 +33,9 @@ from cyme.text.words import duration, listed
 #: An instance may take this long to start, in seconds.
 USUAL_START_S_MAX: Final = 60.0
 
+#: A failure is a finding for at least this many seconds, so that it raises an alert.
+FAILURE_SHOWN_S: Final = 30.0
+
 #: The states of an instance before its worker has answered.
 STARTING: Final = frozenset({InstanceState.STARTING, InstanceState.PENDING})
 
@@ -92,7 +95,11 @@ def _unusable_brokers(findings: Sequence[Finding]) -> set[str]:
 
 def silent_branches(facts: ClusterFacts) -> Iterator[Finding]:
     parted = _subjects(Cause.PARTITION, facts.observed)
+    owners = set(facts.owners.values())
     for branch in facts.branches:
+        is_old = facts.now >= branch.since + FAILURE_SHOWN_S
+        if branch.is_gone and is_old and branch.id not in owners:
+            continue
         if branch.state in {BranchState.FAILED, BranchState.SUSPECT} and branch.id not in parted:
             silence = f"branch {branch.id} has been silent for {branch.heard_s:.0f} s"
             finding = observed(Cause.BRANCH_FAILED, branch.id, silence, since=branch.since or None)

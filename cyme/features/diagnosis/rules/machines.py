@@ -21,8 +21,10 @@ def if_isolated(
     findings: Sequence[Finding], here: str, branches: Sequence[BranchInfo]
 ) -> Sequence[Finding]:
     """Blame neither the broker nor the other branches, if a branch reaches none of them."""
-    others = {it.id for it in branches if it.id != here and it.state is not BranchState.LEFT}
     failed = {_branch_of(each) for each in findings if each.cause is Cause.BRANCH_FAILED}
+    others = {it.id for it in branches if it.id != here and it.state is not BranchState.LEFT}
+    # An isolated branch that has all instances counts the others as gone after some minutes.
+    failed |= {it.id for it in branches if it.is_gone}
     away = [each for each in findings if each.cause is Cause.BROKER_AWAY]
     if not away or len(others) < SILENT_MIN or not others <= failed:
         return findings
