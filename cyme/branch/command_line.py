@@ -5,6 +5,7 @@ from __future__ import annotations
 import platform
 import sys
 from collections.abc import Sequence
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -56,6 +57,7 @@ Other commands (each has a --help of its own):
   cyme-branch init                           start a cluster of several machines on this one
   cyme-branch join TOKEN                     join this machine to a cluster
   cyme-branch leave                          take this machine out of its cluster
+  cyme-branch upgrade                        restart the branch with the installed version
   cyme-branch exec APP -- COMMAND            run a command in an app's code, with this terminal
   cyme-branch shutdown                       stop the branch and its workers, after their tasks
   cyme-branch token create|list|revoke       tokens for the HTTP API
@@ -70,6 +72,19 @@ Signals: TERM and INT stop the branch; its workers keep running, and the next st
 second signal ends the branch at once. HUP reopens the log file; without a log file it acts like
 TERM.
 """
+
+#: Each command is imported only when it runs, because some load the client or Celery.
+_COMMANDS = {
+    "token": "commands:token",
+    "broker": "commands:broker",
+    "secret": "commands:secret",
+    "init": "setup.commands:init",
+    "join": "setup.commands:join",
+    "leave": "setup.leaving:leave",
+    "upgrade": "setup.upgrading:upgrade",
+    "exec": "terminal:execute",
+    "shutdown": "shutdown:shutdown",
+}
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -94,26 +109,10 @@ def run(arguments: Sequence[str]) -> int:
 
 def _dispatch(arguments: list[str]) -> int:
     name, others = (arguments[0], arguments[1:]) if arguments else ("", [])
-    if name in {"token", "broker", "secret"}:
-        from cyme.branch import commands  # noqa: PLC0415 - the help needs none
-
-        return _call(getattr(commands, name), others, f"{PROGRAM} {name}")
-    if name in {"init", "join"}:
-        from cyme.branch.setup import commands as setup  # noqa: PLC0415 - it imports the client
-
-        return _call(getattr(setup, name), others, f"{PROGRAM} {name}")
-    if name == "leave":
-        from cyme.branch.setup.leaving import leave  # noqa: PLC0415 - as above
-
-        return _call(leave, others, f"{PROGRAM} {name}")
-    if name == "exec":
-        from cyme.branch.terminal import execute  # noqa: PLC0415 - as above
-
-        return _call(execute, others, f"{PROGRAM} {name}")
-    if name == "shutdown":
-        from cyme.branch.shutdown import shutdown  # noqa: PLC0415 - it imports Celery
-
-        return _call(shutdown, others, f"{PROGRAM} {name}")
+    if name in _COMMANDS:
+        module, function = _COMMANDS[name].split(":")
+        command = getattr(import_module(f"cyme.branch.{module}"), function)
+        return _call(command, others, f"{PROGRAM} {name}")
     return _call(_run, others if name == "run" else arguments, PROGRAM)
 
 
