@@ -67,6 +67,7 @@ class ClusterReply(msgspec.Struct, frozen=True, kw_only=True):
     branch: str
     digest: str
     fenced: bool
+    caught_up: bool  # whether it has synced with another branch since its start
     branches: Sequence[MemberReply]
 
 

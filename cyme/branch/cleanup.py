@@ -1,4 +1,4 @@
-"""Removes expired tombstones, and freezes long-lived objects for the garbage collector.
+"""Removes surplus tombstones, and freezes long-lived objects for the garbage collector.
 
 A collection that visits thousands of records blocks the branch for a tenth of a second or more.
 """

@@ -6,6 +6,7 @@ import logging
 import secrets
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from gevent.threadpool import ThreadPool
@@ -19,13 +20,15 @@ from cyme.cluster.codec import wire
 from cyme.cluster.driver import Driver
 from cyme.cluster.members import ClusterMembers
 from cyme.cluster.memory_file import ClusterMemory, LastLife, Remembered
+from cyme.cluster.protocol.fence import STALE_AFTER_S
 from cyme.cluster.protocol.messages import Hello, Sender
 from cyme.cluster.protocol.node import NodeSettings
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.cluster.secret import ensure_secret, read_secret
 from cyme.cluster.sockets.links import ZmqLinks
-from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, TooLarge
+from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, StorageUnavailable, TooLarge
 from cyme.features.joining.use_cases import Credentials
+from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
@@ -40,6 +43,9 @@ JOIN_TIMEOUT_S = 10.0
 
 #: In a cluster of up to this many branches, each polls its workers at the configured interval.
 BRANCHES_UNSTRETCHED = 10
+
+#: The period of the check whether the saved time of running is due again, in seconds.
+RUNNING_PERIOD_S = 60.0
 
 _NONCE_BYTES = 8
 _SEED_BITS = 64
@@ -90,6 +96,16 @@ class ClusterSetup:
             records=base.records,
             clock=base.clock,
             keep_drained=lambda drained: writing.apply(memory.keep_drained, (drained,)),
+        )
+
+        def note_running() -> None:
+            if not self.driver.node.cluster.fence.is_stale:
+                writing.apply(_keep_running, (memory, base.clock.wall()))
+
+        base.lifetimes.run(
+            PeriodicTask(
+                note_running, period_s=RUNNING_PERIOD_S, what="saving the time", is_due=True
+            )
         )
         self.peers = Peers(self.members, base.branch_id)
         self.authority = Authority(secret, settings.cluster) if settings.serves_tls else None
@@ -166,6 +182,11 @@ def secret_of(settings: Settings) -> bytes:
     return ensure_secret(shared_dir(settings) / f"{settings.cluster}.secret")
 
 
+def _keep_running(memory: ClusterMemory, now: float) -> None:
+    with suppress(StorageUnavailable):  # at worst, the next start waits longer
+        memory.keep_running(now)
+
+
 def _new_life(base: Base) -> LastLife:
     settings = base.settings
     secret_file = settings.cluster_secret or shared_dir(settings) / f"{settings.cluster}.secret"
@@ -206,6 +227,7 @@ def node_settings(
         is_alone=settings.alone,
         known=remembered.branches,
         gone=remembered.gone,
+        is_stale=not settings.alone and 0 < remembered.ran_at < base.clock.wall() - STALE_AFTER_S,
         # Only a restore gives the records of other branches to one that has never met any.
         is_restored=remembered.boot == 1 and not (remembered.branches or settings.join),
         policy=OwnershipPolicy(takeover_s=settings.takeover_s),

@@ -65,6 +65,7 @@ class ClusterMembers:
             branch=self._cluster.me,
             digest=f"{self._cluster.table.digest:016x}",
             fenced=self._cluster.fenced,
+            caught_up=self._cluster.fence.has_caught_up,
             branches=tuple(self._info(statement) for statement in statements),
             epochs={
                 statement.branch: sum(

@@ -22,6 +22,8 @@ MEMORY_FILE = "cluster.json"
 
 BRANCHES_MAX = 2_000
 
+RAN_AT_PRECISION_S = 3600.0
+
 _FORMAT = 1
 _FILE_BYTES_MAX = 1 << 20
 
@@ -48,6 +50,7 @@ class Remembered:
     drained: bool = False
     gone: frozenset[str] = frozenset()  # those of the branches that no longer counted
     life: LastLife | None = None
+    ran_at: float = 0.0  # about when it last ran, in seconds since 1970; 0 if unknown
 
 
 class ClusterMemory:
@@ -74,6 +77,11 @@ class ClusterMemory:
         some = dict(islice(branches.items(), BRANCHES_MAX))
         self._write(replace(self._known, branches=some, gone=frozenset(gone)))
 
+    def keep_running(self, now: float) -> None:
+        """Save that the branch runs, unless the saved time is about right."""
+        if abs(now - self._known.ran_at) > RAN_AT_PRECISION_S:
+            self._write(replace(self._known, ran_at=now))
+
     def keep_drained(self, drained: bool) -> None:
         self._write(replace(self._known, drained=drained))
 
@@ -86,6 +94,7 @@ class ClusterMemory:
                 boot=int(stored["boot"]),
                 branches=dict(zip(map(str, stored["endpoints"]), map(str, ids), strict=False)),
                 drained=bool(stored["drained"]),
+                ran_at=float(stored.get("ran_at", 0.0)),
                 gone=frozenset(map(str, stored.get("gone", ()))),
                 life=LastLife(**stored["life"]) if stored.get("life") else None,
             )
@@ -102,6 +111,7 @@ class ClusterMemory:
             "drained": remembered.drained,
             "endpoints": list(remembered.branches),
             "branches": list(remembered.branches.values()),
+            "ran_at": remembered.ran_at,
             "gone": sorted(remembered.gone),
             "life": asdict(remembered.life) if remembered.life else None,
         }

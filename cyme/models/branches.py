@@ -130,3 +130,5 @@ class ClusterView:
     branches: tuple[BranchInfo, ...]
     #: For each branch the sum of the epochs of the instances that it owns.
     epochs: Mapping[BranchId, int]
+    #: Whether it has had all records of another branch since its start or its last stall.
+    caught_up: bool = False

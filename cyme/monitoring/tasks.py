@@ -21,6 +21,7 @@ from cyme.latest import Latest
 from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker
+from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import SentTask, TaskEvent, TaskEventKind
 from cyme.monitoring.collector import Collecting, TaskFollower
 from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
@@ -331,7 +332,7 @@ class TaskMonitor:
         """Return the instance, app and branch of a worker, by its node name."""
         name, _, branch = node.partition("@")
         instance = self._records.instance_or_tombstone(name)
-        if instance is None:
+        if instance is None or is_old(instance, self._clock.wall()):
             is_branch = name in {_SENDER, _OTHER_SENDER}
             return WorkerLocation(branch=branch) if is_branch else self._unmanaged
         return WorkerLocation(instance=instance.name, app=instance.app, branch=branch)

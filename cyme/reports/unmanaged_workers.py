@@ -23,6 +23,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import AWAIT_LOAD, CymeError
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Broker
+from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
 from cyme.monitoring.roster import Roster, WorkerPast
@@ -172,7 +173,9 @@ class UnmanagedWorkers(UseCases):
         """Return whether a branch has started the worker of a node name."""
         name, _, branch = node.partition("@")
         record = self._records.instance_or_tombstone(name)
-        return record is not None and (branch == record.owner or branch in self._members.ids())
+        if record is None or is_old(record, self._clock.wall()):
+            return False
+        return branch == record.owner or branch in self._members.ids()
 
     # --- surveys ---------------------------------------------------------------------------------
 

@@ -14,7 +14,6 @@ Laws:
 from __future__ import annotations
 
 import logging
-import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -34,6 +33,7 @@ from cyme.models.records import (
     Stamp,
 )
 from cyme.models.records.merging import merged
+from cyme.models.records.tombstones import age_order, forgettable, is_old
 from cyme.models.sync_items import Key, key_of
 from cyme.store.index import RecordIndex
 from cyme.store.interfaces import Store
@@ -41,8 +41,6 @@ from cyme.store.locks import Changes
 
 logger = logging.getLogger(__name__)
 
-#: How long a tombstone is kept, so that a returning branch cannot revive the deleted record.
-TOMBSTONE_S = 7 * 24 * 3600.0
 #: The most records of other branches in one merge.
 MERGED_MAX = 1000
 #: Beyond this many records of a kind, new ones of other branches are not merged. Tombstones are
@@ -89,6 +87,7 @@ class RecordStore(RecordIndex):
         self._written = Changes(clock)
         self._being_written: set[Key] = set()
         self._learned: dict[Key, Record] = {}  # from other branches, not written here yet
+        self._last_forgotten: dict[type[Record], Record] = {}  # the latest tombstone of each kind
         self._log = RateLimitedLog(logger, clock, period_s=DROPPED_LOG_PERIOD_S)
         self.loaded = False
 
@@ -195,8 +194,8 @@ class RecordStore(RecordIndex):
         self._take_over(self._merged(records))
 
     def prune(self, now: float) -> int:
-        """Forget tombstones that are older than seven days, and return their number."""
-        old = [record for record in self.records() if _is_outdated(record, now)]
+        """Forget the oldest tombstones if there are too many, and return their number."""
+        old = forgettable(self.records(), now)
         if not old:
             return 0
         with self._writing(old, self._clock.monotonic() + _BACKGROUND_TIMEOUT_S):
@@ -205,6 +204,7 @@ class RecordStore(RecordIndex):
             self._store.forget(old)
             old = [record for record in old if record == self.same(record)]
             self._remove(old)
+            self._last_forgotten |= {type(each): each for each in sorted(old, key=age_order)}
             for listener in self._forgotten_listeners:
                 listener(old)
         return len(old)
@@ -271,8 +271,8 @@ class RecordStore(RecordIndex):
     def _acceptable(self, records: Sequence[Record]) -> list[Record]:
         """Return the records of other branches that this one merges.
 
-        An expired tombstone is skipped unless the known record predates it, because this branch has
-        already forgotten it. Otherwise, branches would pass it back and forth forever.
+        A tombstone that this branch has forgotten is skipped, unless it deletes a known record.
+        Otherwise, branches would pass it back and forth forever.
         """
         now = self._clock.wall()
         latest_ms = self._stamp_ms_max()
@@ -284,8 +284,7 @@ class RecordStore(RecordIndex):
         accepted = []
         for record in records:
             stored = self.same(record)
-            since = stored.created_at if stored is not None else math.inf
-            if _is_outdated(record, now) and record.updated_at < since:
+            if stored is None and self._is_forgotten(record, now):
                 continue
             if record.stamp.time_ms > latest_ms:
                 # It would push all later stamps of this branch ahead too.
@@ -301,6 +300,10 @@ class RecordStore(RecordIndex):
                 room[kind] -= 1
             accepted.append(record)
         return accepted
+
+    def _is_forgotten(self, record: Record, now: float) -> bool:
+        last = self._last_forgotten.get(type(record))
+        return last is not None and is_old(record, now) and age_order(record) <= age_order(last)
 
     def _is_written(self, record: Record, deadline: float) -> bool:
         """Write one record of another branch; return whether it could be stored."""
@@ -323,8 +326,3 @@ class RecordStore(RecordIndex):
         if records:
             for listener in self._listeners:
                 listener(records, here)
-
-
-def _is_outdated(record: Record, now: float) -> bool:
-    """Return whether a record is an expired tombstone."""
-    return record.deleted and record.updated_at < now - TOMBSTONE_S

@@ -27,6 +27,7 @@ from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker, Instance, Record
+from cyme.models.records.tombstones import is_old
 from cyme.store.records import RecordStore
 from cyme.supervisor.rules.orphans import Orphan, orphans
 from cyme.timers import timer_s
@@ -136,9 +137,9 @@ class OrphanWorkers(PeriodicTask):
     def _possible(
         self, member_ids: Sequence[BranchId], gone: Sequence[BranchId]
     ) -> Sequence[Orphan]:
-        instances = []
+        instances, now = [], self.clock.wall()
         for count, record in enumerate(self.records.records(), start=1):
-            if isinstance(record, Instance):
+            if isinstance(record, Instance) and not is_old(record, now):
                 instances.append(record)
                 self._named.update((record.owner, record.home))
             if count % YIELD_EVERY == 0:

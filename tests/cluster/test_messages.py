@@ -58,7 +58,7 @@ ORDER = {
     "Hello": "sender profile checked",
     "Welcome": "sender admitted statements",
     "Ping": "sender number target about",
-    "Pong": "sender number about",
+    "Pong": "sender number about is_stale",
     "PingRequest": "sender number about",
     "Missed": "sender first last",
     "Digest": "sender digest ages_s newer_digest release_digest extra_digest",

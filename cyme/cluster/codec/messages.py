@@ -400,7 +400,7 @@ MESSAGES: Mapping[bytes, RowFormat[Message]] = {
     b"h": RowFormat(Hello),
     b"w": RowFormat(Welcome, statements=listed(TYPES[Statement], STATEMENTS_MAX)),
     b"p": RowFormat(Ping),
-    b"o": RowFormat(Pong),
+    b"o": RowFormat(Pong, appended=1),
     b"f": RowFormat(Farewell, nonce=_short),
     b"q": RowFormat(PingRequest),
     b"m": RowFormat(Missed),

@@ -32,12 +32,13 @@ class ClusterState:
         records: Iterable[Record] = (),
         *,
         fenced: bool = False,
+        stale_s: float = 0.0,
         is_restored: bool = False,
     ) -> None:
         self.local = local
         self.members = Membership()
         self.table = ItemTable()
-        self.fence = Fence(up=fenced)
+        self.fence = Fence(up=fenced, stale_s=stale_s)
         self._arrived: dict[str, float] = {}
         self._owned: dict[BranchId, set[str]] = {}
         self._away: dict[BranchId, set[str]] = {}

@@ -114,6 +114,8 @@ class ItemExchange:
         digests = *theirs, heartbeat.extra_digest, *mine, table.extra_digest
         if digests != member.digests:
             member.digests, member.compared = digests, False
+            if table.is_known_to(heartbeat):
+                self._cluster.fence.saw_same_items()
         elif not (member.compared or table.is_known_to(heartbeat)):
             member.compared = True
             self._syncs.soon(member.id)

@@ -128,6 +128,7 @@ class Pong:
     sender: Sender
     number: int
     about: Statement
+    is_stale: bool = False  # whether the target's records may be very old (``fence``)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -63,6 +63,7 @@ class NodeSettings:
         is_alone: Whether the user expects no other branch, so that the start awaits no beacon.
         known: The branches that were known at the end of the last life, by their endpoints.
         gone: Those of them that were gone then.
+        is_stale: Whether the branch was off for very long (``fence``).
         is_restored: Whether the records come from the backup of a cluster that is lost.
         size_of: Estimates the bytes that an item takes in a message.
     """
@@ -75,6 +76,7 @@ class NodeSettings:
     is_alone: bool = False
     known: Mapping[str, str] = field(default_factory=dict)
     gone: frozenset[str] = frozenset()
+    is_stale: bool = False
     is_restored: bool = False
     policy: OwnershipPolicy = field(default_factory=OwnershipPolicy)
     size_of: Callable[[Item], int] = lambda _item: 400
@@ -98,7 +100,11 @@ class Node:
         self._actions: list[NodeAction] = []
         self._random = Random(settings.seed)  # noqa: S311 - not used for secrets
         self.cluster = ClusterState(
-            me, records, fenced=bool(settings.known), is_restored=settings.is_restored
+            me,
+            records,
+            fenced=bool(settings.known),
+            stale_s=settings.policy.stale_s if settings.is_stale else 0.0,
+            is_restored=settings.is_restored,
         )
         self._joining = Joining(
             settings.joins, settings.known, gone=settings.gone, is_alone=settings.is_alone
@@ -145,6 +151,9 @@ class Node:
     def start(self, now: float) -> list[NodeAction]:
         self._ticked_at = self._next_heartbeat = now
         self.cluster.fence.start(now)
+        if self.cluster.fence.is_stale and self._expected():
+            reason = "this branch was off for over a week, and waits longer for the other branches"
+            self._actions.append(ReportEvent("branch.stale", reason))
         self._syncs.start(now)
         self._peers.start(now)
         return self._done(now)
@@ -157,7 +166,8 @@ class Node:
         if self.joined:
             self._actions += self._syncs.on_tick(now)
         merging, others = bool(self._exchange.merges), bool(self.cluster.members.present())
-        if self.cluster.fence.comes_down(now, merging=merging, others=others):
+        expected = self._expected() if self.cluster.fence.is_stale else ()
+        if self.cluster.fence.comes_down(now, merging=merging, others=others, expected=expected):
             reason = "this branch knows which instances it owns, and supervises them"
             self._actions.append(ReportEvent("branch.acts", reason))
         if now >= self._next_heartbeat and self._me.state is not BranchState.LEFT:
@@ -167,6 +177,9 @@ class Node:
         if self.joined:
             self._actions += self.ownership.on_tick(now)
         return self._done(now)
+
+    def _expected(self) -> set[str]:
+        return self._joining.awaited() | {it.id for it in self.cluster.members if not it.is_gone}
 
     def on_slept(self, now: float, slept_s: float) -> list[NodeAction]:
         """Handle a sleep of the machine, which the monotonic clock does not count."""

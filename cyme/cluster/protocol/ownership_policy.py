@@ -51,6 +51,7 @@ class OwnershipPolicy:
         unfit_s: The pause before a branch that cannot run an instance checks again. It is short,
             because no record changes when a user repairs the code or creates the directory.
         forget_s: A home that has been unknown for this long is not expected back.
+        stale_s: How long a stale branch waits for the others (``fence``).
         settle_s: How long a branch must have been unfenced before it takes an instance.
         prepare_s: The timeout for the start of a standby worker, and for a move's wait in the
             queue.
@@ -70,6 +71,7 @@ class OwnershipPolicy:
     alive_s: float = 60.0
     unfit_s: float = 20.0
     forget_s: float = 72 * 3600.0
+    stale_s: float = 90.0
     settle_s: float = 3.0
     prepare_s: float = 120.0
     examine_s: float = 30.0

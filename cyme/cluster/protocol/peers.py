@@ -324,7 +324,8 @@ class PeerTracker:
             case Ping() if message.target == self._me.id:
                 if message.about is not None and message.about.branch == self._me.id:
                     self.identity.take(now, message.about, link)
-                self._actions.append(SendBack(link, self._pings.pong(message.number)))
+                pong, is_stale = self._pings.pong(message.number), self._cluster.fence.is_stale
+                self._actions.append(SendBack(link, replace(pong, is_stale=is_stale)))
             case PingRequest():
                 self._on_ping_request(now, link, message)
             case Pong():
@@ -353,7 +354,7 @@ class PeerTracker:
         if member is not None and member.statement.life == pong.about.life:
             self._detector.heard(now, member.id)
             self._members.heard_of(now, member.id)
-        self._cluster.fence.answered(pong.number)
+        self._cluster.fence.answered(pong.number, is_stale=pong.is_stale)
         if sent.link is not None:
             answer = replace(pong, sender=self._me.sender, number=sent.number)
             self._actions.append(SendBack(sent.link, answer))

@@ -9,6 +9,11 @@ When branches disagree, their records merge in one of three ways:
   never undoes a takeover. A deleted instance stays deleted until it is created again as the next
   ``generation``.
 * A release only moves forward: of two records with one number, the later ``state`` wins.
+
+A branch that lacks a tombstone may write weeks after the deletion. A new record of that name must
+not fall to the tombstone. A change of a schedule must, because branches rewrite schedules without a
+request. The merge then returns a version that wins over both by the rules above, so earlier
+versions of Cyme accept it too.
 """
 
 from __future__ import annotations
@@ -29,6 +34,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
+from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.models.unknown import known_fields
 
 _RANKS = {state: rank for rank, state in enumerate(ReleaseState)}
@@ -46,8 +52,13 @@ def merged(mine: Record | None, theirs: Record) -> Record:
     """Merge two records with the same key. Returns ``mine`` itself if nothing is new.
 
     The rule is the least upper bound of total orders, so merging is commutative, associative and
-    idempotent, in whatever order and however often records arrive.
+    idempotent, in whatever order and however often records arrive. Only weeks after a deletion is
+    the result a greater bound, which then spreads like a new write.
     """
+    if mine is not None and type(mine) is type(theirs) and (mine.deleted or theirs.deleted):
+        settled = _long_after(mine, theirs) or _long_after(theirs, mine)
+        if settled is not None:
+            return settled
     match mine, theirs:
         case None, _:
             return theirs
@@ -58,6 +69,28 @@ def merged(mine: Record | None, theirs: Record) -> Record:
         case _ if type(mine) is type(theirs):
             return theirs if _write_order(theirs) > _write_order(mine) else mine
     raise AssertionError("records of different kinds share a key")
+
+
+def _long_after(tombstone: Record, later: Record) -> Record | None:
+    """Merge a tombstone with a record from weeks later; None if the usual rules are right."""
+    # A stamp never goes back, so a deletion under a slow clock does not seem old.
+    deleted_at = max(tombstone.created_at, tombstone.updated_at, tombstone.stamp.time_ms / 1000)
+    if not tombstone.deleted or isinstance(later, Release):
+        return None
+    is_new = later.created_at > deleted_at + TOMBSTONE_S
+    if isinstance(later, Instance) and isinstance(tombstone, Instance):
+        is_hidden = is_new and later.generation <= tombstone.generation
+        return replace(later, generation=tombstone.generation + 1) if is_hidden else None
+    if later.stamp <= tombstone.stamp:  # some writes take the least possible stamp
+        return replace(later, stamp=tombstone.stamp.next(0, later.stamp.origin)) if is_new else None
+    is_same = later.created_at == tombstone.created_at and not later.deleted
+    if (
+        isinstance(later, Schedule)
+        and is_same
+        and later.updated_at > tombstone.updated_at + TOMBSTONE_S
+    ):
+        return replace(tombstone, stamp=later.stamp, version=later.version)
+    return None
 
 
 def has_later_parameters(record: object) -> bool:

@@ -8,6 +8,7 @@ from functools import partial
 from random import Random
 
 from cyme.models.sync_items import Key
+from cyme.testing.simulation import turnover
 from cyme.testing.simulation.network import Wall, Weather, one_way, split
 from cyme.testing.simulation.release_requests import REQUESTS
 from cyme.testing.simulation.service import APP
@@ -112,6 +113,10 @@ def _storm(world: World, event: ScheduledEvent) -> End:
     return _set(world, world.network, "weather", weather, world.weather)
 
 
+def _replace(world: World, event: ScheduledEvent) -> None:
+    turnover.replace_machine(world, event.who, is_orderly=bool(round(event.value)))
+
+
 def _on_machine(begin: Callable[..., object], end: Callable[..., object]) -> Begin:
     """Return a fault of one machine. The world's methods record the disturbance themselves."""
 
@@ -140,6 +145,9 @@ FAULTS: dict[str, Begin] = {
         world.machines[event.who], "skew_s", (event.value - 0.5) * 240.0
     ),
     "leave": _on_machine(World.leave, World.start),
+    "shutdown": _on_machine(turnover.shut_down, World.power_on),
+    "replace": _replace,
+    "months": _on_machine(World.power_off, turnover.return_after_months),
     "drain": _on_machine(partial(World.drain, drained=True), partial(World.drain, drained=False)),
     "unfit": lambda w, event: _set(w, w.machines[event.who], "capable", False, True),
     "clone": lambda world, event: world.clone(event.who),
@@ -246,7 +254,7 @@ def _fault(random: Random, names: Sequence[str], until: float, kind: str) -> Sch
     else:
         chosen = (random.choice(others or [who]),)
     lasts = random.uniform(*random.choice([_SHORT_S, _LONG_S]))
-    for_ever = kind in {"crash", "power"} and random.random() < 0.15  # noqa: PLR2004 - few
+    for_ever = kind in {"crash", "power", "shutdown"} and random.random() < 0.15  # noqa: PLR2004 - few
     return ScheduledEvent(
         at=random.uniform(8.0, until),
         kind=kind,

@@ -56,6 +56,8 @@ class Disk:
     boot: int = 0
     known: Mapping[str, str] = field(default_factory=dict)
     gone: frozenset[str] = frozenset()
+    nonce: str = ""  # of the last life
+    ran_at: float = 0.0
     full: bool = False
     tokens: tuple[TokenName, ...] = ()
 

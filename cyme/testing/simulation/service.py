@@ -194,6 +194,9 @@ class Service:
             self.call(target, "take", {"name": instance.name})
 
     def _commit(self, record: Record, done: Callable[[], None]) -> None:
+        if record.deleted:
+            record = replace(record, updated_at=self._world.wall)
+
         def written(now_there: Sequence[Record]) -> None:
             self._life.perform(self._life.node.on_applied(self._life.now, now_there, here=True))
             self._world.watch.acknowledges(self._life, record)
@@ -202,7 +205,7 @@ class Service:
         self._life.write([record], written, _nothing)
 
     def next_stamp(self) -> Stamp:
-        now_ms = int((self._world.timeline.now + self._life.machine.skew_s + 1.0e9) * 1000)
+        now_ms = int((self._world.wall + self._life.machine.skew_s) * 1000)
         self._latest = self._latest.next(now_ms, self._life.machine.branch)
         return self._latest
 

@@ -25,8 +25,9 @@ from cyme.cluster.protocol.fence import STALL_S
 from cyme.cluster.protocol.messages import Heartbeat, Message
 from cyme.cluster.protocol.node import TICK_S
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
+from cyme.models.branches import BranchState
 from cyme.models.member import PRESENT, Statement
-from cyme.models.records import Instance, Record, Release, ReleaseState
+from cyme.models.records import Instance, Record, Release, ReleaseState, merging
 from cyme.models.sync_items import Key, joined, key_of
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
 from cyme.testing.simulation.transcript import items_of
@@ -102,6 +103,7 @@ class Watch:
         self.figures = RunFigures()
         self.acknowledged: list[tuple[Record, str]] = []
         self.highest: dict[Key, Record] = {}
+        self._tombstones: dict[tuple[str, Key], Record] = {}  # that each machine ever had
         self._asked: dict[str, _OpenCall] = {}
         self._actions: Counter[str] = Counter()
         self._incarnations: dict[tuple[str, int, str], int] = {}
@@ -113,12 +115,21 @@ class Watch:
         key = key_of(after)
         if before is not None and before is not after:
             self.no_record_falls_back(machine, before, after)
+        self.nothing_deleted_returns(machine, after)
         highest = self.highest.get(key)
         if isinstance(after, Instance) and isinstance(highest, Instance):
             self.epochs_grow_by_one(machine, highest, after)
         merged = joined(highest, after)
         assert not isinstance(merged, Statement)
         self.highest[key] = merged  # type: ignore[assignment]  # two records join to a record
+
+    def nothing_deleted_returns(self, machine: SimulatedMachine, after: Record) -> None:
+        place = machine.name, key_of(after)
+        tombstone = self._tombstones.get(place)
+        if after.deleted:
+            self._tombstones[place] = after
+        elif tombstone is not None and merging.merged(tombstone, after).deleted:
+            raise Violation("nothing deleted returns", f"{machine.name} has {after} again")
 
     def no_record_falls_back(
         self, machine: SimulatedMachine, before: Record, after: Record
@@ -162,6 +173,8 @@ class Watch:
                     self.figures.writes += 1
                     self.a_takeover_is_one_step(life, action.instance)
                     self.a_move_has_a_standby_worker(life, action.instance)
+                elif isinstance(action, Examine):
+                    self.a_running_worker_has_its_grace_period(life, action.instance)
 
     def a_fenced_branch_does_nothing(
         self, life: Life, action: Write | Prepare | Examine | Abandon
@@ -181,6 +194,23 @@ class Watch:
             raise Violation(
                 "a takeover is one step", f"{life.name}, which knows {stored}, writes {taken_over}"
             )
+
+    def a_running_worker_has_its_grace_period(self, life: Life, instance: Instance) -> None:
+        """Only the true end of the owner's workers shortens the wait for a takeover."""
+        world, view = self._world, life.node.cluster
+        statement = view.statement_of(instance.owner)
+        if statement is None:
+            return
+        has_left = statement.state is BranchState.LEFT
+        grace_s = world.policy.leave_s if has_left else world.policy.takeover_s or 0.0
+        if life.now >= view.state_since(instance.owner) + grace_s:
+            return
+        for worker in world.broker.workers(instance.name):
+            if world.machines[worker.machine].disk.nonce == statement.profile.nonce:
+                raise Violation(
+                    "a running worker has its grace period",
+                    f"{life.name} begins to take {instance.name}, which runs on {worker.machine}",
+                )
 
     def a_move_has_a_standby_worker(self, life: Life, taken_over: Instance) -> None:
         stored = life.machine.disk.instance(taken_over.name)
@@ -236,7 +266,7 @@ class Watch:
                 self.nothing_is_sent_before_it_is_durable(life, item)
 
     def only_the_subject_raises_its_incarnation(self, life: Life, word: Statement) -> None:
-        if word.branch == life.machine.branch:
+        if word.branch == life.machine.branch or word.has_stopped_workers:
             return
         highest = self._incarnations.get((word.branch, word.boot, word.profile.nonce))
         if highest is None or word.incarnation > highest:

@@ -6,6 +6,7 @@ import traceback
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
+from cyme.cluster.protocol.fence import STALE_AFTER_S
 from cyme.cluster.protocol.node import Node, NodeSettings
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.models.branches import BranchState
@@ -35,6 +36,7 @@ HASTY = OwnershipPolicy(
     retry_s_max=8.0,
     alive_s=6.0,
     unfit_s=6.0,
+    stale_s=30.0,
     settle_s=1.0,
     prepare_s=12.0,
     examine_s=4.0,
@@ -88,6 +90,7 @@ class World:
         self.watch = Watch(self)
         self.network.on_message = self.watch.sent
         self.calm_since = 0.0
+        self.skipped_s = 0.0  # how far the calendar has jumped
         self._make_node = node
         self._numbers = 0
         self._disturbed: dict[str, float] = {}
@@ -104,6 +107,10 @@ class World:
             clock_s=self.random.uniform(0.0, 1e6),
         )
         return machine
+
+    @property
+    def wall(self) -> float:
+        return 1.0e9 + self.skipped_s + self.timeline.now
 
     def lives(self) -> list[Life]:
         return [m.life for m in self.machines.values() if m.life is not None]
@@ -157,6 +164,9 @@ class World:
 
     def _each_second(self) -> None:
         self.timeline.after(1.0, self._each_second)
+        for life in self.lives():
+            if not life.node.cluster.fence.is_stale:
+                life.machine.disk.ran_at = self.wall
         self.watch.every_call_is_settled_in_time()
         self.watch.every_instance_is_taken_over()
 
@@ -185,6 +195,7 @@ class World:
             instances_max=machine.instances_max,
             drained=machine.drained,
         )
+        machine.disk.nonce = profile.nonce
         settings = NodeSettings(
             branch=BranchId(machine.branch),
             boot=machine.disk.boot,
@@ -192,6 +203,7 @@ class World:
             seed=self.random.getrandbits(64),
             joins=() if self.beacon else self._seeds(machine),
             known=machine.disk.known,
+            is_stale=0 < machine.disk.ran_at < self.wall - STALE_AFTER_S,
             policy=self.policy,
         )
         self.record(name, f"starts, boot {machine.disk.boot}, at {calls_at}")

@@ -7,9 +7,10 @@ import pytest
 
 from cyme.errors import InvalidRequest, StorageFull, TooLarge
 from cyme.models.changes import tombstone
-from cyme.models.records import App, Instance, Queue, Stamp
+from cyme.models.records import App, Instance, Queue, Stamp, tombstones
+from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.store import records as module
-from cyme.store.records import DROPPED_LOG_PERIOD_S, MERGED_MAX, TOMBSTONE_S
+from cyme.store.records import DROPPED_LOG_PERIOD_S, MERGED_MAX
 from cyme.testing import WALL_S
 from tests.rules import records
 from tests.store.records.known import APP, INSTANCE, QUEUE, TAKEN, Gate
@@ -71,6 +72,12 @@ def test_a_bounded_number_of_each_kind_is_held(record_store, clock, monkeypatch,
     assert caplog.messages == [expected, expected]
 
 
+@pytest.fixture
+def _no_room(monkeypatch):
+    monkeypatch.setattr(tombstones, "KEPT_MAX", 0)
+
+
+@pytest.mark.usefixtures("_no_room")
 def test_tombstones_take_no_room_of_what_is_there_and_make_room_when_forgotten(
     record_store, monkeypatch
 ):
@@ -136,7 +143,18 @@ def test_what_is_written_while_others_are_stamped_anew_has_its_turn(record_store
 # --- forgetting ----------------------------------------------------------------------------------
 
 
-def test_tombstones_are_forgotten_after_seven_days(record_store, store):
+def test_tombstones_of_any_age_are_kept_and_merged(record_store, clock):
+    record_store.commit([tombstone(INSTANCE, record_store.next_stamp(), WALL_S)], 1.0)
+    clock.advance(100 * TOMBSTONE_S)
+    unknown = tombstone(records.queue("old"), Stamp(3, 0, "b2"), WALL_S)
+    assert record_store.merge([unknown], 1.0) == []
+    assert record_store.prune(clock.wall()) == 0
+    record_store.merge([INSTANCE, records.queue("old")], 1.0)
+    assert (record_store.instance("w1"), record_store.queue("shop", "old")) == (None, None)
+
+
+@pytest.mark.usefixtures("_no_room")
+def test_surplus_tombstones_are_forgotten_after_seven_days(record_store, store):
     forgotten = []
     record_store.listen_forgotten(forgotten.extend)
     later, other = record_store.next_stamp(), records.queue("other")
@@ -149,6 +167,7 @@ def test_tombstones_are_forgotten_after_seven_days(record_store, store):
     assert store.load() == record_store.records() == [records.app("kept")]
 
 
+@pytest.mark.usefixtures("_no_room")
 def test_what_is_created_again_while_it_is_forgotten_stays(record_store, store):
     record_store.commit([tombstone(INSTANCE, record_store.next_stamp(), WALL_S)], 1.0)
     again = replace(INSTANCE, generation=2, version=3, stamp=record_store.next_stamp())
@@ -163,14 +182,17 @@ def test_what_is_created_again_while_it_is_forgotten_stays(record_store, store):
     assert again in store.load()
 
 
+@pytest.mark.usefixtures("_no_room")
 def test_a_tombstone_that_was_forgotten_is_not_merged_again(record_store, store, clock):
     gone = tombstone(records.instance("old"), Stamp(3, 0, "b2"), WALL_S)
     clock.advance(TOMBSTONE_S + 1)
+    assert record_store.merge([gone], 1.0) == []
+    assert record_store.prune(clock.wall()) == 1
     assert record_store.merge([gone], 1.0) == [gone]
-    assert store.writes == []
+    assert store.writes == [(gone,)]
     anew = replace(records.instance("old"), created_at=clock.wall(), updated_at=clock.wall())
     record_store.commit([anew], 1.0)
-    assert record_store.merge([gone], 1.0) == [gone]
-    assert record_store.instance("old") == anew
+    assert record_store.merge([gone], 1.0) == []
+    assert record_store.instance("old") == replace(anew, generation=2)
     assert record_store.merge([tombstone(INSTANCE, Stamp(3, 0, "b2"), WALL_S)], 1.0) == []
     assert record_store.instance("w1") is None, "one of what lived before it deletes"
