@@ -32,6 +32,8 @@ from cyme.api.joining import JoiningResource
 from cyme.api.limits import LimitsResource
 from cyme.api.login import LoginResource
 from cyme.api.logs import LogsResource
+from cyme.api.membership.address import AddressResource
+from cyme.api.membership.rotation import RotationResource
 from cyme.api.metering.collector import MetricsCollector
 from cyme.api.metrics import Meter, MetricsResource
 from cyme.api.mutes import MutesResource
@@ -100,6 +102,8 @@ _RESOURCES = (
     WorkflowsResource,
     BranchesResource,
     JoiningResource,
+    AddressResource,
+    RotationResource,
     TokensResource,
     AlertTargetsResource,
     MutesResource,
@@ -148,7 +152,9 @@ def create_app(
         for route in served
         if all(described.role is None for described in route.operations.values())
     }
-    guard = _Guard(BrowserGuard(allowed_hosts), authenticator, public)
+    guard = _Guard(
+        BrowserGuard(allowed_hosts, service.cluster_address.hosts), authenticator, public
+    )
     app = falcon.App(request_type=ApiRequest, middleware=(meter, guard))
     if service.watching.app is not None:
         app.add_middleware(WatchedAppGuard(service.watching))

@@ -8,7 +8,7 @@ that names another site as the source. Programs do not send the last two.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from cyme.errors import Forbidden, Misdirected
@@ -25,12 +25,15 @@ _HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([^\[\]:@/]+))(?::[0-9]*)?")
 class BrowserGuard:
     """Detects requests that another site made a browser send.
 
-    The server accepts ``allowed_hosts`` and the loopback names. A wildcard address allows every IP
-    address, because DNS rebinding needs a name.
+    The server accepts ``allowed_hosts``, the cluster's names and the loopback names. A wildcard
+    address allows every IP address, because DNS rebinding needs a name.
     """
 
-    def __init__(self, allowed_hosts: Iterable[str]) -> None:
+    def __init__(
+        self, allowed_hosts: Iterable[str], of_cluster: Callable[[], Iterable[str]] = tuple
+    ) -> None:
         names = {host.strip("[]").rstrip(".").lower() for host in allowed_hosts}
+        self._of_cluster = of_cluster
         self._any_address = bool(names & _WILDCARDS)
         self._names = (names - _WILDCARDS) | LOOPBACK_HOSTS
 
@@ -55,7 +58,8 @@ class BrowserGuard:
             return
         match = _HOST.fullmatch(host)
         name = (match[1] or match[2]).rstrip(".").lower() if match else ""
-        if name not in self._names and not (self._any_address and is_address(name)):
+        is_own = name in self._names or (self._any_address and is_address(name))
+        if not is_own and name not in self._of_cluster():
             raise Misdirected(
                 f"This branch does not serve the host name {host[:200]!r}. Use one of its own "
                 "names, or allow this one (cyme-branch --allowed-host)."

@@ -49,16 +49,26 @@ class JoinParameters(msgspec.Struct, kw_only=True):
 
 
 class AuthorityReply(msgspec.Struct, frozen=True):
-    """The certificate of the cluster's authority as PEM, and the SHA-256 of its DER."""
+    """The certificate of the cluster's authority as PEM, and the SHA-256 of its DER.
+
+    ``earlier`` has the certificates from before changes of the secret. Other branches reach this
+    one at ``endpoint``.
+    """
 
     certificate: str
     fingerprint: str
+    earlier: Sequence[str] = ()
+    endpoint: str | None = None
 
 
 class UrlsReply(msgspec.Struct, frozen=True):
-    """The URLs of the branches that serve TLS, for other machines. This branch's is the first."""
+    """The URLs of the branches that serve TLS, for other machines. This branch's is the first.
+
+    The cluster's lasting address is the second. ``authority`` is the certificate to trust, as PEM.
+    """
 
     urls: Sequence[str]
+    authority: str | None = None
 
 
 class InvitationReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,11 +107,16 @@ class JoiningResource(Resource):
     def show_authority(self, req: ApiRequest) -> AuthorityReply:
         """Show the certificate that signs those of the branches."""
         credentials = self._service.joining.credentials()
-        return AuthorityReply(credentials.certificate, credentials.fingerprint)
+        return AuthorityReply(
+            credentials.certificate,
+            credentials.fingerprint,
+            credentials.earlier,
+            self._service.joining.endpoint(),
+        )
 
     @operation("List the URLs of the branches", "GET /cluster/urls")
     def list_urls(self, req: ApiRequest) -> UrlsReply:
-        return UrlsReply(self._urls())
+        return UrlsReply(self._urls(), self._service.joining.authority())
 
     @operation(
         "Invite a person or a machine",

@@ -9,11 +9,13 @@ corrected clock. Its key is never on a disk.
 
 from __future__ import annotations
 
+import fcntl
 import os
 import ssl
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -32,19 +34,26 @@ LIFE_S = 30 * 86_400.0
 BACKDATED_S = 86_400.0
 
 
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """What a certificate is made of. ``chain`` leads to earlier authorities, the latest first."""
+
+    authority: Authority
+    hosts: tuple[str, ...]
+    chain: tuple[str, ...] = ()
+
+
 class BranchCertificate:
-    """A certificate for some names and addresses, which renews itself."""
+    """A certificate that renews itself when it is old, or when its subject has changed."""
 
     def __init__(
         self,
-        authority: Authority,
-        hosts: Sequence[str],
+        subject: Callable[[], Subject],
         *,
         life_s: float = LIFE_S,
         wall: Callable[[], float] = time.time,
     ) -> None:
-        self._authority = authority
-        self._hosts = (CLUSTER_SERVER_NAME, *hosts)
+        self._subject = subject
         self._life_s = life_s
         self._wall = wall
         self._renew()
@@ -64,16 +73,19 @@ class BranchCertificate:
         return first
 
     def _current(self) -> ssl.SSLContext:
-        if not 0 <= self._wall() - self._issued_at < self._life_s / 2:
+        is_fresh = 0 <= self._wall() - self._issued_at < self._life_s / 2
+        if not is_fresh or self._issued_for != self._subject():
             self._renew()
         return self._context
 
     def _renew(self) -> None:
-        now = self._wall()
-        certificate, key = self._authority.issue(self._hosts, now - BACKDATED_S, now + self._life_s)
+        now, subject = self._wall(), self._subject()
+        hosts = (CLUSTER_SERVER_NAME, *subject.hosts)
+        certificate, key = subject.authority.issue(hosts, now - BACKDATED_S, now + self._life_s)
+        certificate += "".join(subject.chain)
         with _readable(certificate) as certificate_file, _readable(key) as key_file:
             self._context = context_of(certificate_file, key_file)
-        self._issued_at = now
+        self._issued_at, self._issued_for = now, subject
 
 
 def hosts_of(settings: Settings, bound: str, endpoint: str) -> list[str]:
@@ -84,10 +96,12 @@ def hosts_of(settings: Settings, bound: str, endpoint: str) -> list[str]:
 
 @contextmanager
 def _readable(text: str) -> Iterator[Path]:
-    """Yield the path of a pipe with a short text, because ``ssl`` reads keys from paths only."""
+    """Yield the path of a pipe with a text, because ``ssl`` reads keys from paths only."""
     receiver, sender = os.pipe()
     try:
         with os.fdopen(sender, "w") as file:
+            # A long chain must fit, because nobody reads yet.
+            fcntl.fcntl(file, fcntl.F_SETPIPE_SZ, len(text))
             file.write(text)
         yield Path(f"/dev/fd/{receiver}")
     finally:

@@ -5,36 +5,46 @@ from __future__ import annotations
 import logging
 import secrets
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from pathlib import Path
+from urllib.parse import urlsplit
 
 from gevent.threadpool import ThreadPool
 
 from cyme.branch.base import Base
 from cyme.branch.binding import url_of
-from cyme.branch.directory import AUTHORITY_FILE
+from cyme.branch.certificates import Subject
+from cyme.branch.directory import CLUSTER_ADDRESS_FILE
+from cyme.branch.membership.keys import KeyFollower, open_keyring
+from cyme.branch.membership.lookout import Lookout
 from cyme.build import build_version
-from cyme.cluster.authority import Authority
+from cyme.cluster.authority import is_successor
 from cyme.cluster.codec import wire
 from cyme.cluster.driver import Driver
+from cyme.cluster.keyring import Keyring
 from cyme.cluster.members import ClusterMembers
 from cyme.cluster.memory_file import ClusterMemory, LastLife, Remembered
 from cyme.cluster.protocol.fence import STALE_AFTER_S
 from cyme.cluster.protocol.messages import Hello, Sender
 from cyme.cluster.protocol.node import NodeSettings
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
-from cyme.cluster.secret import ensure_secret, read_secret
 from cyme.cluster.sockets.links import ZmqLinks
-from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, StorageUnavailable, TooLarge
+from cyme.errors import (
+    DuplicateBranch,
+    ProtocolError,
+    SettingsError,
+    StartupError,
+    StorageUnavailable,
+    TooLarge,
+)
+from cyme.features.joining.cluster_address import ClusterAddress
 from cyme.features.joining.use_cases import Credentials
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.settings import Settings, shared_dir
-from cyme.store.files import replace_file
-from cyme.text.urls import is_loopback
+from cyme.text.urls import authority_of, host_and_port, is_loopback
 
 logger = logging.getLogger(__name__)
 
@@ -56,11 +66,11 @@ class ClusterSetup:
 
     Args:
         served_at: The HTTP socket, or None.
-        on_halt: Ends the branch when another branch has its id.
+        on_halt: Ends the branch with an error.
     """
 
     def __init__(
-        self, base: Base, served_at: socket.socket | None, on_halt: Callable[[str], None]
+        self, base: Base, served_at: socket.socket | None, on_halt: Callable[[StartupError], None]
     ) -> None:
         settings = base.settings
         memory = ClusterMemory(base.directory)
@@ -68,13 +78,15 @@ class ClusterSetup:
         writing = ThreadPool(1)
         self._name, self._files = settings.cluster, base.files
         self._on_halt, self._has_joined = on_halt, False
-        secret = secret_of(settings)
+        self._settings = settings
+        self.keyring = open_keyring(settings, base.directory)
         self.links = ZmqLinks(
             settings.bind.host,
             settings.bind.port,
             advertise=settings.advertise,
-            secret=secret,
+            secret=self.keyring.secret,
             cluster=settings.cluster,
+            beacon=not settings.without_multicast,
         )
         self.links.open()
         tag = wire.cluster_tag(settings.cluster)
@@ -102,17 +114,71 @@ class ClusterSetup:
             if not self.driver.node.cluster.fence.is_stale:
                 writing.apply(_keep_running, (memory, base.clock.wall()))
 
-        base.lifetimes.run(
-            PeriodicTask(
-                note_running, period_s=RUNNING_PERIOD_S, what="saving the time", is_due=True
-            )
+        self.time_keeper = PeriodicTask(
+            note_running, period_s=RUNNING_PERIOD_S, what="saving the time", is_due=True
         )
         self.peers = Peers(self.members, base.branch_id)
-        self.authority = Authority(secret, settings.cluster) if settings.serves_tls else None
-        self.credentials: Credentials | None = None
-        if self.authority is not None:
-            self.credentials = _credentials(settings, self.authority, secret)
-            _publish(self.authority, base.directory / AUTHORITY_FILE)
+        published_in = base.directory if settings.serves_tls else None
+        self.key_follower = KeyFollower(self.keyring, self.links, published_in, on_halt)
+        self.address = ClusterAddress(base.directory / CLUSTER_ADDRESS_FILE, self.peers)
+        port = node.profile.port or settings.address.port
+        self._initial_address = settings.cluster_address and host_and_port(
+            settings.cluster_address, port
+        )
+        hosts = (urlsplit(each).hostname or "" for each in (*node.joins, *node.known))
+        self._lookout = Lookout(
+            keyring=self.keyring,
+            address=self.address,
+            peers=self.peers,
+            directory=base.directory,
+            guessed=[
+                authority_of(it, port)
+                for it in hosts
+                if settings.serves_tls and not is_loopback(it)
+            ],
+            endpoint=self.links.calls_at,
+            greet=self.driver.on_found,
+        )
+
+    def start(self) -> None:
+        """Begin to join; raise ``SettingsError`` if the cluster has shut this branch out."""
+        self.address.load(self._initial_address)
+        try:
+            endpoints = self._lookout.first_look()
+        except SettingsError:
+            self.links.stop(0.0)
+            raise
+        self.driver.start()
+        for endpoint in endpoints:
+            self.driver.on_found(endpoint)
+
+    def look_out(self) -> None:
+        """Look for missing branches, and end this one if it is shut out."""
+        try:
+            self._lookout.step()
+        except SettingsError as exc:
+            self._on_halt(exc)
+
+    def credentials(self) -> Credentials | None:
+        return _credentials(self._settings, self.keyring) if self._settings.serves_tls else None
+
+    def subject(self, hosts: Sequence[str]) -> Subject:
+        """Return the subject of this branch's certificate, given its own hosts."""
+        chain = tuple(each.signed for each in reversed(self.keyring.chain))
+        return Subject(self.keyring.authority, (*hosts, *self.address.hosts()), chain)
+
+    def address_warning(self) -> str:
+        """Return why ``--cluster-address`` has no effect; empty if it has, or is not given."""
+        if self._initial_address is None:
+            return ""
+        if not self._settings.serves_tls:
+            return "--cluster-address leads only to branches that serve TLS; give --auto-tls"
+        if self._initial_address == self.address.current:
+            return ""
+        return (
+            "--cluster-address has no effect, because the cluster's address is "
+            f"{self.address.current or 'removed'}; 'cyme cluster-address' changes it"
+        )
 
     def wait_joined(self) -> None:
         """Wait until the branch has joined, or no other branch has answered in time.
@@ -128,7 +194,7 @@ class ClusterSetup:
         """End the branch. If it never joined, the next start may choose another id."""
         if not self._has_joined:
             self._files.forget_new_id()
-        self._on_halt(why)
+        self._on_halt(DuplicateBranch(why))
 
     def stretch(self) -> float:
         """Return the factor for the poll interval, as all workers of a broker receive each poll."""
@@ -141,23 +207,18 @@ class ClusterSetup:
         return f"{self._name}, {peers} (at {self.links.calls_at})"
 
 
-def _publish(authority: Authority, path: Path) -> None:
-    try:
-        replace_file(path, authority.certificate)
-    except OSError as exc:  # an earlier start has usually written the same
-        logger.warning("%s cannot be written: %s", path, exc.strerror)
-
-
-def _credentials(settings: Settings, authority: Authority, secret: bytes) -> Credentials:
+def _credentials(settings: Settings, keyring: Keyring) -> Credentials:
     inherited = {
         "cluster": settings.cluster,
         "broker": settings.broker,
         "result-backend": settings.result_backend,
     }
     return Credentials(
-        certificate=authority.certificate,
-        fingerprint=authority.fingerprint,
-        secret=secret,
+        certificate=keyring.authority.certificate,
+        fingerprint=keyring.fingerprint,
+        earlier=tuple(each.earlier for each in keyring.chain),
+        secret=keyring.secret,
+        is_rotated=is_successor(keyring.secret),
         is_exposed=settings.cluster_secret is not None and settings.bind.port != 0,
         settings={key: value for key, value in inherited.items() if value is not None},
     )
@@ -173,13 +234,6 @@ def check(settings: Settings) -> None:
             "  cyme-branch secret cyme.secret\n"
             f"  cyme-branch --bind {settings.bind} --cluster-secret cyme.secret"
         )
-
-
-def secret_of(settings: Settings) -> bytes:
-    """Return the cluster's secret. For a cluster on one machine, create it if necessary."""
-    if settings.cluster_secret is not None:
-        return read_secret(settings.cluster_secret.absolute())
-    return ensure_secret(shared_dir(settings) / f"{settings.cluster}.secret")
 
 
 def _keep_running(memory: ClusterMemory, now: float) -> None:

@@ -12,13 +12,14 @@ from pathlib import Path
 
 import zmq
 
+from cyme.branch.membership.keys import open_keyring
 from cyme.cluster.codec import wire
 from cyme.cluster.memory_file import ClusterMemory
 from cyme.cluster.protocol.messages import Farewell, Sender
-from cyme.cluster.secret import read_secret
 from cyme.cluster.sockets.curve import Keys
 from cyme.errors import OwnerUnreachable
 from cyme.models.records import BranchId
+from cyme.settings import Settings
 
 #: The wait for a confirmation, in seconds. It exceeds the silence after which the others believe
 #: that a killed branch has ended.
@@ -40,7 +41,8 @@ def say_farewell(directory: Path) -> None:
     endpoints = [endpoint for endpoint, id_ in saved.branches.items() if id_ not in saved.gone]
     if life is None or not endpoints:
         return
-    keys = Keys.derived(read_secret(Path(life.secret_file)), life.cluster)
+    settings = Settings(cluster=life.cluster, cluster_secret=Path(life.secret_file))
+    keys = Keys.derived(open_keyring(settings, directory).secret, life.cluster)
     farewell = Farewell(sender=Sender(BranchId(life.branch), saved.boot, 0), nonce=life.nonce)
     frames = wire.pack(farewell, cluster=wire.cluster_tag(life.cluster))
     with zmq.Context() as context, closing(context.socket(zmq.DEALER)) as socket:

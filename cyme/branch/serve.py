@@ -21,7 +21,7 @@ from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
 from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
 from cyme.branch.wiring import Apply, start_branch
-from cyme.errors import CymeError, DuplicateBranch, SettingsError, StartupError
+from cyme.errors import CymeError, SettingsError, StartupError
 from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
 
 logger = logging.getLogger(__name__)
@@ -50,9 +50,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
     lifetimes = ShutdownStack(signals.is_stop_asked)
     fate_of = partial(_fate_of_workers, loaded.settings)
     try:
-        facts = _start(
-            loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)), apply
-        )
+        facts = _start(loaded, lifetimes, signals.stop_because, apply)
         # Register at once, because the command finds its token through the registry.
         _register(loaded.settings, facts, lifetimes)
         # The parts are long-lived too, and a full collection would block while it visits them.
@@ -88,7 +86,10 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
 
 
 def _start(
-    loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], None], apply: Apply | None
+    loaded: Loaded,
+    lifetimes: ShutdownStack,
+    on_halt: Callable[[StartupError], None],
+    apply: Apply | None,
 ) -> BranchFacts:
     settings = loaded.settings
     _enter(settings)

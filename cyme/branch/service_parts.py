@@ -108,6 +108,8 @@ def service_parts(
         not_joined=cluster.driver.not_joined,
         unheard=cluster.driver.unheard,
         credentials=cluster.credentials,
+        secrets=cluster.keyring,
+        cluster_address=cluster.address,
         endpoints=(cluster.links.calls_at, cluster.links.heartbeats_at),
         watched_app=WATCHED_APP if settings.watch else None,
         watched_parameters=watched_parameters(settings) if settings.watch else None,

@@ -24,6 +24,7 @@ import socket
 import ssl
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import partial
 
@@ -41,6 +42,11 @@ from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import WORKERS_DIR
 from cyme.branch.duties import Duties, make_duties, start_duties
+from cyme.branch.membership.own_address import (
+    NETWORK_TIMEOUT_S,
+    note_own_address,
+    with_current_address,
+)
 from cyme.branch.service_parts import open_feature_files, service_parts
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
@@ -48,6 +54,7 @@ from cyme.branch.watched import check_watchable
 from cyme.branch.worker_lines import WorkerLines, secrets_in_records
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.namespaces import identify_namespaces
+from cyme.errors import StartupError, StorageUnavailable
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens import use_cases as tokens
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -65,6 +72,9 @@ logger = logging.getLogger(__name__)
 
 #: The timeout for handing all instances over, in seconds. The rest stay with this branch.
 DRAIN_TIMEOUT_S = 600.0
+
+#: The period of the look for missing branches, and of sharing the cluster's address, in seconds.
+MEMBERSHIP_PERIOD_S = 1.0
 
 #: Applies a fleet file. It is passed in, so that other branches do not load the client.
 Apply = Callable[[Service, ShutdownStack], None]
@@ -86,7 +96,7 @@ def start_branch(
     listening: socket.socket | None,
     tls: ssl.SSLContext | None,
     lifetimes: ShutdownStack,
-    on_halt: Callable[[str], None],
+    on_halt: Callable[[StartupError], None],
     apply: Apply | None = None,
 ) -> BranchFacts:
     """Start all parts of a branch in order, and return the facts for its banner.
@@ -95,21 +105,24 @@ def start_branch(
 
     Args:
         listening: The HTTP socket, or None.
-        on_halt: Ends the branch when another branch has its id.
+        on_halt: Ends the branch with an error, as when another branch has its id.
         apply: Applies the fleet file, if the settings name one.
     """
+    loaded = with_current_address(loaded, wait_s=NETWORK_TIMEOUT_S)
     settings = loaded.settings
     check(settings)
     _check_watched(settings)
     secret = alert_secret(settings)
 
     base = open_base(loaded, lifetimes)
+    note_own_address(loaded)
     cluster = _start_cluster(base, listening, on_halt)
     _start_worker_lines(base)  # it starts before the workers, so it stops after them
     parts = _make_parts(base, cluster, secret)
     service = parts.service
     why_broker_is_silent = _check_broker(base, parts.brokers)
     lifetimes.step("finding other branches", cluster.wait_joined)
+    _start_sharing_identity(base, cluster, service)
     _start_sharing_tokens(base, service)
     start_duties(base, service, parts.namespaces, parts.duties)
     service.draining.resume()
@@ -119,7 +132,11 @@ def start_branch(
         _serve(base, parts, cluster, listening, tls)
     _plan_leaving(base, cluster, service)
 
-    warnings = [each for each in (base.default.warning, why_broker_is_silent) if each]
+    warnings = [
+        each
+        for each in (base.default.warning, why_broker_is_silent, cluster.address_warning())
+        if each
+    ]
     return facts_of(loaded, base, cluster, listening, warnings)
 
 
@@ -189,14 +206,19 @@ def _check_watched(settings: Settings) -> None:
 
 
 def _start_cluster(
-    base: Base, listening: socket.socket | None, on_halt: Callable[[str], None]
+    base: Base, listening: socket.socket | None, on_halt: Callable[[StartupError], None]
 ) -> ClusterSetup:
     cluster = ClusterSetup(base, listening, on_halt)
     base.lifetimes.step(
         "joining the cluster",
-        cluster.driver.start,
+        cluster.start,
         end=cluster.driver.stop,
         end_title="leaving the cluster",
+    )
+    base.lifetimes.run(cluster.key_follower)
+    base.lifetimes.run(cluster.time_keeper)
+    base.lifetimes.run(
+        PeriodicTask(cluster.look_out, period_s=MEMBERSHIP_PERIOD_S, what="looking for branches")
     )
     return cluster
 
@@ -237,6 +259,20 @@ def _start_sharing_tokens(base: Base, service: Service) -> None:
     )
 
 
+def _start_sharing_identity(base: Base, cluster: ClusterSetup, service: Service) -> None:
+    def share() -> None:
+        cluster.address.share()
+        with suppress(StorageUnavailable):  # the next round tries again
+            service.rotation.learn_chain()
+
+    # Before the first request, which may use the cluster's name or an earlier authority.
+    if base.settings.serves_tls:
+        base.lifetimes.step("", share)
+    base.lifetimes.run(
+        PeriodicTask(share, period_s=MEMBERSHIP_PERIOD_S, what="sharing the cluster's address")
+    )
+
+
 def _serve(
     base: Base,
     parts: _Parts,
@@ -256,9 +292,9 @@ def _serve(
         streams=streams,
         measures=partial(_measures, base, parts, cluster),
     )
-    if cluster.authority is not None:
+    if settings.serves_tls:
         hosts = hosts_of(settings, host, cluster.links.calls_at)
-        tls = BranchCertificate(cluster.authority, hosts).served_beside(tls)
+        tls = BranchCertificate(partial(cluster.subject, hosts)).served_beside(tls)
     server = HttpServer(app, (host, port), tls=tls, listening=listening)
     base.lifetimes.run(server, "serving HTTP", end_title="answering the last requests")
 

@@ -82,6 +82,8 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "invite": Entry("Print the line that admits a colleague or a machine."),
         "context": Entry("Manage contexts: named branches with their tokens."),
         "token": Entry("Create, list and revoke tokens."),
+        "rotate-secret": Entry("Change the cluster's secret while it runs.", "membership"),
+        "cluster-address": Entry("Show or set the lasting name of the cluster.", "membership"),
         "alert-target": Entry("Choose the chats that get alerts, and test them.", "alert_target"),
         "completion": Entry("Print a script for shell completion."),
         "shell": Entry("Start a Python shell with a connected client."),

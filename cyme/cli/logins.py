@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from cyme.cli.contexts import read_config, write_config
 from cyme.cli.environment import config_path
@@ -29,15 +30,32 @@ def store_authority(certificate: str, fingerprint: str) -> str:
     return str(path)
 
 
+def stored_authority(path: str | None) -> str:
+    """Return the certificate that a context trusts; empty if it cannot be read."""
+    try:
+        return Path(path or "").read_text(encoding="ascii")
+    except (OSError, ValueError):
+        return ""
+
+
 def refresh_urls(name: str, transport: Transport) -> None:
     """Store the cluster's current branches in a context, with the one that answers first.
 
     The token is safe at each new URL, because a server there must prove that it is a member.
+    A new authority replaces the stored one, so that no machine with an old secret can prove that.
     """
-    with suppress(CymeError):  # the stored URLs work, and the next command tries again
-        urls = Client(transport=transport, timeout_s=REFRESH_S, retries=0).branch_urls()
+    with suppress(CymeError, OSError):  # the stored URLs work, and the next command tries again
+        membership = Client(transport=transport, timeout_s=REFRESH_S, retries=0).membership
+        contacts = membership.contacts()
+        urls = contacts["urls"]
         config = read_config()
         before = config.context(name)
+        trusted = stored_authority(before.ca)
+        if before.ca and (contacts.get("authority") or trusted) != trusted:
+            shown = membership.authority()
+            # Another command may have stored a later authority than this branch has.
+            if trusted in shown["earlier"]:
+                replace_file(Path(before.ca), shown["certificate"])
         # The user may reach that branch at another address than the cluster does.
         after = replace(before, urls=tuple(dict.fromkeys((transport.url, *urls))))
         if after != before:

@@ -22,6 +22,7 @@ class BranchAddress:
     host: str  # a name or an IP address, without brackets
     port: int
     prefix: str  # the path that a proxy puts before the branch's own, without a trailing slash
+    via: str | None = None  # the one address of the host to connect to; by default any
 
 
 def address_of(url: str) -> BranchAddress:

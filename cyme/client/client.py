@@ -26,6 +26,7 @@ from cyme.client.events import Event, Row
 from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limit
+from cyme.client.membership import Membership
 from cyme.client.messages import Reply, Transport, path_of
 from cyme.client.mutes import Mutes
 from cyme.client.performance import Performance
@@ -222,6 +223,11 @@ class Client(Apps):
     def cluster_tokens(self) -> ClusterTokens:
         """The tokens that every branch accepts."""
         return ClusterTokens(self._calls)
+
+    @property
+    def membership(self) -> Membership:
+        """The cluster's secret and its lasting address."""
+        return Membership(self._calls)
 
     @property
     def mutes(self) -> Mutes:

@@ -32,6 +32,7 @@ from cyme.client.chunks import ChunkDecoder
 from cyme.client.errors import BadReply, ClientError, ConnectionFailed, Timeout, TooLarge
 from cyme.client.messages import Deadline, Reply, Request
 from cyme.errors import Remedy
+from cyme.text.urls import CLUSTER_SERVER_NAME
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -39,6 +40,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT_S = 5.0
+#: If a name has further addresses, each has this many seconds to accept the connection.
+NEXT_RECORD_AFTER_S = 1.5
 #: A quick read moves on to another branch, if there is one, after this many seconds of silence.
 FAILOVER_AFTER_S = 8.0
 #: TCP keepalive probes start after this many seconds of silence.
@@ -49,6 +52,11 @@ CONNECTION_IDLE_S_MAX = 20.0
 
 REPLY_BYTES_MAX = 256 * 1024 * 1024
 _PART_BYTES = 64 * 1024
+
+_NOT_OF_CLUSTER = (
+    "has a certificate that is not trusted ({}). Another program may use that address. If the "
+    "cluster was restored with an earlier secret, log in with a new invitation."
+)
 
 T = TypeVar("T")
 
@@ -220,16 +228,8 @@ class _BranchConnection(HTTPConnection):
     def begin(self, request: Request, deadline: Deadline, tls: ssl.SSLContext | None) -> None:
         """Connect, for a request."""
         self.request_served = request
-        self.timeout = deadline.at_most_s(CONNECT_TIMEOUT_S)
         try:
-            self.connect()
-            self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # A log may be silent for days. Only keepalive detects that the other machine is gone.
-            self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            if hasattr(socket, "TCP_KEEPIDLE"):  # otherwise the system's default of hours applies
-                self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
-            if tls is not None:
-                self.sock = tls.wrap_socket(self.sock, server_hostname=self._server_name)
+            self._connect_to_any(deadline, tls)
         except OSError as exc:
             self.close()
             remedies = []
@@ -240,10 +240,42 @@ class _BranchConnection(HTTPConnection):
                     f"has a certificate that is not trusted ({exc.verify_message}). Name the "
                     f"authority that signed it {remedies[0]}."
                 )
+                if self._server_name == CLUSTER_SERVER_NAME:
+                    remedies, why = [], _NOT_OF_CLUSTER.format(exc.verify_message)
             elif isinstance(exc, ssl.SSLError):
                 why = f"cannot be reached: {_reason(exc)}. Does it use https, or http?"
             error = ConnectionFailed(f"{self.address.url} {why}", **self._about())
             raise error.suggesting(*remedies) from exc
+
+    def _connect_to_any(self, deadline: Deadline, tls: ssl.SSLContext | None) -> None:
+        """Try each address of the host, because an old record may lead to another's server."""
+        hosts, errors = hosts_of(self.address), []
+        for host in hosts:
+            try:
+                limit_s = CONNECT_TIMEOUT_S if host == hosts[-1] else NEXT_RECORD_AFTER_S
+                self._connect_to(host, deadline, limit_s, tls)
+            except OSError as exc:
+                self.close()
+                errors.append(exc)
+            else:
+                return
+        raise next((each for each in errors if isinstance(each, ssl.SSLError)), errors[-1])
+
+    def _connect_to(
+        self, host: str, deadline: Deadline, limit_s: float, tls: ssl.SSLContext | None
+    ) -> None:
+        self.timeout = deadline.at_most_s(CONNECT_TIMEOUT_S)
+        if not self.timeout:
+            raise TimeoutError
+        self.sock = socket.create_connection((host, self.port), min(self.timeout, limit_s))
+        self.sock.settimeout(self.timeout)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        # A log may be silent for days. Only keepalive detects that the other machine is gone.
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        if hasattr(socket, "TCP_KEEPIDLE"):  # otherwise the system's default of hours applies
+            self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
+        if tls is not None:
+            self.sock = tls.wrap_socket(self.sock, server_hostname=self._server_name)
 
     def ask(self, request: Request, deadline: Deadline, token: str | None) -> HTTPResponse:
         """Send a request, and return its answer once the headers have arrived."""
@@ -395,6 +427,14 @@ class Streamed:
     def _end(self) -> None:
         self._response.close()
         self._connection.close()
+
+
+def hosts_of(address: BranchAddress) -> list[str]:
+    """Return the IP addresses to try for a branch; raise ``OSError`` if its name has none."""
+    if address.via is not None or ":" in address.host:
+        return [address.via or address.host]
+    records = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys(str(each[4][0]) for each in records))
 
 
 def _read_all(connection: _BranchConnection, response: HTTPResponse) -> bytes:

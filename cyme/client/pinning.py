@@ -3,25 +3,35 @@
 As with the join tokens of k3s and kubeadm, the first connection is not verified, and fetches only
 the authority's certificate. If that has the fingerprint, TLS verifies a second connection with it.
 Only that connection carries a secret.
+
+The addresses in a token may be months old, so they are all tried at about the same time.
 """
 
 from __future__ import annotations
 
 import hashlib
+import queue
 import ssl
-from collections.abc import Iterator, Sequence
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cyme.client.addresses import BranchAddress, address_of
 from cyme.client.calls import Calls
-from cyme.client.connections import Connections
+from cyme.client.connections import Connections, hosts_of
 from cyme.client.errors import ClientError, ConnectionFailed, Timeout
 from cyme.client.info import Info
-from cyme.text.urls import CLUSTER_SERVER_NAME
+from cyme.text.urls import CLUSTER_SERVER_NAME, is_address
 
 #: The time that a server has to show the authority, in seconds.
 PROOF_S = 8.0
+#: Each address is tried this many seconds after the one before it.
+STAGGER_S = 0.25
+#: The most records of a name that are tried, and how often: a load balancer may pick a dead
+#: machine.
+RECORDS_MAX = 16
+ATTEMPTS_BY_NAME = 3
 
 #: OpenSSL's codes for a certificate that is not valid yet, and for one that has expired.
 _OUT_OF_DATE = frozenset({9, 10})
@@ -34,49 +44,89 @@ class Pinned:
     address: BranchAddress
     authority: str  # the certificate, as PEM
     calls: Calls
+    earlier: tuple[str, ...] = ()  # the certificates from before changes of the secret
 
     def redeem(self, secret: str) -> Info:
         """Use up an invitation; return its ``name`` and ``role``, a ``token`` and the ``urls``."""
         return self.calls.info("POST", "/cluster/login/", members={"secret": secret})
 
 
+#: An address, and the certificates of its cluster's authorities with the current one first.
+_Proof = tuple[BranchAddress, Sequence[str]]
+
+
+def fingerprint_of(certificate: str) -> str:
+    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(certificate)).hexdigest()
+
+
 @contextmanager
 def pinned(urls: Sequence[str], fingerprint: str) -> Iterator[Pinned]:
     """Yield the first branch that proves its identity, or raise the reason of the first URL."""
-    reasons = []
-    for address in map(address_of, urls):
+
+    def prove(url: str) -> _Proof:
+        address = address_of(url)
         try:
-            authority = _proved(address, fingerprint)
-        except ConnectionFailed as exc:
-            reasons.append(exc)
-            continue
-        with closing(_connections(address, authority)) as connections:
-            yield Pinned(address, authority, Calls(connections))
-        return
-    raise reasons[0]
+            hosts = hosts_of(address)[:RECORDS_MAX]
+        except (OSError, UnicodeError) as exc:
+            raise _unreachable(address, "the name has no address") from exc
+        hosts *= 1 if is_address(address.host) else ATTEMPTS_BY_NAME
+        return _first(lambda host: _proved(replace(address, via=host), fingerprint), hosts)
 
-
-def _proved(address: BranchAddress, fingerprint: str) -> str:
-    """Return the authority's certificate, if it has the fingerprint and has signed the server's."""
     try:
-        certificate = ssl.PEM_cert_to_DER_cert(_shown(address, None))
-        if hashlib.sha256(certificate).hexdigest() != fingerprint:
-            raise _stranger(address)
-        authority = ssl.DER_cert_to_PEM_cert(certificate)
-        _shown(address, authority)
+        address, (authority, *earlier) = _first(prove, urls)
+    except ConnectionFailed as exc:
+        if len(urls) == 1:
+            raise
+        others = ", ".join(urls[1:])
+        raise ConnectionFailed(f"{exc.detail} No branch answers at {others} either.") from exc
+    with closing(_connections(address, authority)) as connections:
+        yield Pinned(address, authority, Calls(connections), tuple(earlier))
+
+
+def _first(prove: Callable[[str], _Proof], places: Sequence[str]) -> _Proof:
+    """Return the first proof that succeeds, or raise the error of the first place."""
+    outcomes: queue.Queue[_Proof | None] = queue.Queue(len(places))
+    errors: dict[int, Exception] = {}
+    done = threading.Event()
+
+    def attempt(index: int) -> None:
+        try:
+            if not done.wait(index * STAGGER_S):
+                outcomes.put(prove(places[index]))
+        except Exception as exc:  # noqa: BLE001 - top of a thread; the caller raises it
+            errors[index] = exc
+            outcomes.put(None)
+
+    for index in range(len(places)):
+        # Each ends by its own timeout, and the command must not wait for a dead address.
+        threading.Thread(target=attempt, args=(index,), daemon=True).start()
+    for _ in places:
+        if proof := outcomes.get():
+            done.set()
+            return proof
+    raise errors[0]
+
+
+def _proved(address: BranchAddress, fingerprint: str) -> _Proof:
+    """Check that a server's certificate leads to the authority that has the fingerprint."""
+    try:
+        by_fingerprint = {fingerprint_of(each): each for each in _shown(address, None)}
+        # Encoding it anew drops any further certificate in the text.
+        known = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(by_fingerprint[fingerprint]))
+        return address, _shown(address, known)
     except ConnectionFailed as exc:
         raise _explained(address, exc) from exc
     except Timeout as exc:
         raise _unreachable(address, "it does not answer") from exc
     except (ClientError, ValueError, TypeError, KeyError, AttributeError) as exc:
         raise _stranger(address) from exc
-    return authority
 
 
-def _shown(address: BranchAddress, authority: str | None) -> str:
+def _shown(address: BranchAddress, authority: str | None) -> list[str]:
     with closing(_connections(address, authority)) as connections:
         calls = Calls(connections, timeout_s=PROOF_S, retries=0)
-        return str(calls.value("GET", "/cluster/authority/")["certificate"])
+        shown = calls.value("GET", "/cluster/authority/")
+    return [str(each) for each in (shown["certificate"], *shown.get("earlier", ()))]
 
 
 def _connections(address: BranchAddress, authority: str | None) -> Connections:
@@ -111,6 +161,6 @@ def _unreachable(address: BranchAddress, why: str) -> ConnectionFailed:
 def _stranger(address: BranchAddress) -> ConnectionFailed:
     return ConnectionFailed(
         f"The server at {address.url} is not a branch of the cluster that created the token, so "
-        "the token was not sent. Another program may use that address, or the cluster's secret "
-        "has changed. Create a new token on a branch of the cluster."
+        "the token was not sent. Another program may use that address, or a load balancer may "
+        "end TLS there. Create a new token on a branch of the cluster."
     )

@@ -19,8 +19,10 @@ from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.diagnosis.rules.findings import Finding
+from cyme.features.joining.cluster_address import ClusterAddress
 from cyme.features.joining.use_cases import Credentials
 from cyme.features.mutes.shared import SharedMutes
+from cyme.features.rotation.interfaces import Secrets
 from cyme.features.tokens.shared import SharedTokens
 from cyme.interpreter.programs import Interpreter
 from cyme.models.alerts import Alert
@@ -75,7 +77,9 @@ class Parts:
     clock_behind_s: Callable[[BranchId], float] = lambda _branch: 0.0  # of another branch
     not_joined: Callable[[], str] = str  # why it is alone in spite of ``--join``; else empty
     unheard: Callable[[], Collection[BranchId]] = tuple  # those whose heartbeats do not arrive
-    credentials: Credentials | None = None  # None unless the branch serves TLS
+    credentials: Callable[[], Credentials | None] = lambda: None  # None unless it serves TLS
+    secrets: Secrets | None = None  # None without a running branch
+    cluster_address: ClusterAddress | None = None  # likewise
     endpoints: tuple[str, ...] = ()  # where other branches reach this one
     #: The app of the unmanaged workers on the default broker; None unless they are watched.
     watched_app: str | None = None

@@ -43,6 +43,7 @@ from cyme.features.diagnosis.facts.servers import ServerFactFinder
 from cyme.features.diagnosis.facts.stacks import StackFactFinder
 from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.joining.cluster_address import ClusterAddress
 from cyme.features.joining.use_cases import Joining
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
@@ -68,6 +69,7 @@ from cyme.features.releases.writer import ReleaseWriter
 from cyme.features.retrying.by_id import RetriesById
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
+from cyme.features.rotation.use_cases import Rotation
 from cyme.features.scaling.duty import Scaler
 from cyme.features.scaling.expiry import Expiry
 from cyme.features.scaling.facts import ScalingFacts
@@ -219,7 +221,10 @@ class Service:
         )
         self.tokens = Tokens(context, branches, parts.token_store)
         self.cluster_tokens = ClusterTokens(context, parts.cluster_tokens, self.tokens)
-        self.joining = Joining(context, self.cluster_tokens, parts.credentials, parts.endpoints)
+        self.cluster_address = parts.cluster_address or ClusterAddress(None, parts.peers)
+        self.joining = Joining(
+            context, self.cluster_tokens, parts.credentials, parts.endpoints, self.cluster_address
+        )
 
     def _build_reports(self, parts: Parts, context: Context) -> None:
         telemetry, statuses, supervisor = self.telemetry, self.statuses, parts.supervisor
@@ -428,6 +433,7 @@ class Service:
         brokers, inspections = parts.brokers, parts.inspections
         self.contacts = BrokerContacts(context, brokers, inspections, self.telemetry.collecting)
         self.partitions = Partitions(context, brokers, inspections, parts.unheard)
+        self.rotation = Rotation(context, parts.secrets, self.joining, self.partitions.parted)
         self.lending = Lending(context, self.contacts, self.draining)
 
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:
@@ -438,7 +444,7 @@ class Service:
             self.vitals,
             self.feed,
             parts.not_joined,
-            parts.lasting_findings,
+            lambda: [*parts.lasting_findings(), *self.rotation.findings()],
             parts.clock_behind_s,
         )
         queues = QueueFactFinder(context, self.queue_monitor, parts.inspections)
@@ -527,6 +533,7 @@ class Service:
         features = [
             *(self.alerting, self.parts.alert_targets, self.parts.mutes),
             *(self.joining, self.cluster_tokens, self.parts.cluster_tokens),
+            *(self.rotation, self.cluster_address),
             self.adoptions,
             self.plans,
             *(self.scaler, self._scaling_steps),

@@ -22,7 +22,7 @@ from cyme.errors import InvalidRequest
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes
 from cyme.models.records import Broker
-from cyme.text.urls import check, check_target, normal
+from cyme.text.urls import check, check_target, host_and_port, normal
 
 LOOPBACK = "127.0.0.1"
 #: The default port for the cluster's calls. Heartbeats use the next one.
@@ -111,6 +111,20 @@ def host(text: str) -> str:
     bare = text[1:-1] if text.startswith("[") and text.endswith("]") else text
     _check_host(bare)
     return bare.lower()
+
+
+@kind("IP")
+def ip_address(text: str) -> str:
+    try:
+        return str(ipaddress.ip_address(text))
+    except ValueError:
+        raise ValueError(f"{text!r} is not an IP address") from None
+
+
+@kind("NAME[:PORT]")
+def cluster_address(text: str) -> str:
+    host_and_port(text, 1)
+    return text
 
 
 @kind("TARGET")

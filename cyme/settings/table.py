@@ -96,6 +96,23 @@ class Settings:
         "The host name or address that other branches use to reach this branch.",
         default_text="the bound address, or the machine's address if that is 0.0.0.0",
     )
+    usual_address: str | None = setting(
+        kinds.ip_address,
+        "The IP address that the branch advertises while the machine has it. Otherwise the branch "
+        "takes the most similar address of the machine. --advertise takes precedence.",
+        default_text="none; init and join write it",
+    )
+    cluster_address: str | None = setting(
+        kinds.cluster_address,
+        "The lasting address of a new cluster: a name in DNS, or a TCP load balancer, that leads "
+        "to the API of its branches. 'cyme cluster-address' changes it later.",
+        default_text="none; the port of the API if a name has none",
+    )
+    without_multicast: bool = setting(
+        kinds.switch,
+        "Neither announce this branch nor look for others by UDP multicast. The branch then needs "
+        "--join, the cluster's address, or the branches that it remembers.",
+    )
     cluster_secret: Path | None = setting(
         kinds.path,
         "The file with the cluster's secret. It must be the same on every machine, and only its "

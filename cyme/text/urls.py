@@ -246,3 +246,19 @@ def check_target(url: str) -> str:
     if " " in url:
         raise ValueError("it contains a space; write it as %20")
     return url
+
+
+def host_and_port(text: str, usual_port: int) -> str:
+    """Return ``NAME[:PORT]`` with its port, in lower case; raise ``ValueError`` if it is none."""
+    label = r"(?!-)[a-z0-9-]{1,63}(?<!-)"
+    match = re.fullmatch(
+        rf"(?:https://)?(?:\[([0-9a-f:.]+)\]|((?:{label}\.)*{label})\.?)(?::([0-9]{{1,5}}))?/?",
+        text.strip().lower(),
+    )
+    if match is not None:
+        host, port = match[1] or match[2], int(match[3] or usual_port)
+        is_numeric = bool(match[1]) or host.rpartition(".")[2].isdigit()
+        is_host = is_address(host) and host.strip("0.:") if is_numeric else len(host) <= 253  # noqa: PLR2004
+        if is_host and 0 < port < 2**16:
+            return authority_of(host, port)
+    raise ValueError("must be a name with an optional port, such as cyme.example.com:8443")

@@ -7,16 +7,18 @@ from contextlib import contextmanager
 
 import pytest
 
-from cyme.branch.certificates import BranchCertificate
+from cyme.branch.certificates import BranchCertificate, Subject
 from cyme.client.errors import ConnectionFailed
-from cyme.client.pinning import pinned
+from cyme.client.pinning import PROOF_S, pinned
 from cyme.cluster.authority import Authority
+from cyme.cluster.keyring import CHAIN_MAX
 from cyme.http.server import HttpServer, tls_context
 from cyme.text.urls import CLUSTER_SERVER_NAME
 from tests.certificates import self_signed
 
 SECRET = b"s" * 32
 AUTHORITY = Authority(SECRET, "default")
+SUBJECT = Subject(AUTHORITY, ("127.0.0.1", "m1"))
 DAY_S = 86_400
 
 
@@ -27,8 +29,8 @@ def application(environ, start_response):
 
 
 @contextmanager
-def serving(own=None, **options):
-    tls = BranchCertificate(AUTHORITY, ["127.0.0.1", "m1"], **options).served_beside(own)
+def serving(own=None, subject=SUBJECT, **options):
+    tls = BranchCertificate(lambda: subject, **options).served_beside(own)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         server = HttpServer(application, listening.getsockname(), tls=tls, listening=listening)
         port = listening.getsockname()[1]
@@ -103,3 +105,44 @@ def test_a_wrong_clock_is_named_and_its_correction_renews_the_certificate(ahead_
         offset[0] = 0
         with pinned(urls, AUTHORITY.fingerprint) as branch:
             assert branch.authority == AUTHORITY.certificate
+
+
+def rotated(times):
+    """Return the authorities of a cluster, and the subject of a branch that has the last."""
+    line, chain = [AUTHORITY], ()
+    for _ in range(times):
+        line.append(Authority(line[-1].next_secret(), "default"))
+        chain = (line[-2].endorse(line[-1]), *chain)
+    return line, Subject(line[-1], SUBJECT.hosts, chain)
+
+
+@pytest.mark.parametrize("times", [1, 3, CHAIN_MAX])
+def test_a_client_with_any_earlier_authority_accepts_a_branch(times):
+    line, subject = rotated(times)
+    with serving(subject=subject) as port:
+        serials = {serial_of(port, "m1", cadata=each.certificate) for each in line}
+        assert serials == {serial_of(port, "m1")}
+
+
+def test_a_client_with_a_later_authority_refuses_an_old_secret_even_with_the_chain():
+    line, subject = rotated(2)
+    for old in line[:-1]:
+        with (
+            serving(subject=Subject(old, subject.hosts, subject.chain)) as port,
+            pytest.raises(ssl.SSLCertVerificationError),
+        ):
+            serial_of(port, "m1", cadata=line[-1].certificate)
+
+
+def test_silent_addresses_and_strangers_do_not_delay_a_join():
+    stranger = Subject(Authority(b"t" * 32, "default"), SUBJECT.hosts)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        serving(subject=stranger) as other,
+        serving() as port,
+    ):
+        urls = [f"https://127.0.0.1:{each}" for each in (silent.getsockname()[1], other, port)]
+        began = time.monotonic()
+        with pinned(urls, AUTHORITY.fingerprint) as branch:
+            assert branch.address.port == port
+        assert time.monotonic() - began < PROOF_S

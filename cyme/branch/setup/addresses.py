@@ -25,6 +25,18 @@ def machine_addresses() -> Mapping[str, str]:
     )
 
 
+def machine_interfaces() -> list[ipaddress.IPv4Interface | ipaddress.IPv6Interface]:
+    """Return all addresses of this machine, each with its network."""
+    return [
+        ipaddress.ip_interface(
+            (each.address.partition("%")[0], int(ipaddress.ip_address(each.netmask)).bit_count())
+        )
+        for addresses in psutil.net_if_addrs().values()
+        for each in addresses
+        if each.family in {socket.AF_INET, socket.AF_INET6} and each.netmask
+    ]
+
+
 def likely(interfaces: Mapping[str, str]) -> Mapping[str, str]:
     """Select the addresses that other machines may reach; IPv6 only if there is no IPv4."""
     usable = {

@@ -50,7 +50,11 @@ def ask_to_join(calls: Calls, secret: str, settings: Settings) -> Admission:
 
     with _answering(addresses, nonce):
         endpoints = ask("/cluster/join/check/")["endpoints"]
-        _check_reachable(endpoints)
+        try:
+            _check_reachable(endpoints)
+        except StartupError:  # a branch may have died since its answer
+            endpoints = ask("/cluster/join/check/")["endpoints"]
+            _check_reachable(endpoints)
         admitted = ask("/cluster/join/")
     branches = {calls_at: branch for branch, (calls_at, _) in endpoints.items()}
     return Admission(base64.b64decode(admitted["secret"]), admitted["settings"], branches)

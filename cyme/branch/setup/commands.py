@@ -12,14 +12,15 @@ import click
 
 from cyme.branch.containers import is_container_process
 from cyme.branch.directory import SECRET_FILE
+from cyme.branch.membership.own_address import nearest
 from cyme.branch.options import SectionedCommand, options, split
-from cyme.branch.setup.addresses import address_towards, machine_addresses
+from cyme.branch.setup.addresses import address_towards, machine_addresses, machine_interfaces
 from cyme.branch.setup.admission import ask_to_join
 from cyme.branch.setup.machine import Machine, settings_of, wait_for
 from cyme.branch.setup.process import DetachedProcess, running_branch
+from cyme.branch.setup.rejoining import is_member, rejoin, remember_apis
 from cyme.client.addresses import LOOPBACK
 from cyme.client.pinning import pinned
-from cyme.cluster.authority import Authority
 from cyme.cluster.memory_file import ClusterMemory
 from cyme.cluster.secret import new_secret, read_secret
 from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
@@ -68,7 +69,7 @@ def init(foreground: bool, **given: Any) -> None:
             "Then run 'cyme-branch init' with the options of that branch."
         )
     secret = _secret_to_write(machine)
-    planned = machine.planned(machine.named_host() or _chosen_host(), {})
+    planned = machine.planned(_given_host(machine) or _chosen_host(), {})
     settings_of(planned)
     if "broker" not in planned and (broker := _asked_broker()):
         planned["broker"] = broker
@@ -87,15 +88,29 @@ def join(token: str | None, foreground: bool, **given: Any) -> None:
     Without TOKEN, or with -, the token comes from CYME_JOIN_TOKEN or from standard input. The
     command verifies the cluster, checks the ports in both directions, fetches the secret and the
     broker's URL, and starts the branch as 'init' does. A join that fails leaves nothing behind.
+    A machine that a change of the secret has shut out joins again, and keeps its data.
     """
     invitation = _invitation(token)
     machine, foreground = _machine(given, foreground)
-    if machine.is_set_up and _fingerprint_of(machine) == invitation.fingerprint:
+    if machine.is_set_up and is_member(machine, invitation):
+        if not machine.is_running:
+            remember_apis(machine, invitation.addresses)
         _resume(machine, foreground=foreground)
+        return
+    if machine.is_set_up:
+        rejoin(machine, invitation)
+        _start(machine, foreground=foreground)
+        if not wait_for(lambda: bool(_peers_of(machine)), MEETING_S):
+            raise StartupError(
+                f"The branch has the new secret, but met no other branch within {MEETING_S:g} s. "
+                "It keeps trying."
+            )
+        _report(machine, "has joined the cluster again")
         return
     _check_new(machine)
     with pinned(invitation.urls, invitation.fingerprint) as branch:
-        host = machine.named_host() or address_towards(branch.address.host, branch.address.port)
+        reached = branch.address.via or branch.address.host
+        host = _given_host(machine) or address_towards(reached, branch.address.port)
         settings = settings_of(machine.planned(host, {}))
         admission = ask_to_join(branch.calls, invitation.secret, settings)
     planned = machine.planned(host, admission.settings)
@@ -168,7 +183,7 @@ def _chosen_host() -> str:
     if not _may_ask():
         raise SettingsError(
             f"This machine has several addresses: {', '.join(shown)}. Name the one that the other "
-            "machines reach with --advertise."
+            "machines reach with --usual-address, or fix it for good with --advertise."
         )
     click.echo("At which address do the other machines reach this one?", err=True)
     for number, text in enumerate(shown, 1):
@@ -227,16 +242,8 @@ def _invitation(given: str | None) -> Invitation:
         raise SettingsError(str(exc)) from None
 
 
-def _fingerprint_of(machine: Machine) -> str:
-    return Authority(machine.secret(), machine.settings().cluster).fingerprint
-
-
 def _check_new(machine: Machine) -> None:
     """Refuse a branch that exists, because its records would merge with those of the cluster."""
-    if machine.is_set_up:
-        raise SettingsError(
-            "This machine belongs to another cluster. 'cyme-branch leave' takes it out."
-        )
     if machine.has_data:
         raise SettingsError(
             f"{machine.runner.directory} has the records of another branch. Stop that branch and "
@@ -248,6 +255,12 @@ def _check_new(machine: Machine) -> None:
 
 
 # --- both ----------------------------------------------------------------------------------------
+
+
+def _given_host(machine: Machine) -> str | None:
+    if usual := machine.given.settings.usual_address:
+        usual = nearest(usual, [str(each.ip) for each in machine_interfaces()])
+    return machine.named_host() or usual
 
 
 def _peers_of(machine: Machine) -> list[Mapping[str, Any]]:

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cyme.branch.directory import AUTHORITY_FILE, ID_FILE, SECRET_FILE, SETTINGS_FILE
+from cyme.branch.membership.keys import open_keyring
+from cyme.branch.membership.own_address import with_current_address
 from cyme.branch.registry import SET_UP_DIR, running
 from cyme.branch.setup import systemd_service
 from cyme.branch.setup.interfaces import Runner
@@ -19,8 +21,8 @@ from cyme.client.addresses import address_of
 from cyme.client.calls import Calls
 from cyme.client.connections import Connections
 from cyme.client.fleet.toml import value_text
+from cyme.cluster.keyring import Keyring
 from cyme.cluster.memory_file import ClusterMemory
-from cyme.cluster.secret import read_secret
 from cyme.errors import SettingsError, StartupError, StorageUnavailable
 from cyme.settings import Address, Flags, Loaded, Settings, load, shared_dir, worker_environment
 from cyme.settings.kinds import CLUSTER_PORT
@@ -32,7 +34,8 @@ API_PORT = 8443
 _LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - compared with, not bound
 #: The runner decides these.
 _NOT_WRITTEN = ("detach", "workdir")
-_HEADING = "# cyme-branch --help lists all settings. Restart the branch after a change.\n"
+#: It must differ from the heading of Cyme 0.4, by which ``own_address`` knows that version's files.
+_HEADING = "# Restart the branch after a change. cyme-branch --help lists all settings.\n"
 
 
 @dataclass(frozen=True)
@@ -81,11 +84,14 @@ class Machine:
 
     def settings(self) -> Settings:
         """Return the settings of a machine that is set up."""
-        return load({}, {}, file=str(self.settings_file), here=Path()).settings
+        loaded = load({}, {}, file=str(self.settings_file), here=Path())
+        return with_current_address(loaded).settings
+
+    def keyring(self) -> Keyring:
+        return open_keyring(self.settings(), self.runner.directory, owner=self._owner())
 
     def secret(self) -> bytes:
-        path = self.settings().cluster_secret
-        return read_secret(path or self.runner.directory / SECRET_FILE, owner=self._owner())
+        return self.keyring().secret
 
     def _owner(self) -> int:
         return self.runner.directory.stat().st_uid
@@ -103,7 +109,7 @@ class Machine:
             "address": authority_of(everywhere, API_PORT),
             "auto-tls": True,
             "bind": authority_of(everywhere, CLUSTER_PORT),
-            "advertise": host,
+            "advertise" if self.named_host() else "usual-address": host,
             "cluster-secret": str(self.runner.directory / SECRET_FILE),
             **inherited,
             **{key: value for key, value in self.given.written.items() if key not in _NOT_WRITTEN},
@@ -170,6 +176,7 @@ class Machine:
 
 def settings_of(planned: Mapping[str, object]) -> Settings:
     """Return the addresses and switches of a planned branch, if other machines can use them."""
+    planned = {"advertise": planned.get("usual-address"), **planned}
     keys = ("address", "bind", "advertise")
     settings = load({key: str(planned[key]) for key in keys}, {}, file=os.devnull, here=Path())
     address, bind = settings.settings.address, settings.settings.bind

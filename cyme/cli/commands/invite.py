@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 from click.core import ParameterSource
 
+from cyme.cli.commands.membership import set_address
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_data
@@ -33,13 +34,29 @@ from cyme.cli.session import Session
     show_default=True,
 )
 @option("--expires TIME", "How long the line works.", default="1d", show_default=True)
+@option(
+    "--cluster-address NAME[:PORT]",
+    "First set the lasting address of the cluster, as 'cyme cluster-address' does.",
+)
 @OUTPUT
-def invite(session: Session, name: str | None, machine: bool, role: str, expires: str) -> None:
+def invite(
+    session: Session,
+    name: str | None,
+    *,
+    cluster_address: str | None,
+    machine: bool,
+    role: str,
+    expires: str,
+) -> None:
     if name is None and not machine:
         raise BadUsage("Whom? Use: cyme invite NAME, or cyme invite --machine.")
     source = click.get_current_context().get_parameter_source("role")
     if machine and source is not ParameterSource.DEFAULT:
         raise BadUsage("A machine has no role: it gets the cluster's secret. Leave out --role.")
+    if cluster_address is not None:
+        session.info(
+            f"The cluster's address is {set_address(session, cluster_address)['address']}."
+        )
     made = as_row(
         session.client.cluster_tokens.invite(name, role, machine=machine, expires=expires)
     )

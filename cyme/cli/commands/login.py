@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Collection
 from dataclasses import replace
 
 import click
@@ -11,7 +12,7 @@ from cyme.cli import environment
 from cyme.cli.commands.context import checked_address, from_anywhere
 from cyme.cli.contexts import Config, Context, read_config, write_config
 from cyme.cli.exits import BadUsage
-from cyme.cli.logins import store_authority
+from cyme.cli.logins import store_authority, stored_authority
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.client.addresses import LOOPBACK, may_be_token
@@ -68,7 +69,7 @@ def _accept_invitation(session: Session, text: str) -> None:
     with pinned(invitation.urls, invitation.fingerprint) as branch:
         # The invitation works once, so everything that can fail here comes before its use.
         ca = store_authority(branch.authority, invitation.fingerprint)
-        name = session.given.context or _name_for(config, ca)
+        name = session.given.context or _name_for(config, (branch.authority, *branch.earlier))
         config.with_context(name, Context(), use=True)
         made = branch.redeem(invitation.secret)
     urls = tuple(dict.fromkeys((branch.address.url, *made["urls"])))
@@ -80,9 +81,13 @@ def _accept_invitation(session: Session, text: str) -> None:
     session.info(f"The page is at {urls[0]}/admin/, and its certificate's authority is {ca}.")
 
 
-def _name_for(config: Config, ca: str) -> str:
+def _name_for(config: Config, authorities: Collection[str]) -> str:
     """Return the context of the same cluster, or a free name; another token must not be lost."""
-    same = (name for name, each in config.contexts.items() if each.ca == ca)
+    same = (
+        name
+        for name, each in config.contexts.items()
+        if each.server_name and stored_authority(each.ca) in authorities
+    )
     names = (_DEFAULT_NAME, *(f"cluster-{n}" for n in range(2, len(config.contexts) + 2)))
     return next(same, None) or next(name for name in names if name not in config.contexts)
 

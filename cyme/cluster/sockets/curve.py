@@ -18,10 +18,18 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+import gevent
 import zmq
 from zmq.utils import z85
 
-from cyme.cluster.sockets.channel import Context, Socket, SocketChannel, Traffic
+from cyme.cluster.sockets.channel import (
+    Context,
+    Socket,
+    SocketChannel,
+    Traffic,
+    connect,
+    new_socket,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -32,6 +40,8 @@ _ZAP_VERSION = b"1.0"
 # A request has an identity, an empty frame, and: version, request id, domain, address, routing
 # id, mechanism, client key.
 _REQUEST_FRAMES = 9
+
+_HANDSHAKE_POLL_S = 0.05
 
 _REFUSALS = (zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.EVENT_HANDSHAKE_FAILED_AUTH)
 
@@ -112,6 +122,7 @@ class Refusals(SocketChannel):
     def __init__(self, context: Context, watched: Socket, traffic: Traffic) -> None:
         self._watched = watched
         self._watched_traffic = traffic
+        self._quiet_until = 0.0
         account = f"inproc://cyme.refusals.{watched.underlying}"
         watched.monitor(account, sum(_REFUSALS) + zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL)
         socket = context.socket(zmq.PAIR)
@@ -126,15 +137,41 @@ class Refusals(SocketChannel):
         self._watched.disable_monitor()
         super().close(linger_s)
 
+    def expect(self, until: float) -> None:
+        """Log no refusal until a monotonic time."""
+        self._quiet_until = until
+
     def _refused(self, frames: Sequence[bytes]) -> None:
         event = int.from_bytes(frames[0][:2], sys.byteorder)
         if event == zmq.EVENT_MONITOR_STOPPED:
             return
         self._watched_traffic.denied += 1
-        if event in _REFUSALS and self._warning.take(time.monotonic()):
+        now = time.monotonic()
+        if event in _REFUSALS and now > self._quiet_until and self._warning.take(now):
             logger.warning(
                 "refused a connection at %s without the key of this cluster (%d so far); if it is "
                 "a branch, check that it has the same cluster name and secret",
                 frames[-1].decode(errors="replace"),
                 self._watched_traffic.denied,
             )
+
+
+def is_served(keys: Keys, targets: Sequence[str], timeout_s: float) -> bool:
+    """Return whether a ROUTER socket at one of some numeric endpoints has the keys, in time."""
+    context: Context = zmq.Context()  # its own, because a switch ends that of the branch
+    try:
+        socket = new_socket(context, zmq.DEALER)
+        keys.secure_client(socket)
+        socket.reconnect_ivl = 100
+        handshakes = socket.get_monitor_socket(zmq.EVENT_HANDSHAKE_SUCCEEDED)
+        for target in targets:
+            connect(socket, target)
+        try:
+            with gevent.Timeout(timeout_s, False):
+                while not handshakes.poll(0):
+                    gevent.sleep(_HANDSHAKE_POLL_S)
+            return bool(handshakes.poll(0))
+        finally:
+            socket.disable_monitor()
+    finally:
+        context.destroy(linger=0)

@@ -7,6 +7,7 @@ import logging
 import time
 from collections.abc import Callable, Collection, Sequence
 
+import gevent
 import zmq
 from gevent.threadpool import ThreadPool
 
@@ -21,7 +22,7 @@ from cyme.cluster.sockets.channel import (
     is_sendable,
     new_socket,
 )
-from cyme.cluster.sockets.curve import Admission, Keys, Refusals
+from cyme.cluster.sockets.curve import Admission, Keys, Refusals, is_served
 from cyme.cluster.sockets.dealers import Dealers
 from cyme.cluster.sockets.discovery import Beacon, Signature
 from cyme.cluster.sockets.endpoints import (
@@ -44,6 +45,12 @@ TEND_PERIOD_S = 1.0
 
 #: The seconds allowed for closing, in addition to the time for pending messages.
 _END_S = 1.0
+
+#: A child process may keep a closed port for a moment. The branch waits this many seconds for it.
+REBIND_TIMEOUT_S = 10.0
+_REBIND_POLL_S = 0.05
+#: The time for pending messages before the secret changes. Their senders repeat the rest.
+_SWITCH_LINGER_S = 0.1
 
 #: A link is this prefix and the id of a ROUTER's peer, or else the endpoint of a DEALER.
 _ROUTER_LINK = b"R"
@@ -81,6 +88,9 @@ class ZmqLinks:
         self._bound: Bound | None = None
         self._beacon: Beacon | None = None
         self._address = ""
+        self._inlet: Inlet  # set by start()
+        self._listened: Collection[str] = ()
+        self._quiet_until = 0.0
         self.calls_at = self.heartbeats_at = ""
         self._warning = RateLimit(1, 1 / _WARN_PERIOD_S)
         self.traffic = Traffic()
@@ -114,7 +124,8 @@ class ZmqLinks:
                 f"Other branches cannot connect to {host!r}. Give --advertise the address or name "
                 "under which they reach this machine."
             )
-        self._bound = Bound(self._address, self._port, keys=self._keys, traffic=self.traffic)
+        ports = (self._port, self._port and self._port + 1)
+        self._bound = Bound(self._address, ports, keys=self._keys, traffic=self.traffic)
         self.calls_at, self.heartbeats_at = (endpoint_of(host, port) for port in self._bound.ports)
         logger.info("the cluster %s reaches this branch at %s", self._cluster, self.calls_at)
 
@@ -122,6 +133,7 @@ class ZmqLinks:
         """Start reading and sending beacons; open the sockets first if necessary."""
         self.open()
         assert self._bound is not None, "it is open"
+        self._inlet = inlet
         self._bound.start(inlet)
         if self._with_beacon:
             self._beacon = Beacon(
@@ -141,6 +153,40 @@ class ZmqLinks:
             bound, self._bound = self._bound, None
             bound.stop(timeout_s)
 
+    def change_secret(self, secret: bytes) -> None:
+        """End all connections, and open the same ports with the keys of another secret.
+
+        Raises:
+            AddressUnavailable: Another program has taken a port meanwhile.
+        """
+        assert self._bound is not None, "it is started"
+        ports, deadline = self._bound.ports, time.monotonic() + REBIND_TIMEOUT_S
+        self.stop(_SWITCH_LINGER_S)
+        self._keys = Keys.derived(secret, self._cluster)
+        while True:
+            try:
+                self._bound = Bound(self._address, ports, keys=self._keys, traffic=self.traffic)
+                break
+            except AddressUnavailable:
+                if time.monotonic() > deadline:
+                    raise
+                gevent.sleep(_REBIND_POLL_S)
+        self._bound.expect_refusals(self._quiet_until)
+        self.start(self._inlet)
+        self.listen(self._listened)
+
+    def finds_secret(self, secret: bytes, endpoints: Collection[str], timeout_s: float) -> bool:
+        """Return whether a branch at one of some endpoints uses a secret within a time."""
+        others = [each for each in endpoints if each != self.calls_at]
+        targets = self._bound.numeric(others) if self._bound else []
+        return is_served(Keys.derived(secret, self._cluster), targets, timeout_s)
+
+    def expect_other_keys(self, for_s: float) -> None:
+        """Do not warn of connections with another key for a time, as a rotation causes them."""
+        self._quiet_until = time.monotonic() + for_s
+        if self._bound is not None:
+            self._bound.expect_refusals(self._quiet_until)
+
     def publish(self, frames: Sequence[bytes]) -> None:
         bound = self._bound_for(frames)
         if bound is not None and not bound.published.send(frames):
@@ -157,6 +203,7 @@ class ZmqLinks:
             bound.reply(link, frames)
 
     def listen(self, endpoints: Collection[str]) -> None:
+        self._listened = endpoints
         if self._bound is not None:
             self._bound.listener.listen(endpoints)
 
@@ -221,7 +268,7 @@ class Bound:
         AddressUnavailable: A socket cannot be bound.
     """
 
-    def __init__(self, host: str, port: int, *, keys: Keys, traffic: Traffic) -> None:
+    def __init__(self, host: str, ports: tuple[int, int], *, keys: Keys, traffic: Traffic) -> None:
         self._traffic = traffic
         self._inlet: Inlet  # set by start()
         self._tending = PeriodicTask(
@@ -232,7 +279,7 @@ class Bound:
         router.router_handover = True
         router.router_mandatory = True
         try:
-            self.ports = (_bind(router, host, port), _bind(published, host, port and port + 1))
+            self.ports = (_bind(router, host, ports[0]), _bind(published, host, ports[1]))
         except AddressUnavailable:
             self._context.destroy(linger=0)
             raise
@@ -279,6 +326,14 @@ class Bound:
             self.dealers.send(link.decode(), frames)
         elif not self._router.send([link[len(_ROUTER_LINK) :], *frames]):
             self._traffic.dropped += 1
+
+    def numeric(self, endpoints: Collection[str]) -> list[str]:
+        """Return the numeric endpoints of those that are resolved."""
+        return [target for each in endpoints if (target := self._addresses.of(each))]
+
+    def expect_refusals(self, until: float) -> None:
+        for refusals in self._refusals:
+            refusals.expect(until)
 
     def _routed(self, frames: Sequence[bytes]) -> None:
         if len(frames) > 1:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hmac
 import ipaddress
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -15,6 +16,16 @@ from cyme.text.words import duration, listed
 
 #: A machine whose clock differs by more than this may not join, in seconds.
 CLOCK_DIFFERENCE_S_MAX: Final = 60.0
+#: The branches serve the names of this many changes of the cluster's address.
+ADDRESS_CHANGES_MAX: Final = 4
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class AddressChange:
+    """A change of the cluster's lasting address. ``at`` grows, whatever the clocks do."""
+
+    at: float
+    address: str  # host and port; empty if the address was removed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -23,6 +34,22 @@ class CallBack:
 
     closed: tuple[int, ...]  # the machine's ports that the branch did not reach
     endpoints: tuple[str, ...]  # the branch's own, which the machine must reach
+
+
+def latest_changes(*lists: Iterable[AddressChange]) -> tuple[AddressChange, ...]:
+    return tuple(sorted(set().union(*lists)))[-ADDRESS_CHANGES_MAX:]
+
+
+def sealed(token: str, secret: bytes) -> str:
+    """Return a join token that is valid only while the cluster has a secret."""
+    seal = hmac.digest(secret, f"cyme join {token}".encode(errors="replace"), "sha256")
+    return f"{token}.{seal[:16].hex()}"
+
+
+def unsealed(text: str, secret: bytes) -> str | None:
+    """Return the token in a sealed one; None if the seal is missing, or of another secret."""
+    token = text.rpartition(".")[0]
+    return token if text.isascii() and hmac.compare_digest(sealed(token, secret), text) else None
 
 
 def api_address(info: BranchInfo) -> str | None:

@@ -2,43 +2,48 @@
 
 Laws:
 
-* A caller without a valid invitation learns only the authority's certificate, which is public.
+* A caller without a valid invitation learns only the certificates of the authorities and this
+  branch's endpoint, which are public.
 * The cluster's secret goes only to a machine that every asked branch has reached on every port.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 from gevent.socket import create_connection
 
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict
+from cyme.errors import Conflict, InvalidRequest, NotAuthenticated
+from cyme.features.joining.cluster_address import ClusterAddress
 from cyme.features.joining.rules import (
     CallBack,
-    api_address,
     api_addresses,
     clock_fault,
     port_fault,
+    sealed,
+    unsealed,
 )
-from cyme.features.tokens.rules import Purpose
+from cyme.features.tokens.rules import ClusterToken, Purpose, State
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, TokenMade, require
 from cyme.models.records import BranchId
 from cyme.peers.remote import remote
 from cyme.text.invitations import Guest, Invitation
+from cyme.text.urls import host_and_port
 
 #: An invitation is valid for this long unless its creator chooses another time, in seconds.
 LIFE_S: Final = 86_400.0
-#: A join token names this many branches, so that it outlasts the failure of the first.
+#: An invitation names this many branches, so that it outlasts the failure of the first.
 NAMED_MAX: Final = 3
 #: This many branches connect to a machine before it may join, each within this many seconds.
 CALLERS_MAX: Final = 8
 CALL_BACK_S: Final = 3.0
+REVOKING_TIMEOUT_S: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +52,9 @@ class Credentials:
 
     certificate: str  # the authority's, as PEM
     fingerprint: str
+    earlier: tuple[str, ...]  # the certificates of the authorities before it
     secret: bytes = field(repr=False)
+    is_rotated: bool  # whether a rotation has made the secret; Cyme 0.4 knows no sealed tokens
     is_exposed: bool  # whether the branch was given an address for other machines' branches
     #: The settings that a new branch takes over, by their keys in a settings file.
     settings: Mapping[str, str] = field(repr=False)
@@ -65,25 +72,87 @@ class Applicant:
 
 class Joining(UseCases):
     _tokens: ClusterTokens
-    _credentials: Credentials | None  # None if the branch serves no TLS
+    _credentials: Callable[[], Credentials | None]  # None if the branch serves no TLS
     _endpoints: tuple[str, ...]  # where other branches reach this one
+    _address: ClusterAddress
 
     def credentials(self) -> Credentials:
-        if self._credentials is None:
+        if (credentials := self._credentials()) is None:
             raise Conflict(
                 f"The branch {self._peers.here} serves no TLS, so it cannot prove its identity to "
                 "another machine. Ask another branch, or start this one with "
                 "'0.0.0.0:8443 --auto-tls', as 'cyme-branch init' does."
             )
-        return self._credentials
+        return credentials
+
+    def authority(self) -> str | None:
+        """Return the authority's certificate; None if the branch serves no TLS."""
+        credentials = self._credentials()
+        return None if credentials is None else credentials.certificate
+
+    def endpoint(self) -> str | None:
+        return next(iter(self._endpoints), None)
 
     def addresses(self) -> list[str]:
-        return api_addresses(self._peers.infos(), self._peers.here)
+        """Return the address of this branch's API, the cluster's, and those of the others."""
+        return self._with_lasting(api_addresses(self._peers.infos(), self._peers.here))
+
+    def _named(self) -> list[str]:
+        """Return the addresses for an invitation."""
+        alive = (each for each in self._peers.infos() if each.is_alive)
+        return self._with_lasting(api_addresses(alive, self._peers.here)[:NAMED_MAX])
+
+    def _with_lasting(self, addresses: list[str]) -> list[str]:
+        lasting = filter(None, [self._address.current])
+        return list(dict.fromkeys((*addresses[:1], *lasting, *addresses[1:])))
+
+    def set_address(self, text: str | None, *, caller: Caller) -> None:
+        """Set or remove the cluster's lasting address."""
+        require(caller, Role.ADMIN, "change the cluster's address")
+        address = None
+        if text is not None:
+            self.credentials()  # nobody could verify a branch without TLS at that address
+            here = self._peers.info(self._peers.here)
+            try:
+                address = host_and_port(text, (here and here.port) or 0)
+            except ValueError as exc:
+                raise InvalidRequest.of("address", str(exc)) from None
+        if address != self._address.current:
+            self._address.change(address, self._clock.wall())
+            action = f"the cluster's address {f'set to {address}' if address else 'removed'}"
+            self._writes.record("address.changed", caller, action, address=address)
+
+    def join_tokens(self, *, caller: Caller) -> list[str]:
+        """Return the names of the valid join tokens."""
+        listed = self._tokens.listed(caller=caller)
+        return sorted(
+            {it.name for it, state in listed if it.purpose is Purpose.JOIN and state is State.VALID}
+        )
+
+    def end_join_tokens(self, names: Iterable[str], *, caller: Caller) -> None:
+        """Take join tokens off the list. A new secret has made them useless already."""
+        revoked = set(names).intersection(self.join_tokens(caller=caller))
+        for_all(
+            revoked,
+            lambda name: self._tokens.revoke(name, caller=caller),
+            timeout_s=REVOKING_TIMEOUT_S,
+        )
+
+    def _checked(self, text: str) -> ClusterToken:
+        credentials = self._credentials()
+        secret = (
+            unsealed(text, credentials.secret) if credentials and credentials.is_rotated else text
+        )
+        if secret is None:
+            raise NotAuthenticated(
+                "This join token has ended, because the cluster's secret has changed. "
+                "'cyme invite --machine' prints a new one."
+            )
+        return self._tokens.check(secret, Purpose.JOIN)
 
     def invite_person(self, name: str, role: Role, *, life_s: float, caller: Caller) -> Invitation:
         require(caller, Role.ADMIN, "invite people")
-        # Only this branch redeems it, because two branches could both accept its one use.
-        fingerprint, addresses = self.credentials().fingerprint, self.addresses()[:1]
+        fingerprint, addresses = self.credentials().fingerprint, self._named()
         made = self._tokens.issue(name, role, Purpose.LOGIN, life_s=life_s, caller=caller)
         return Invitation(Guest.PERSON, tuple(addresses), fingerprint, made.token)
 
@@ -97,12 +166,12 @@ class Joining(UseCases):
                 f"The branch {self._peers.here} accepts branches of its own machine only. Stop it, "
                 "and run 'cyme-branch init' with its options."
             )
-        alive = {api_address(info) for info in self._peers.infos() if info.is_alive}
-        addresses = [each for each in self.addresses() if each in alive][:NAMED_MAX]
+        addresses = self._named()
         name = name or f"join-{secrets.token_hex(3)}"
         made = self._tokens.issue(name, Role.ADMIN, Purpose.JOIN, life_s=life_s, caller=caller)
-        fingerprint = self.credentials().fingerprint
-        return name, Invitation(Guest.MACHINE, tuple(addresses), fingerprint, made.token)
+        credentials = self.credentials()
+        token = sealed(made.token, credentials.secret) if credentials.is_rotated else made.token
+        return name, Invitation(Guest.MACHINE, tuple(addresses), credentials.fingerprint, token)
 
     def log_in(self, secret: str) -> TokenMade:
         """Exchange a person's invitation for a token."""
@@ -113,7 +182,7 @@ class Joining(UseCases):
 
         A branch that does not answer is left out, so a dead machine does not prevent a join.
         """
-        self._tokens.check(secret, Purpose.JOIN)
+        self._checked(secret)
         here = self._peers.here
         if fault := clock_fault(applicant.clock - self._clock.wall(), here):
             raise Conflict(fault)
@@ -129,7 +198,7 @@ class Joining(UseCases):
 
     def admit(self, secret: str, applicant: Applicant) -> Credentials:
         """Return the cluster's secret to a machine that this branch reaches."""
-        credentials, token = self.credentials(), self._tokens.check(secret, Purpose.JOIN)
+        credentials, token = self.credentials(), self._checked(secret)
         result = {self._peers.here: self.call_back_here(applicant)}
         if fault := port_fault(applicant.host, result):
             raise Conflict(fault)

@@ -107,9 +107,10 @@ CATALOGUE: Final = {
         AlertKind.MEMORY_GROWING, observed=(AlertKind.MEMORY_GROWING,), older=Cause.SLOTS_BUSY
     ),
     Cause.SCALING_LIMITED: Entry(observed=(AlertKind.SCALING_LIMITED,)),
-    # These two stop no task, so they wake nobody.
+    # These stop no task, so they wake nobody.
     Cause.ADDITION_MISSING: Entry(older=Cause.SENT_ELSEWHERE),
     Cause.BRANCH_FENCED: Entry(),
+    Cause.ROTATION_UNFINISHED: Entry(older=Cause.BRANCH_FENCED),
     Cause.CLOCK_DIFFERS: Entry(observed=(AlertKind.CLOCK_DIFFERS,)),
     Cause.ALERT_UNDELIVERED: Entry(observed=(AlertKind.ALERT_UNDELIVERED,)),
     Cause.SCHEDULE_LATE: Entry(observed=(AlertKind.SCHEDULE_LATE,)),

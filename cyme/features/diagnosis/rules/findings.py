@@ -85,6 +85,7 @@ class Cause(StrEnum):
     SCALING_LIMITED = "scaling-limited"
     ADDITION_MISSING = "addition-missing"
     BRANCH_FENCED = "branch-fenced"
+    ROTATION_UNFINISHED = "rotation-unfinished"
     CLOCK_DIFFERS = "clock-differs"
     ALERT_UNDELIVERED = "alert-undelivered"
     SCHEDULE_LATE = "schedule-late"

@@ -1,0 +1,1 @@
+"""The lasting address and the secret of the cluster."""

@@ -1,0 +1,1 @@
+"""Keeps a branch in its cluster while addresses and the secret change."""

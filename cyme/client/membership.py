@@ -1,0 +1,51 @@
+"""The cluster's secret and its lasting address."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cyme.client.calls import Calls
+from cyme.client.info import Info
+
+#: A branch answers a rotation within this many seconds.
+ROTATION_TIMEOUT_S = 90.0
+
+
+class Membership:
+    """How machines and logins find and recognize the cluster. Changes need the role admin."""
+
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+
+    def contacts(self) -> Info:
+        """Return the ``urls`` of the cluster, and the certificate of its ``authority``."""
+        return self._calls.info("GET", "/cluster/urls/")
+
+    def authority(self) -> Info:
+        """Return the authority's ``certificate`` and ``fingerprint``, and the ``earlier`` ones."""
+        return self._calls.info("GET", "/cluster/authority/")
+
+    def address(self) -> Info:
+        """Return the lasting ``address``, which may be None, and the ``unconfirmed`` branches."""
+        return self._calls.info("GET", "/cluster/address/")
+
+    def set_address(self, address: str | None) -> Info:
+        """Set the lasting address, ``NAME[:PORT]``, or remove it; answers as ``address`` does."""
+        if address is None:
+            return self._calls.info("DELETE", "/cluster/address/")
+        return self._calls.info("PUT", "/cluster/address/", members={"address": address})
+
+    def plan_rotation(self) -> Info:
+        """Return the ``branches`` that would get a new secret, and those it would ``shut_out``."""
+        return self._calls.info("GET", "/cluster/rotation/")
+
+    def rotate_secret(self, *, shut_out: Iterable[str] = ()) -> Info:
+        """Change the secret. After ``Unavailable`` or a lost answer, call this again.
+
+        Args:
+            shut_out: The absent branches. The call raises ``Conflict`` if there is another one.
+        """
+        members = {"shut_out": list(shut_out)}
+        return self._calls.info(
+            "POST", "/cluster/rotation/", members=members, timeout_s=ROTATION_TIMEOUT_S
+        )
