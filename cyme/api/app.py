@@ -45,6 +45,7 @@ from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
+from cyme.api.scopes.guard import AppScopeGuard
 from cyme.api.sessions import Authenticate, Sessions
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.api.task_actions import TaskActionsResource
@@ -156,6 +157,7 @@ def create_app(
         BrowserGuard(allowed_hosts, service.cluster_address.hosts), authenticator, public
     )
     app = falcon.App(request_type=ApiRequest, middleware=(meter, guard))
+    app.add_middleware(AppScopeGuard(service))
     if service.watching.app is not None:
         app.add_middleware(WatchedAppGuard(service.watching))
     app.req_options.strip_url_path_trailing_slash = True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 
 import msgspec
@@ -104,7 +105,8 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
 
     ``is_whole`` is false where evidence is missing, which ``unknown`` names. ``waiting`` counts the
     tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
-    A finding that a mute covers is in ``muted``, and not in ``findings``.
+    A finding that a mute covers is in ``muted``, and not in ``findings``. ``warnings`` has a clause
+    for each token in use that expires within a week.
     """
 
     stuck: bool
@@ -120,6 +122,7 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     depth: int
     reserved: int
     as_of: datetime
+    warnings: Sequence[str]
 
 
 class TaskNowReply(Figures, frozen=True, kw_only=True):
@@ -177,9 +180,11 @@ class DiagnosisResource(Resource):
     @operation("Show why something is stuck", "GET /cluster/why", takes=WhyParameters)
     def show_why(self, req: ApiRequest) -> DiagnosisReply:
         """Find out within three seconds why tasks are not done, and how to fix that."""
-        diagnosis = self._service.diagnoses.why(
-            req.given.get("subject") or "", req.given.get("app")
-        )
+        diagnoses, subject = self._service.diagnoses, req.given.get("subject") or ""
+        diagnosis = diagnoses.why(subject, req.given.get("app"))
+        expiries = self._service.parts.cluster_tokens.expiries(req.caller.app)
+        if (app := req.caller.app) is not None:
+            diagnosis = replace(diagnoses.within(app, diagnosis), notes=tuple(expiries))
         mutes, now = self._service.mutes.lasting(), self._service.parts.clock.wall()
         diagnosis, accepted = self._service.mutes.apart(diagnosis)
         findings, muted = (
@@ -191,7 +196,13 @@ class DiagnosisResource(Resource):
         )
         verdict = diagnosis.verdict(has_muted=bool(muted))
         return reply(
-            DiagnosisReply, diagnosis, verdict=verdict, findings=findings, muted=muted, as_of=now
+            DiagnosisReply,
+            diagnosis,
+            verdict=verdict,
+            findings=findings,
+            muted=muted,
+            as_of=now,
+            warnings=expiries,
         )
 
     @operation("List the tasks that run now", "GET /cluster/tasks/running", takes=RunningParameters)

@@ -125,6 +125,7 @@ class EventsResource(Resource):
                 rows=req.given["rows"],
                 vitals=req.given["vitals"],
                 clearance=req.clearance,
+                app=req.caller.app,
                 position=position,
                 known=cursors,
                 may_listen=still_welcome(req),

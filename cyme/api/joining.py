@@ -8,8 +8,9 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from cyme.api.inputs import Text
+from cyme.api.inputs import Name, Text
 from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.tokens import app_of_token
 from cyme.errors import InvalidRequest
 from cyme.features.joining.use_cases import LIFE_S, Applicant
 from cyme.models.access import Role
@@ -27,6 +28,7 @@ class InvitationParameters(msgspec.Struct, kw_only=True):
     name: Text | None = None
     role: Literal["viewer", "operator", "admin"] = "operator"
     expires: Text = duration_text(LIFE_S)
+    app: Name | None = None
 
 
 class LoginParameters(msgspec.Struct, kw_only=True):
@@ -78,6 +80,7 @@ class InvitationReply(msgspec.Struct, frozen=True, kw_only=True):
     token: str
     command: str
     expires_at: datetime
+    warning: str
 
 
 class LoginReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -131,18 +134,24 @@ class JoiningResource(Resource):
         life_s = seconds_in(req.given["expires"])
         if life_s is None or not 1 <= life_s <= LIFE_S_MAX:
             raise InvalidRequest.of("expires", "must be a time from 1s to 366d, such as 30m or 2d")
+        app = app_of_token(req)
         if req.given["guest"] == "machine":
+            if app is not None:
+                raise InvalidRequest.of("app", "is for people; a machine gets the cluster's secret")
             name, invitation = joining.invite_machine(name, life_s=life_s, caller=req.caller)
         elif name is None:
             raise InvalidRequest.of("name", "is needed to invite a person")
         else:
             role = Role[req.given["role"].upper()]
-            invitation = joining.invite_person(name, role, life_s=life_s, caller=req.caller)
+            invitation = joining.invite_person(
+                name, role, life_s=life_s, app=app, caller=req.caller
+            )
         return InvitationReply(
             name=name,
             token=invitation.token,
             command=f"{invitation.guest.command} {invitation.token}",
             expires_at=datetime.fromtimestamp(self._service.events.now() + life_s, UTC),
+            warning=self._service.cluster_tokens.warning_about(app),
         )
 
     @operation(

@@ -46,6 +46,7 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
     ``name`` is the name of the token, or ``local`` on an ``open`` branch, which needs no login.
     Requests that change something must send ``csrf`` in ``X-CSRF-Token``. Without a session it is
     empty and not needed. ``watches`` names the app of the workers of ``cyme watch``, if any.
+    ``app`` is present if the token is only for that app.
     """
 
     name: str
@@ -56,6 +57,7 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
     cluster: str
     version: str
     watches: str
+    app: str | msgspec.UnsetType
 
 
 class LoginResource(Resource):
@@ -116,6 +118,7 @@ class LoginResource(Resource):
         return SessionReply(
             name=caller.name,
             role=caller.role.label,
+            app=caller.app or msgspec.UNSET,
             csrf=csrf,
             open=self._authenticator.open_access,
             branch=self._service.branches.branch_id,

@@ -81,6 +81,7 @@ class ApiRequest(falcon.Request):
         given: The validated parameters by name, with defaults.
         is_async: Whether the client wants the answer before the work is done.
         came_at: The arrival time, from ``time.perf_counter``.
+        confine: For the token of an app, runs the responder within that app (``api.scopes``).
     """
 
     caller: Caller
@@ -89,6 +90,7 @@ class ApiRequest(falcon.Request):
     given: Mapping[str, Any]
     is_async: bool
     came_at: float
+    confine: Callable[[Callable[[], object], Mapping[str, str]], object]
 
     def __init__(self, env: dict[str, Any], options: falcon.RequestOptions | None = None) -> None:
         super().__init__(env, options)
@@ -186,7 +188,10 @@ def operation(
             req.resp = resp
             resp.status = statuses[0]
             names = {key: name.replace(SLASH_IN_NAME, "/") for key, name in names.items()}
-            body = method(self, req, **names)
+            if is_public or req.caller.app is None:
+                body = method(self, req, **names)
+            else:
+                body = req.confine(lambda: method(self, req, **names), names)
             if body is not None:
                 resp.data = encode(body)
                 if not is_public:

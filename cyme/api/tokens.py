@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from cyme.api.inputs import DeletionParameters, Text
+from cyme.api.inputs import DeletionParameters, Flag, Name, Text
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, created, path_of, reply
 from cyme.errors import InvalidRequest
@@ -18,6 +18,7 @@ from cyme.text.durations import seconds_in
 
 _ALL = "/branches/{branch}/tokens"
 _OF_CLUSTER = "/cluster/tokens"
+_OWN = {"purpose": "access", "state": "valid", "expires_at": None, "app": None, "made_by": ()}
 
 _Life = Annotated[
     float,
@@ -54,18 +55,50 @@ class NewTokenReply(msgspec.Struct, frozen=True):
 
 
 class ClusterTokenParameters(msgspec.Struct, kw_only=True):
-    """The role of a token, and the time after which it expires. By default it never does."""
+    """The role of a token, its life and its only app. By default it has no end, and all apps."""
 
     role: Literal["viewer", "operator", "admin"] = "viewer"
     expires: _Life | None = None
+    app: Name | None = None
+
+
+class RevocationParameters(DeletionParameters, kw_only=True):
+    """With ``cascade``, the tokens that the name has made end too, except the caller's."""
+
+    cascade: Flag = False
 
 
 class ClusterTokenReply(TokenReply, frozen=True):
-    """A token of the cluster without its secret. ``state`` is ``valid`` or ``expired``."""
+    """A token of the cluster without its secret. ``state`` is ``valid`` or ``expired``.
+
+    ``made_by`` names the token that made it, then that one's maker, and so on. It is empty for a
+    token from Cyme 0.4 or before. ``app`` is null if the token is for all apps.
+    """
 
     purpose: str
     state: str
     expires_at: datetime | None
+    app: str | None
+    made_by: Sequence[str]
+
+
+class AnyTokenReply(ClusterTokenReply, frozen=True):
+    """A token. ``branch`` is the only branch that accepts it; null if all do."""
+
+    branch: str | None
+
+
+class AccessParameters(msgspec.Struct, kw_only=True):
+    """With ``made_by``, only the valid tokens that this name has made, also through others."""
+
+    made_by: Name | None = None
+
+
+class AccessReply(msgspec.Struct, frozen=True):
+    """All tokens. The own tokens of the ``missing`` branches are not among them."""
+
+    tokens: Sequence[AnyTokenReply]
+    missing: Sequence[str]
 
 
 class NewClusterTokenReply(NewTokenReply, frozen=True):
@@ -73,12 +106,19 @@ class NewClusterTokenReply(NewTokenReply, frozen=True):
 
     expires_at: datetime | None
     unconfirmed: Sequence[str]
+    app: str | None
+    warning: str
 
 
-class RevocationReply(msgspec.Struct, frozen=True):
-    """The branches that have not confirmed a revocation. They learn it when they return."""
+class RevocationReply(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The branches that have not confirmed a revocation. They learn it when they return.
+
+    Of the tokens that the name has made, ``also_revoked`` have ended, and ``still_valid`` have not.
+    """
 
     unconfirmed: Sequence[str]
+    also_revoked: list[str] = []
+    still_valid: list[str] = []
 
 
 class TokensResource(Resource):
@@ -86,9 +126,26 @@ class TokensResource(Resource):
     def list_cluster_tokens(self, req: ApiRequest) -> Sequence[ClusterTokenReply]:
         """List the valid tokens, and those that have expired within a week."""
         return [
-            reply(ClusterTokenReply, each, role=each.role.label, state=state)
+            reply(ClusterTokenReply, each, role=each.role.label, state=state, made_by=each.makers)
             for each, state in self._service.cluster_tokens.listed(caller=req.caller)
         ]
+
+    @operation("List all tokens", "GET /cluster/access", role=Role.ADMIN, takes=AccessParameters)
+    def list_all_tokens(self, req: ApiRequest) -> AccessReply:
+        """List the tokens of the cluster, and those that only one branch accepts."""
+        tokens = self._service.cluster_tokens
+        rows = [
+            reply(
+                AnyTokenReply, it, role=it.role.label, state=state, made_by=it.makers, branch=None
+            )
+            for it, state in tokens.listed(caller=req.caller)
+        ]
+        if maker := req.given.get("made_by"):
+            made = set(tokens.made_by(maker))
+            return AccessReply([it for it in rows if it.name in made and it.state == "valid"], ())
+        own, missing = tokens.of_branches(caller=req.caller)
+        rows += (reply(AnyTokenReply, it, role=it.role.label, branch=at, **_OWN) for at, it in own)
+        return AccessReply(sorted(rows, key=lambda each: each.name), missing)
 
     @operation(
         "Create a token of the cluster",
@@ -100,22 +157,32 @@ class TokensResource(Resource):
     def put_cluster_token(self, req: ApiRequest, name: str) -> NewClusterTokenReply:
         """Create a token that every branch accepts, also one that joins later."""
         tokens, role = self._service.cluster_tokens, Role[req.given["role"].upper()]
-        life_s = req.given.get("expires")
-        made = tokens.issue(name, role, Purpose.ACCESS, life_s=life_s, caller=req.caller)
+        life_s, app = req.given.get("expires"), app_of_token(req)
+        made = tokens.issue(name, role, Purpose.ACCESS, life_s=life_s, app=app, caller=req.caller)
         created(req.resp, path_of("cluster", "tokens", name))
         unconfirmed = tokens.lacking(made.token)
-        return reply(NewClusterTokenReply, made, role=role.label, unconfirmed=unconfirmed)
+        return reply(
+            NewClusterTokenReply,
+            made,
+            role=role.label,
+            unconfirmed=unconfirmed,
+            warning=tokens.warning_about(app),
+        )
 
     @operation(
         "Revoke a token on all branches",
         f"DELETE {_OF_CLUSTER}/{{name}}",
         role=Role.ADMIN,
-        takes=DeletionParameters,
+        takes=RevocationParameters,
     )
     def revoke_cluster_token(self, req: ApiRequest, name: str) -> RevocationReply:
         """Revoke all tokens of a name, also those of single branches."""
         tokens, force = self._service.cluster_tokens, req.given["force"]
-        return RevocationReply(tokens.revoke(name, force=force, caller=req.caller))
+        if req.given["cascade"]:
+            ended, unconfirmed = tokens.revoke_with_made(name, force=force, caller=req.caller)
+        else:
+            ended, unconfirmed = [], tokens.revoke(name, force=force, caller=req.caller)
+        return RevocationReply(unconfirmed, ended, tokens.made_by(name))
 
     @operation("List the tokens of a branch", f"GET {_ALL}", role=Role.ADMIN)
     def list_tokens(self, req: ApiRequest, branch: str) -> Sequence[TokenReply]:
@@ -124,22 +191,22 @@ class TokensResource(Resource):
         return [reply(TokenReply, each, role=each.role.label) for each in tokens]
 
     @operation(
-        "Create a token of a branch",
+        "Create a token through a branch",
         f"PUT {_ALL}/{{name}}",
         role=Role.ADMIN,
         takes=TokenParameters,
         statuses=(200, 201),
     )
     def put_token(self, req: ApiRequest, branch: str, name: str) -> NewTokenReply:
-        """Create a token, or add a token that another branch has created."""
+        """Create or import a token of the cluster, which is also in this branch's list."""
         if "secret" in req.params:
             raise InvalidRequest.of("secret", "must be in the body, because URLs end up in logs")
-        made = self._service.tokens.put(
-            branch,
+        made = self._service.cluster_tokens.issue_at(
+            self._service.branches.get(branch).id,
             name,
             Role[req.given["role"].upper()],
             secret=req.given.get("secret"),
-            **req.call,
+            caller=req.caller,
         )
         if made.created:
             created(req.resp, path_of("branches", branch, "tokens", name))
@@ -155,3 +222,11 @@ class TokensResource(Resource):
         """Revoke a token. Revoking the request's own token needs ``force``."""
         self._service.tokens.revoke(branch, name, force=req.given["force"], **req.call)
         return Ok()
+
+
+def app_of_token(req: ApiRequest) -> str | None:
+    """Return the app of a new token. An empty one may be an unset variable of a script."""
+    app: str | None = req.given.get("app")
+    if app is None and "app" in req.given:
+        raise InvalidRequest.of("app", "is empty; leave it out for a token for all apps")
+    return app

@@ -92,12 +92,15 @@ class AlertReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterVitalsReply(msgspec.Struct, frozen=True, kw_only=True):
-    """The vitals of the cluster, from the branches that answered within a second."""
+    """The vitals of the cluster, from the branches that answered within a second.
+
+    ``tasks`` counts those of all apps, so it is null for the token of one app.
+    """
 
     as_of: datetime
     instances: Mapping[str, InstanceVitalsReply]
     queues: Sequence[QueueVitalsReply]
-    tasks: TaskTotalsReply
+    tasks: TaskTotalsReply | None
     branches: Mapping[str, BranchVitalsReply]
     alerts: Sequence[AlertReply]
     missing: Sequence[str]

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cyme.branch.directory import TOKENS_FILE
+from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.options import options, split
 from cyme.branch.registry import SERVICE_HOME, SET_UP_DIR
-from cyme.branch.tokens import TokenFile
 from cyme.brokers.embedded.service import EmbeddedState
 from cyme.cluster.secret import make_secret
 from cyme.errors import DirectoryUnusable
 from cyme.models.access import Role
 from cyme.settings import Settings, read_settings, shared_dir
+from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.brokers.embedded.broker import EmbeddedBroker
@@ -40,10 +40,11 @@ def _settings(given: dict[str, Any]) -> Settings:
 
 @click.group(context_settings=_HELP)
 def token() -> None:
-    """Create, list or revoke the tokens for a branch's HTTP API.
+    """Create, list or revoke the cluster's tokens, through a branch's directory.
 
     A viewer may read, an operator may also create and change what runs, an administrator may
-    also choose the code that workers run. A running branch applies a change at once.
+    also choose the code that workers run. A running branch applies a change at once, and passes it
+    on to the others. 'cyme token' has more options.
     """
 
 
@@ -75,7 +76,7 @@ def create(name: str, role: str, **given: Any) -> None:
 @_of_directory
 def list_(**given: Any) -> None:
     """List the names and roles of the tokens; the tokens themselves are not kept."""
-    tokens = _tokens(given).list()
+    tokens = _tokens(given).valid()
     width = max([len("NAME"), *(len(each.name) for each in tokens)])
     click.echo(f"{'NAME':{width}}  ROLE      CREATED")
     for each in tokens:
@@ -88,11 +89,17 @@ def list_(**given: Any) -> None:
 @_of_directory
 def revoke(name: str, **given: Any) -> None:
     """Revoke the token called NAME."""
-    _tokens(given).revoke(name)
+    made = _tokens(given).revoke(name)
     click.echo(f"The token {name!r} is revoked.")
+    if made:
+        click.echo(
+            f"It has made tokens that stay valid: {listed(made)}. To end them: "
+            f"cyme token revoke {name} --cascade",
+            err=True,
+        )
 
 
-def _tokens(given: dict[str, Any]) -> TokenFile:
+def _tokens(given: dict[str, Any]) -> DirectoryTokens:
     loaded = read_settings(*split(given))
     directory = loaded.settings.instance_dir.absolute()
     if "instance-dir" not in loaded.sources and not directory.is_dir():
@@ -103,7 +110,7 @@ def _tokens(given: dict[str, Any]) -> TokenFile:
             f"There is no branch directory {directory}. Name the branch's directory with -D, or "
             "start the branch once to create it."
         )
-    return TokenFile(directory / TOKENS_FILE)
+    return DirectoryTokens(directory)
 
 
 # --- broker --------------------------------------------------------------------------------------

@@ -29,6 +29,7 @@ SECRET_FILE = "cluster.secret"  # noqa: S105 - the name of a file; also written 
 KEYRING_FILE = "keyring.json"  # the secret and the earlier authorities, after a rotation
 CLUSTER_ADDRESS_FILE = "cluster-address.json"
 ADDRESSES_FILE = "addresses.json"
+OUTLIVED_FILE = "outlived.json"
 CLUSTER_TOKENS_FILE = "cluster-tokens.json"
 ADOPTIONS_FILE = "adoptions.json"
 ALERT_TARGETS_FILE = "alert-targets.json"

@@ -22,6 +22,7 @@ from cyme.branch.directory import (
     CLUSTER_TOKENS_FILE,
     LIMITS_DIR,
     MUTES_FILE,
+    OUTLIVED_FILE,
     TASKS_FILE,
     WORKERS_DIR,
 )
@@ -152,6 +153,7 @@ def service_parts(
 def _shared_tokens(base: Base, cluster: ClusterSetup) -> SharedTokens:
     return SharedTokens(
         base.directory / CLUSTER_TOKENS_FILE,
+        outlived_path=base.directory / OUTLIVED_FILE,
         own=base.tokens,
         members=cluster.members,
         peers=cluster.peers,

@@ -1,4 +1,6 @@
-"""The tokens of a branch: a file with their hashes, names and roles.
+"""The own tokens of a branch: that of ``admin.token``, and those from Cyme 0.4 and before.
+
+A file has their hashes, names and roles, and the changes that wait for the cluster's list.
 
 A token has 256 random bits, so its plain SHA-256 cannot be reversed. A table lookup of the hash is
 safe against timing attacks, because an attacker cannot steer a hash towards a stored one. A slow
@@ -13,38 +15,35 @@ from __future__ import annotations
 import json
 import logging
 import os
-import re
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import msgspec
+
 from cyme.errors import (
     Conflict,
     DirectoryUnusable,
-    Fault,
     InvalidRequest,
     NotFound,
     StorageUnavailable,
     TooLarge,
 )
-from cyme.models.access import FIRST_ADMIN, Caller, Role, TokenInfo, TokenMade, digest_of
+from cyme.features.tokens.pending import changes_in
+from cyme.models.access import FIRST_ADMIN, Caller, Role, TokenInfo, digest_of
 from cyme.models.names import check_name
 from cyme.store.files import lock_file, replace_file
 from cyme.store.token_secrets import new_secret
 
 logger = logging.getLogger(__name__)
 
-TOKENS_MAX = 1000
 #: A change of the file is seen by a running branch within this time.
 POLL_PERIOD_S = 0.5
 LOCK_TIMEOUT_S = 5.0
 
 _TOKEN_CHARS_MAX = 128
-_SECRET = re.compile(r"cyme_[voa]_[A-Za-z0-9_-]{43}", re.ASCII)
-#: A random token has fewer distinct characters in less than one of a billion cases.
-_DISTINCT_MIN = 14
 _FILE_BYTES_MAX = 1024 * 1024
 _LOCK_POLL_S = 0.05
 _FORMAT = 1
@@ -61,6 +60,7 @@ class _Content:
     tokens: Mapping[str, TokenInfo]  # by the token's SHA-256, in hexadecimal
     #: Whether the first administrator's token was ever created. A revoked one is not created again.
     had_admin: bool = False
+    pending: tuple[str, ...] = ()
 
 
 class TokenFile:
@@ -72,7 +72,7 @@ class TokenFile:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._tokens: Mapping[str, TokenInfo] = {}
+        self._content = _Content({})
         self._known: _Look = _NEVER_SEEN  # the file that was read
         self._faulty: _Look = _NEVER_SEEN  # the file that could not be read
         self._next_poll_at = 0.0
@@ -86,7 +86,7 @@ class TokenFile:
             self._look_again()
         if len(token) > _TOKEN_CHARS_MAX or not token.isascii():
             return None
-        info = self._tokens.get(digest_of(token))
+        info = self._content.tokens.get(digest_of(token))
         return None if info is None else Caller(info.role, info.name)
 
     def list(self) -> list[TokenInfo]:
@@ -94,32 +94,29 @@ class TokenFile:
         return sorted(self._read().tokens.values(), key=lambda info: info.name)
 
     def create(self, name: str, role: Role) -> str:
-        """Create and return a token, which cannot be shown again; raise the errors of ``put``."""
-        return self.put(name, role, None).token
-
-    def put(self, name: str, role: Role, secret: str | None) -> TokenMade:
-        """Create a token, or import one that another branch has created.
-
-        Args:
-            secret: The token itself, or None to generate one. Repeating an import is no conflict.
-
-        Raises:
-            InvalidRequest: The name is invalid, or the secret is not a valid token of that role.
-            Conflict: There is another token of that name, or this one under another name.
-            TooLarge: There are ``TOKENS_MAX`` tokens already.
-        """
+        """Return a new token of this branch alone; raise ``Conflict`` if the name is taken."""
         check_name("token", name)
-        if secret is not None:
-            _check_secret(secret, role)
-        token = secret or new_secret(role)
+        token = new_secret(role)
+        with self._locked():
+            self._write(_with_token(self._read(), token, name, role))
+        return token
+
+    def pending(self) -> Sequence[str]:
+        if time.monotonic() >= self._next_poll_at:
+            self._look_again()
+        return self._content.pending
+
+    def add_pending(self, change_after: Callable[[Sequence[str]], str]) -> None:
+        """Leave a change for the cluster's list. The function receives the earlier ones."""
         with self._locked():
             content = self._read()
-            existing = content.tokens.get(digest_of(token))
-            if existing is None:
-                self._write(_with_token(content, token, name, role))
-            elif (existing.name, existing.role) != (name, role):
-                raise Conflict(f"That token is known already, as {existing.name!r}.")
-        return TokenMade(name=name, role=role, token=token, created=existing is None)
+            self._write(replace(content, pending=(*content.pending, change_after(content.pending))))
+
+    def drop_pending(self, changes: Sequence[str]) -> None:
+        with self._locked():
+            content = self._read()
+            rest = tuple(each for each in content.pending if each not in changes)
+            self._write(replace(content, pending=rest))
 
     def revoke(self, name: str) -> None:
         """Revoke a token. Running branches notice that within ``POLL_PERIOD_S``."""
@@ -127,12 +124,7 @@ class TokenFile:
             content = self._read()
             kept = {key: info for key, info in content.tokens.items() if info.name != name}
             if len(kept) == len(content.tokens):
-                raise NotFound.of(
-                    "token",
-                    name,
-                    "To list the names: cyme-branch token list. 'cyme token revoke' also revokes "
-                    "the tokens of the cluster, through a branch of Cyme 0.4 or later.",
-                )
+                raise NotFound.of("token", name, "To list the names: cyme token list")
             self._write(replace(content, tokens=kept))
 
     def ensure_admin(self, secret_path: Path) -> bool:
@@ -163,7 +155,7 @@ class TokenFile:
         if look == self._known:
             return
         try:
-            self._tokens = self._read().tokens
+            self._content = self._read()
         except DirectoryUnusable as exc:
             if look != self._faulty:
                 logger.error(("%s The tokens that were read earlier stay valid."), exc)  # noqa: TRY400 - foreseen
@@ -177,14 +169,24 @@ class TokenFile:
                 return _parsed(source.read(_FILE_BYTES_MAX))
         except FileNotFoundError:
             return _Content({})
-        except (OSError, ValueError, KeyError, TypeError, AttributeError, InvalidRequest) as exc:
+        except (
+            OSError,
+            ValueError,
+            KeyError,
+            TypeError,
+            AttributeError,
+            InvalidRequest,
+            msgspec.DecodeError,
+        ) as exc:
             raise DirectoryUnusable(
                 f"The token file {self.path} cannot be read ({exc!r}). Restore it from a copy, or "
                 "remove it and create new tokens: cyme-branch token create"
             ) from exc
 
     def _write(self, content: _Content) -> None:
-        _replace(self.path, _formatted(content))
+        if len(text := _formatted(content)) > _FILE_BYTES_MAX:
+            raise TooLarge(f"{self.path} is full. Start the branch, which applies its changes.")
+        _replace(self.path, text)
         self._next_poll_at = 0.0
 
     @contextmanager
@@ -210,26 +212,12 @@ class TokenFile:
             os.close(descriptor)
 
 
-def _check_secret(secret: str, role: Role) -> None:
-    """Check that a token has Cyme's format and looks random."""
-    letter, chance = secret[5:6], secret[7:]
-    if _SECRET.fullmatch(secret) is None or letter != role.label[0]:
-        detail = f"is not a token of the role {role.label}; leave it out to generate one"
-    elif len(set(chance)) < _DISTINCT_MIN:
-        detail = "can be guessed; leave it out to generate a token"
-    else:
-        return
-    raise InvalidRequest(f"The secret {detail}.", [Fault("secret", detail)])
-
-
 def _with_token(content: _Content, token: str, name: str, role: Role) -> _Content:
     if any(other.name == name for other in content.tokens.values()):
         raise Conflict(
             f"There is a token named {name!r} already; choose another name, or revoke it "
             f"first: cyme-branch token revoke {name}"
         )
-    if len(content.tokens) >= TOKENS_MAX:
-        raise TooLarge(f"There are {TOKENS_MAX} tokens already; revoke those that nobody uses.")
     made = TokenInfo(name, role, time.time())
     return replace(content, tokens={**content.tokens, digest_of(token): made})
 
@@ -247,7 +235,9 @@ def _parsed(data: bytes) -> _Content:
         )
         for entry in stored["tokens"]
     }
-    return _Content(tokens, bool(stored["had_admin"]))
+    pending = tuple(stored.get("pending", ()))
+    changes_in(pending)  # a damaged revocation must not pass unnoticed
+    return _Content(tokens, bool(stored["had_admin"]), pending)
 
 
 def _formatted(content: _Content) -> str:
@@ -261,6 +251,8 @@ def _formatted(content: _Content) -> str:
         for digest, info in content.tokens.items()
     ]
     stored = {"format": _FORMAT, "had_admin": content.had_admin, "tokens": entries}
+    if content.pending:
+        stored["pending"] = content.pending
     return json.dumps(stored, indent=2) + "\n"
 
 

@@ -251,7 +251,13 @@ def _check_broker(base: Base, brokers: Brokers) -> str:
 
 
 def _start_sharing_tokens(base: Base, service: Service) -> None:
-    share = service.cluster_tokens.step
+    shared = service.parts.cluster_tokens
+
+    def share() -> None:
+        shared.note_parted(service.partitions.parted())
+        service.cluster_tokens.step()
+
+    base.lifetimes.at_end(shared.keep_outlived)
     # Before the first request, because the branch's own file may have copies of revoked tokens.
     base.lifetimes.step("", share)
     base.lifetimes.run(

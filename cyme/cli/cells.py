@@ -48,6 +48,10 @@ def workflow_duration(row: Row) -> str:
     return figures.seconds((ended - began).total_seconds()) if began and ended else ""
 
 
+def token_scope(row: Row) -> str:
+    return ":".join(filter(None, (row.get("scope"), row.get("branch") or row.get("app"))))
+
+
 def token_expiry(row: Row) -> str:
     if row.get("state") == "expired":
         return "expired"

@@ -171,9 +171,10 @@ TOKENS = ResourceKind("tokens", "token", ("tok",), "name", (
     column("name", flexible=True),
     column("role"),
     age("created_at"),
-    column("scope"),
+    Column("SCOPE", cells.token_scope),
     column("purpose"),
     Column("EXPIRES", cells.token_expiry),
+    Column("MADE BY", lambda row: next(iter(row.get("made_by", ())), "")),
 ))  # fmt: skip
 ALERTS = ResourceKind("alerts", "alert", ("al",), "subject", (
     column("kind"),

@@ -93,6 +93,8 @@ class Token:
     token: str = field(default="", repr=False)
     purpose: str = "access"  # or ``login`` for an invitation, or ``join``
     expires_at: datetime | None = None  # None if it never expires
+    app: str | None = None  # None if it is for all apps
+    made_by: tuple[str, ...] = ()  # its maker, that one's maker, and so on
 
 
 class ClusterTokens:
@@ -110,26 +112,51 @@ class ClusterTokens:
         """Return the same tokens as ``all``, as the branch sends them."""
         return self._calls.infos("GET", path_of(*self._path))
 
-    def add(self, name: str, role: str = "viewer", *, expires_s: float | None = None) -> Token:
-        """Create a token with a new name, and return it with its secret."""
-        path, query = path_of(*self._path, name), {"role": role, "expires": expires_s}
+    def access(self, *, made_by: str | None = None) -> Info:
+        """Return all ``tokens``, also those of single branches, and the ``missing`` branches.
+
+        Args:
+            made_by: Only the valid tokens that this name has made, also through others.
+        """
+        return self._calls.info("GET", "/cluster/access/", query={"made_by": made_by})
+
+    def add(
+        self,
+        name: str,
+        role: str = "viewer",
+        *,
+        expires_s: float | None = None,
+        app: str | None = None,
+    ) -> Token:
+        """Create a token with a new name, for one app or all, and return it with its secret."""
+        path, query = path_of(*self._path, name), {"role": role, "expires": expires_s, "app": app}
         return _token(self._calls.info("PUT", path, query=query, is_idempotent=False))
 
     def delete(self, name: str) -> list[str]:
         """Revoke all tokens of a name; return the branches that have not confirmed that yet."""
         return list(self.revoke(name)["unconfirmed"])
 
-    def create(self, name: str, role: str = "viewer", *, expires_s: float | None = None) -> Info:
+    def create(
+        self,
+        name: str,
+        role: str = "viewer",
+        *,
+        expires_s: float | None = None,
+        app: str | None = None,
+    ) -> Info:
         """Create a token as ``add`` does; the answer also has the ``unconfirmed`` branches."""
-        members = _given(role=role, expires=expires_s)
+        members = _given(role=role, expires=expires_s, app=app)
         path = path_of(*self._path, name)
         return self._calls.info("PUT", path, members=members, is_idempotent=False)
 
-    def revoke(self, name: str, *, force: bool = False) -> Info:
-        """Revoke tokens as ``delete`` does; with ``force``, even the one that this client uses."""
-        return self._calls.info(
-            "DELETE", path_of(*self._path, name), query={"force": force or None}
-        )
+    def revoke(self, name: str, *, force: bool = False, cascade: bool = False) -> Info:
+        """Revoke tokens as ``delete`` does; with ``force``, even the one that this client uses.
+
+        With ``cascade``, the tokens that the name has made end too. The answer names those in
+        ``also_revoked``, and the others in ``still_valid``, if there are any.
+        """
+        query = {"force": force or None, "cascade": cascade or None}
+        return self._calls.info("DELETE", path_of(*self._path, name), query=query)
 
     def invite(
         self,
@@ -138,20 +165,22 @@ class ClusterTokens:
         *,
         machine: bool = False,
         expires: float | str | None = None,
+        app: str | None = None,
     ) -> Info:
         """Invite a colleague or machines; the answer has the ``command`` for them to run.
 
         Args:
             name: The colleague. Machines need none.
             expires: How long the invitation works: seconds, or a text such as ``1d``.
+            app: The only app that the colleague may use.
         """
         guest = "machine" if machine else "person"
-        members = _given(guest=guest, name=name, role=role, expires=expires)
+        members = _given(guest=guest, name=name, role=role, expires=expires, app=app)
         return self._calls.info("POST", "/cluster/invitations/", members=members)
 
 
 class Tokens:
-    """The tokens of a branch. All calls need the role admin."""
+    """A branch's list of tokens. New ones work everywhere. All calls need the role admin."""
 
     def __init__(self, calls: Calls, branch: str) -> None:
         self._calls = calls
@@ -198,6 +227,8 @@ def _token(members: Mapping[str, Any]) -> Token:
         role=str(members["role"]),
         created_at=moment(created_at) if isinstance(created_at, str) else None,
         token=str(members.get("token", "")),
+        app=members.get("app"),
+        made_by=tuple(members.get("made_by", ())),
         purpose=str(members.get("purpose", "access")),
         expires_at=moment(expires_at) if isinstance(expires_at, str) else None,
     )

@@ -39,6 +39,9 @@ class Caller:
     role: Role
     name: str  # the token's name, or ``local`` on an open loopback branch
     has_token: bool = True
+    #: The only app that the caller may use. The asked branch enforces that before it forwards a
+    #: call, because an earlier version ignores this field.
+    app: str | None = None
 
     @property
     def clearance(self) -> Clearance:
@@ -65,7 +68,8 @@ class TokenMade:
     role: Role
     token: str = field(repr=False)
     created: bool = True  # false if the token existed already
-    expires_at: float | None = None  # only a token of the cluster can expire
+    expires_at: float | None = None
+    app: str | None = None
 
 
 def digest_of(secret: str) -> str:

@@ -10,12 +10,14 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from cyme.errors import InvalidRequest
 from cyme.models.access import Role
 from cyme.models.broker import Broker
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.pools import POOLS
 from cyme.models.unknown import UnknownFields, unknown_fields
 from cyme.models.variables import ALL_VARIABLES, merged_env
+from cyme.models.worker_options import read_arguments
 from cyme.text.masking import secrets_of
 from cyme.worker_protocol.additions import ADDITIONS
 
@@ -320,6 +322,19 @@ class WorkerSpec:
         """The secret values that a worker gets, and that its output may therefore contain."""
         urls = (self.broker.url if self.broker else None, self.result_backend)
         return secrets_of(env_map(self), urls)
+
+    @property
+    def user(self) -> tuple[str, str]:
+        """The worker's ``--uid`` and ``--gid``; empty where they are not set."""
+        try:
+            options = dict(read_arguments(self.arguments or "").options)
+        except InvalidRequest:  # a newer Cyme wrote them; the launch is refused
+            options = {}
+        env = env_map(self)
+        return (
+            options.get("--uid") or env.get("CELERY_WORKER_UID", ""),
+            options.get("--gid") or env.get("CELERY_WORKER_GID", ""),
+        )
 
     def over(self, defaults: WorkerSpec) -> WorkerSpec:
         """Return this spec with its unset fields taken from ``defaults``."""

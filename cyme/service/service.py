@@ -21,7 +21,6 @@ from cyme.controller.owners import Owners
 from cyme.controller.proposals import Judge, Trial
 from cyme.controller.queues import Queues
 from cyme.controller.statuses import InstanceStatuses
-from cyme.controller.tokens import Tokens
 from cyme.controller.use_cases import Context
 from cyme.controller.workers import WorkerCommands
 from cyme.controller.writes import Writes
@@ -92,6 +91,7 @@ from cyme.features.shipping.one_off.use_cases import OneOffCommands
 from cyme.features.shipping.shipments import Shipments
 from cyme.features.shipping.transfer import Transfers
 from cyme.features.shipping.use_cases import Bundles
+from cyme.features.tokens.of_branches import BranchTokens
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.use_cases import WatchedWorkers
@@ -219,7 +219,7 @@ class Service:
         self.own_serializers = OwnSerializers(
             context, applications, parts.gateway, parts.watched_app
         )
-        self.tokens = Tokens(context, branches, parts.token_store)
+        self.tokens = BranchTokens(context, branches, parts.token_store, parts.cluster_tokens)
         self.cluster_tokens = ClusterTokens(context, parts.cluster_tokens, self.tokens)
         self.cluster_address = parts.cluster_address or ClusterAddress(None, parts.peers)
         self.joining = Joining(
@@ -443,6 +443,7 @@ class Service:
             statuses,
             self.vitals,
             self.feed,
+            parts.cluster_tokens,
             parts.not_joined,
             lambda: [*parts.lasting_findings(), *self.rotation.findings()],
             parts.clock_behind_s,
@@ -591,4 +592,6 @@ class Service:
         reasons = [] if self.parts.records.loaded else ["the records are not read yet"]
         if (fault := self.parts.records.storage_fault()) is not None:
             reasons.append(f"the database cannot be written: {fault}")
+        if refusal := self.parts.cluster_tokens.refusal():
+            reasons.append(f"the branch refuses the tokens of the cluster: {refusal}")
         return reasons

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from cyme.models.access import Role, TokenInfo, TokenMade
+from cyme.models.access import TokenInfo
 from cyme.models.records import Record
 
 
@@ -42,11 +42,11 @@ class TokenKeeping(Protocol):
     def list(self) -> list[TokenInfo]:
         """Return all tokens by name."""
 
-    def put(self, name: str, role: Role, secret: str | None) -> TokenMade:
-        """Create a token, or import one that was created elsewhere.
+    def pending(self) -> Sequence[str]:
+        """Return the changes that a command has left for the cluster's list. It does not wait."""
 
-        Raises ``InvalidRequest``, ``TooLarge``, or ``Conflict`` if another token has that name.
-        """
+    def drop_pending(self, changes: Sequence[str]) -> None:
+        """Forget changes that the list has now."""
 
     def revoke(self, name: str) -> None:
         """Revoke a token; raise ``NotFound`` if no token has that name."""

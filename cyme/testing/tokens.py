@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from cyme.errors import Conflict, NotFound
@@ -31,6 +32,13 @@ class FakeTokenKeeping:
         if stored != made or secret is None:
             raise Conflict(f"There is a token named {name!r} already.")
         return replace(made, created=False)
+
+    def pending(self) -> Sequence[str]:
+        """Return nothing, because no command reaches the memory."""
+        return ()
+
+    def drop_pending(self, changes: Sequence[str]) -> None:
+        """Do nothing, because nothing is pending."""
 
     def revoke(self, name: str) -> None:
         """Forget a token."""

@@ -47,6 +47,7 @@ metadata:
   name: shop-workers
 spec:
   serviceName: shop-workers
+  podManagementPolicy: Parallel # after an outage, a branch may need the others to become ready
   replicas: 1
   selector:
     matchLabels: { app: shop-workers }

@@ -33,7 +33,10 @@ PUBLIC = frozenset(
 )
 
 #: Below this any verb queues a URL, and below those everything is about tokens.
-QUEUES_URLS, TOKENS = "/{app}/queue/", ("/branches/{branch}/tokens", "/cluster/tokens")
+QUEUES_URLS, TOKENS = (
+    "/{app}/queue/",
+    ("/branches/{branch}/tokens", "/cluster/tokens", "/cluster/access"),
+)
 
 #: What goes on and on, or waits, unless it is told not to.
 WAITING = frozenset({"/events", "/{app}/query/{task}/wait"})

@@ -1,10 +1,13 @@
 """The tokens of a branch and of the cluster over HTTP."""
 
 from functools import partial
+from unittest.mock import ANY
 
 import pytest
 
 from cyme.api.streaming import broadcaster
+from cyme.models.access import Role
+from cyme.store.token_secrets import new_secret
 from tests.api import branch as fake
 from tests.api.branch import ADMIN, client_of
 from tests.api.routing import quick_app
@@ -41,9 +44,9 @@ def test_an_administrator_makes_lists_and_revokes_tokens(branch):
     client = branch.client
     made = client.put(f"{TOKENS}ci/", params={"role": "operator"}, headers=ADMIN)
     assert (made.status_code, made.headers["location"]) == (201, f"{TOKENS}ci/")
-    assert made.json == {"name": "ci", "role": "operator", "token": "secret of ci"}
+    assert made.json == {"name": "ci", "role": "operator", "token": ANY}
     assert client.put(f"{TOKENS}tv/", headers=ADMIN).json["role"] == "viewer"
-    created_at = {"created_at": "1970-01-01T00:00:00Z"}
+    created_at = {"created_at": ANY}
     assert client.get(TOKENS, headers=ADMIN).json == [
         {"name": "ci", "role": "operator", **created_at},
         {"name": "tv", "role": "viewer", **created_at},
@@ -57,9 +60,10 @@ def test_an_administrator_makes_lists_and_revokes_tokens(branch):
 
 def test_a_token_that_was_made_elsewhere_stands_in_the_body(branch):
     client, path = branch.client, f"{TOKENS}ci/"
+    secret = new_secret(Role.ADMIN)
     for status in (201, 200):
-        answer = client.post(path, json={"role": "admin", "secret": "a secret"}, headers=ADMIN)
-        assert (answer.status_code, answer.json["token"]) == (status, "a secret")
+        answer = client.post(path, json={"role": "admin", "secret": secret}, headers=ADMIN)
+        assert (answer.status_code, answer.json["token"]) == (status, secret)
     refused = client.put(path, params={"secret": "a secret"}, headers=ADMIN)
     assert refused.status_code == 400
     assert "must be in the body" in refused.json["detail"]
@@ -71,6 +75,7 @@ def test_a_token_of_the_cluster_is_listed_apart_from_those_of_the_branch(closed)
     assert (made.status_code, made.headers["location"]) == (201, f"{OF_CLUSTER}ci/")
     (listed,) = closed.get(OF_CLUSTER, headers=ADMIN).json
     assert listed.pop("created_at") < listed.pop("expires_at") == made.json["expires_at"]
+    assert (listed.pop("app"), listed.pop("made_by")) == (None, ["anna"])
     assert listed == {"name": "ci", "role": "operator", "purpose": "access", "state": "valid"}
     assert closed.get(TOKENS, headers=ADMIN).json == []
     assert closed.delete(f"{TOKENS}ci/", headers=ADMIN).status_code == 404
@@ -113,5 +118,16 @@ def test_a_branch_that_is_behind_answers_503_and_keeps_the_sessions(branch, clos
     branch.members.paused_at += 1
     refused = closed.get("/", headers=cookie)
     assert (refused.status_code, refused.headers["retry-after"]) == (503, "5")
+    probe = closed.get("/readyz")
+    assert (probe.status_code, "branch2 may know" in probe.text) == (503, True)
+    (finding,) = closed.get("/cluster/why/", headers=ADMIN).json["findings"]
+    assert finding["cause"] == "tokens-refused"
     assert closed.delete("/branches/branch2/", headers=ADMIN).status_code == 202
     assert closed.get("/", headers=cookie).status_code == 200
+    assert closed.get("/readyz").status_code == 200
+
+
+def test_the_diagnosis_warns_before_a_token_in_use_expires(closed):
+    bearer = {"Authorization": f"Bearer {made_for_a_day(closed).json['token']}"}
+    verdicts = [closed.get("/cluster/why/", headers=it).json["verdict"] for it in (ADMIN, bearer)]
+    assert ["the token ci" in each for each in verdicts] == [False, True]

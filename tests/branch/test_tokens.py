@@ -19,7 +19,6 @@ from hypothesis import strategies as st
 from cyme.branch import tokens
 from cyme.branch.tokens import TokenFile
 from cyme.errors import (
-    Conflict,
     DirectoryUnusable,
     InvalidRequest,
     NotFound,
@@ -27,6 +26,7 @@ from cyme.errors import (
     TooLarge,
 )
 from cyme.models.access import Caller, Role
+from cyme.store.token_secrets import check_secret
 from tests.waiting import eventually, millisecond
 
 CHANCE = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQ"
@@ -119,7 +119,7 @@ def test_a_running_branch_sees_what_a_command_changes(file, path):
 
 
 def test_refuses_what_is_no_name_and_more_tokens_than_may_be(file, path, monkeypatch):
-    monkeypatch.setattr(tokens, "TOKENS_MAX", 2)
+    monkeypatch.setattr(tokens, "_FILE_BYTES_MAX", 500)
     for name in ("", "a b", "../x", "x" * 129):
         with pytest.raises(InvalidRequest):
             file.create(name, Role.VIEWER)
@@ -245,25 +245,6 @@ def test_asking_costs_microseconds(file):
     assert min(duration_s() for _ in range(5)) < 100 * millisecond()
 
 
-def test_a_token_that_one_branch_made_is_known_to_another(file, tmp_path):
-    made = file.put("ci", Role.OPERATOR, None)
-    assert made.created
-    assert made.token not in repr(made)
-    other = TokenFile(tmp_path / "other.json")
-    assert other.put("ci", Role.OPERATOR, made.token).created
-    assert not other.put("ci", Role.OPERATOR, made.token).created
-    for each in (file, other):
-        assert each.authenticate(made.token) == Caller(Role.OPERATOR, "ci")
-        assert [info.name for info in each.list()] == ["ci"]
-    with pytest.raises(Conflict):
-        other.put("cd", Role.OPERATOR, made.token)
-    with pytest.raises(Conflict):
-        other.put("ci", Role.OPERATOR, file.create("cd", Role.OPERATOR))
-    with pytest.raises(Conflict, match="token revoke ci"):
-        other.put("ci", Role.ADMIN, None)
-    assert other.authenticate(made.token) == Caller(Role.OPERATOR, "ci")
-
-
 @pytest.mark.parametrize(
     "secret",
     [
@@ -272,9 +253,8 @@ def test_a_token_that_one_branch_made_is_known_to_another(file, tmp_path):
         f"cyme_o_{CHANCE}\n",
     ],
 )
-def test_a_token_that_is_none_of_ours_is_not_taken(file, secret):
+def test_a_token_that_is_none_of_ours_is_not_taken(secret):
     with pytest.raises(InvalidRequest) as caught:
-        file.put("ci", Role.OPERATOR, secret)
+        check_secret(secret, Role.OPERATOR)
     assert not secret or secret not in str(caught.value)
-    assert file.list() == []
-    file.put("ci", Role.OPERATOR, f"cyme_o_{CHANCE}")
+    check_secret(f"cyme_o_{CHANCE}", Role.OPERATOR)

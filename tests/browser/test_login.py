@@ -6,6 +6,7 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import expect
 
+from cyme import Client
 from tests.browser.actions import GO
 from tests.browser.chromium import violations
 from tests.browser.conftest import wait_live
@@ -112,3 +113,22 @@ def test_the_local_operator_may_log_in_for_more_and_all_tabs_know_it(workshop, o
     expect(other.get_by_label("Local operator, operator")).to_be_visible()
     wait_live(other)
     expect(other).to_have_url(re.compile("/admin/apps$"))
+
+
+def test_the_token_of_an_app_opens_every_screen_and_shows_no_other_app(start_branch, open_page):
+    branch = start_branch("--require-token")
+    with Client(branch.url, token=branch.admin_token) as client:
+        for app in ("shop", "payroll"):
+            client.add(app).queues.add(f"{app}-mail")
+        token = client.cluster_tokens.add("ci", "admin", app="shop").token
+    page = open_page(branch, "/admin/", is_closed=True)
+    log_in(page, token)
+    wait_live(page)
+    expect(page.locator("#main")).to_contain_text("needs a token for all apps")
+    page.watch.allow(r"reply: GET .*/alert-targets/: 403")  # the screen shows that refusal
+    screens = page.locator("#nav a").evaluate_all("all => all.map(each => each.pathname)")
+    for path in (*screens, "/admin/apps/shop", "/admin/queues/shop/shop-mail"):
+        page.evaluate(GO, path)
+        page.wait_for_timeout(400)  # a refused request fails the test
+        assert "payroll" not in page.content(), path
+    expect(page.locator("#main")).to_contain_text("shop-mail")

@@ -278,8 +278,7 @@ def test_tokens_are_made_listed_and_revoked(cli, branch):
         assert len(made.lines) == 1
         assert made.lines[0] not in made.err
         assert "grafana" in cli("token list").out
-        cli("token create 'x?role=admin' --role viewer")
-        assert branch.kept_tokens.list()[-1].name == "x?role=admin", "a name is no path"
+        assert "not a name" in cli("token create 'x?role=admin'", code=Exit.USAGE).err
         cli("token revoke grafana")
         assert "Did you mean" not in cli("get token grafana", code=3).err
 
@@ -293,22 +292,39 @@ def test_the_tokens_of_the_cluster_are_listed_and_revoked_with_those_of_the_bran
     issue("bob", Role.VIEWER, Purpose.LOGIN, life_s=1, caller=admin)
     issue("m2", Role.VIEWER, Purpose.JOIN, life_s=None, caller=admin)
     branch.clock.advance(3600)
-    cli("token create own")
+    branch.kept_tokens.put("own", Role.VIEWER, None)
     assert cli("token create ann --expires 30d").out.startswith("cyme_o_")
     rows = [line.split() for line in cli("token list").lines]
     assert [" ".join([row[0], *row[3:]]) for row in rows] == [
-        "NAME SCOPE PURPOSE EXPIRES",
-        "ann cluster access in 30d",
-        "bob cluster login expired",
-        "m2 cluster join never",
-        "own branch access never",
+        "NAME SCOPE PURPOSE EXPIRES MADE BY",
+        "ann cluster access in 30d anna",
+        "bob cluster login expired anna",
+        "m2 cluster join never anna",
+        "own branch:branch1 access never -",
     ]
     assert "stays valid" in cli("token revoke ann --branch branch1", code=Exit.NOT_FOUND).err
     cli("token create x --expires 1d --branch branch1", code=Exit.USAGE)
-    for name in ("ann", "bob", "m2"):
+    for name in ("ann", "bob", "m2", "own"):
         assert "in the whole cluster" in cli(f"token revoke {name}").err
-    assert "of the branch branch1 is revoked" in cli("token revoke own").err
     assert json.loads(cli("token list -o json").out)["items"] == []
+
+
+def test_only_an_explicit_app_limits_a_token_and_a_revocation_names_what_was_made(
+    cli, branch, monkeypatch
+):
+    monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
+    monkeypatch.setenv("CYME_APP", "shop")
+    cli("token create ann")
+    assert "can read the cluster's secret" in cli("token create ci -a shop").err
+    cli("token create unset -a ''", code=Exit.USAGE)
+    assert [it["app"] for it in json.loads(cli("token list -o json").out)["items"]] == [
+        None,
+        "shop",
+    ]
+    issue = branch.service.cluster_tokens.issue
+    issue("spare", Role.ADMIN, Purpose.JOIN, life_s=None, caller=Caller(Role.ADMIN, "ann"))
+    assert "stay valid: spare" in cli("token revoke ann --yes").err
+    assert "that it has made: spare" in cli("token revoke ann --cascade").err
 
 
 def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
@@ -324,12 +340,10 @@ def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
         monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
         assert "not reached branch2" in cli("token create ann --all-branches").err
         assert "not reached branch2" in cli("token revoke ann --all-branches --yes").err
+        assert "check the name" in cli("token revoke anne", code=Exit.NOT_FOUND).err
         monkeypatch.setattr(token_commands, "cluster_tokens", lambda _: None)  # as with Cyme 0.3
         assert "too old" in cli("token create ann --expires 1d", code=Exit.USAGE).err
-        made = cli("token create prometheus --all-branches", code=Exit.PARTLY)
-        assert made.lines == ["secret of prometheus"]
-        assert "branch2" in made.err
-        assert [each.name for each in branch.kept_tokens.list()][-1] == "prometheus"
+        assert "branch2 knows it too" in cli("token create prometheus --all-branches").err
         ran = cli("token revoke prometheus --all-branches --yes", code=Exit.PARTLY)
         assert "Done: 1 of 2. Not done: 1." in ran.err
 

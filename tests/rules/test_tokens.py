@@ -6,7 +6,8 @@ from itertools import permutations
 
 import pytest
 
-from cyme.features.tokens import rules
+from cyme.errors import Forbidden, TooLarge
+from cyme.features.tokens import rules, separation
 from cyme.features.tokens.rules import (
     REMEMBERED_S,
     CatchUp,
@@ -20,6 +21,7 @@ from cyme.features.tokens.rules import (
 )
 from cyme.models.access import Role, TokenInfo, digest_of
 from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.worker_spec import WorkerSpec
 
 ANN = TokenName("ann")
 BEHIND, CAUGHT_UP = Standing(), Standing(has_caught_up=True)
@@ -171,3 +173,75 @@ def test_only_a_branch_that_may_have_been_cut_off_waits_for_one_that_returns(b3,
     observe(catch_up, b2="alive", b3=b3, boot=boot)
     assert (catch_up.awaited(), catch_up.has_caught_up) == (awaited, not awaited)
     assert after(catch_up, b2=BEHIND)
+
+
+def test_a_branch_outlives_the_absent_unless_they_are_known_to_run():
+    catch_up = running(b2="alive", b3="failed", remembered=["b4"])
+    assert catch_up.outlived == {"b3", "b4"}
+    catch_up.observe(0.0, [BranchInfo(id="b1")], ["b2", "b3"], parted=["b3"])
+    assert catch_up.outlived == {"b2"}
+
+
+def test_an_outlived_branch_adds_its_list_but_not_the_branches_that_it_misses():
+    catch_up = observe(CatchUp("b1", ["b2"]), b2="alive")
+    assert not after(catch_up)
+    assert after(catch_up, b2=Standing(known=("b1", "b3")))
+    assert not catch_up.outlived
+
+
+def test_an_earlier_version_keeps_the_app_and_a_merge_restores_the_rest():
+    whole = ANN.issued(token(rules.for_app("t1", "shop"), makers=("bob",), used_at=5.0))
+    (plain,) = rules.without_details([whole])
+    assert (plain.tokens[0].app, plain.tokens[0].makers) == ("shop", ())
+    assert "t1" not in valid(plain), "it finds no token under the hash of the secret"
+    assert joined(plain, whole) == whole
+
+
+def test_of_two_uses_of_an_invitation_the_earlier_counts():
+    invitation = token("t1:shop", purpose=Purpose.LOGIN)
+    uses = redeemed(invitation, "t3", 150.0), redeemed(invitation, "t2", 160.0)
+    assert valid(joined(*uses)) == ["t3:shop"]
+
+
+def test_makers_are_followed_through_other_tokens():
+    ann = ANN.issued(token(makers=("bob",)))
+    ci = TokenName("ci").issued(token("t2", name="ci", makers=("ann",)))
+    assert ann.as_maker(0.0) == ("ann", "bob")
+    assert rules.made_by("bob", [ann, ci], 0.0) == ["ann", "ci"]
+
+
+@pytest.mark.parametrize(
+    ("purpose", "life_d", "used_d", "now_d", "warns"),
+    [
+        ("access", 90, 80, 82, False),
+        ("access", 90, 80, 84, True),
+        ("access", 90, 1, 84, False),
+        ("join", 90, 1, 84, True),
+        ("join", 90, 0, 84, False),
+        ("join", 1, 0.1, 0.5, False),
+    ],
+)
+def test_which_tokens_are_about_to_expire(purpose, life_d, used_d, now_d, warns):
+    end, used_at, now = (86_400.0 * each for each in (life_d, used_d, now_d))
+    made = token(purpose=Purpose(purpose), expires_at=end, used_at=used_at)
+    assert made.is_about_to_expire(now) is warns
+
+
+def test_long_names_of_makers_fill_the_list_too():
+    names = [ANN.issued(token(makers=("m" * 128,) * 8))]
+    rules.check_room(names * 90, ANN)
+    with pytest.raises(TooLarge):
+        rules.check_room(names * 100, ANN)
+
+
+def test_the_first_code_of_an_app_with_its_own_user_must_be_shipped():
+    empty = WorkerSpec(arguments="--uid shop")
+    in_place = replace(empty, celery_app="shop")
+    shipped = replace(in_place, bundle="0" * 16)
+    separation.check_change(empty, shipped)
+    separation.check_change(in_place, replace(in_place, workdir="/srv"))
+    for refused in (in_place, replace(empty, python="/tmp/python"), WorkerSpec()):
+        with pytest.raises(Forbidden):
+            separation.check_change(empty, refused)
+    specs = (shipped, in_place, replace(shipped, arguments="--uid 0"))
+    assert [bool(separation.warning_about("shop", it, ())) for it in specs] == [False, True, True]

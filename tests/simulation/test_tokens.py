@@ -4,11 +4,12 @@ Every run of the simulator checks that. These have only the faults that take bra
 """
 
 from dataclasses import replace
+from random import Random
 
 from cyme.features.tokens.rules import CatchUp
 from cyme.testing.simulation import tokens
 from cyme.testing.simulation.run import events_of, simulate
-from tests.simulation.clusters import with_seeds
+from tests.simulation.clusters import formed, with_seeds
 
 ABSENCES = ("crash", "power", "pause", "freeze", "leave", "split", "disk")
 
@@ -37,3 +38,25 @@ def test_the_simulator_finds_two_returning_branches_that_vouch_for_each_other(mo
     monkeypatch.setattr(tokens, "CatchUp", Credulous)
     broken = next(found for seed in range(300) if (found := run(seed).violation))
     assert broken.rule == "no revoked token is accepted"
+
+
+def test_machines_that_never_return_lock_nobody_out_and_a_late_one_accepts_nothing():
+    world = formed(4)
+    first, second, third, fourth = world.machines
+    simulated = tokens.SimulatedTokens(world, Random(1), until=200.0)
+
+    def after(action, *names):
+        for name in names:
+            action(name)
+        world.run(25.0)
+        return simulated.accepting()
+
+    world.run(20.0)
+    after(world.power_off, first)
+    after(world.power_off, second)
+    after(world.crash, third, fourth)
+    assert after(world.start, third, fourth) == [third, fourth]
+    after(world.crash, third, fourth)
+    assert after(world.power_on, first) == []
+    assert after(world.start, third, fourth) == [first, third, fourth]
+    assert simulated.binding

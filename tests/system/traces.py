@@ -23,6 +23,7 @@ _RUNNING = (
     "cyme.sqlite",
     "applications",
     "cluster",
+    "outlived.json",
     ".said",
 )
 

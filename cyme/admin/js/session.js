@@ -2,6 +2,7 @@
 
    session.name, .role, .open, .branch, .cluster, .version
    session.watches              the app of the workers of `cyme watch`; otherwise empty
+   session.app                  the only app that the token may use; otherwise empty
    session.may("operator")      whether the role suffices; roles: viewer, operator, admin
    session.isLoggedIn           false for the local operator of a branch that asks for no token
    await session.load()         asks the branch; throws a Problem (401: a login is needed)
@@ -23,6 +24,7 @@ class Session {
   cluster = "";
   version = "";
   watches = "";
+  app = "";
   isLoggedIn = false;
   onChanged = () => {};
 
@@ -55,6 +57,7 @@ class Session {
       branch: reply.branch,
       cluster: reply.cluster,
       version: reply.version,
+      app: reply.app ?? "",
       watches: reply.watches,
       isLoggedIn: Boolean(reply.csrf),
     });

@@ -177,6 +177,7 @@ export class Shell {
         "div",
         { class: "who-menu" },
         h("p", {}, h("strong", {}, label), h("span", { class: "quiet" }, ` ${session.role}`)),
+        Boolean(session.app) && h("p", { class: "quiet" }, `This token shows only the app ${session.app}.`),
         !session.isLoggedIn &&
           h(
             "p",

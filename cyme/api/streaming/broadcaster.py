@@ -79,6 +79,7 @@ class StreamListener:
     rows: bool
     vitals: bool = True
     clearance: Clearance
+    app: str | None = None  # the only app whose rows it may see
     position: int
     known: dict[str, Cursor] | None
     may_listen: Callable[[], bool]
@@ -178,7 +179,7 @@ class Broadcaster:
             client.push(b"".join(frames), len(frames))
         listener.position = self._feed.position
         if listener.rows and client.is_open:  # the first write may have found it closed
-            self._rows.add(client, listener.clearance, vitals=listener.vitals)
+            self._rows.add(client, listener.clearance, vitals=listener.vitals, app=listener.app)
         if self._is_stopped:
             self._remove(listener)
         elif not self._sending.is_running:

@@ -42,9 +42,11 @@ VITALS_S = 5.0
 
 _TICK = named_frame("tick", {})
 
-#: A row's app (empty if its name is unique), its name, its inputs, and a function that builds it
+#: A row's app (empty for a branch), its name, its inputs, and a function that builds it
 #: for a clearance.
 _Row = tuple[str, str, object, Callable[[Clearance], object]]
+#: The secrets that a client sees, and its only app, if any.
+_View = tuple[Clearance, str | None]
 
 
 class RowCaster:
@@ -54,7 +56,7 @@ class RowCaster:
         self._service = service
         #: The inputs of each row at the last comparison; empty before the first.
         self._seen: dict[str, dict[tuple[str, str], object]] = {}
-        self._lookers: dict[StreamClient, Clearance] = {}
+        self._lookers: dict[StreamClient, _View] = {}
         self._ticked: set[StreamClient] = set()
         self._expected = 0
         self._looking = BoundedSemaphore(1)
@@ -83,15 +85,17 @@ class RowCaster:
     def _leave(self) -> None:
         self._expected -= 1
 
-    def add(self, client: StreamClient, clearance: Clearance, *, vitals: bool) -> None:
+    def add(
+        self, client: StreamClient, clearance: Clearance, *, vitals: bool, app: str | None = None
+    ) -> None:
         """Send rows to a client that was expected, with the vitals or with ticks."""
-        if vitals:
+        if vitals and app is None:  # the vitals cover all apps
             self._vitals_at = 0.0
         else:
             self._ticked.add(client)
             if not self._lookers:  # it loads its first vitals with its lists
                 self._vitals_at = time.monotonic() + VITALS_S
-        self._lookers[client] = clearance
+        self._lookers[client] = clearance, app
         if not self._sending.is_running:
             self._sending.start()
         if len(self._lookers) == 1:
@@ -109,10 +113,11 @@ class RowCaster:
             self._seen = {}
             return
         with self._looking:
-            kinds = set(self._lookers.values())
-            changed = list(self._changes(kinds))
-            for kind in kinds if changed else ():
-                self._send(b"".join(each[kind] for each in changed), kind, len(changed))
+            views = set(self._lookers.values())
+            changed = list(self._changes({kind for kind, _ in views}))
+            for kind, app in views:
+                if frames := [each[kind] for of, each in changed if app is None or of in {"", app}]:
+                    self._send(b"".join(frames), (kind, app), len(frames))
         if time.monotonic() >= self._vitals_at:
             self._vitals_at = time.monotonic() + VITALS_S
             self._send_vitals()
@@ -125,15 +130,17 @@ class RowCaster:
             for client in cooperatively(self._lookers.keys() - self._ticked):
                 client.push(frame)
 
-    def _send(self, frames: bytes, kind: Clearance, count: int) -> None:
-        for client, clearance in cooperatively(list(self._lookers.items())):
-            if clearance is kind:
+    def _send(self, frames: bytes, view: _View, count: int) -> None:
+        for client, its_view in cooperatively(list(self._lookers.items())):
+            if its_view == view:
                 client.push(frames, count)
 
     # --- finding changes ------------------------------------------------------------------------
 
-    def _changes(self, kinds: Collection[Clearance]) -> Iterator[dict[Clearance, bytes]]:
-        """Yield a frame for each clearance, for every row that changed since the last call."""
+    def _changes(
+        self, kinds: Collection[Clearance]
+    ) -> Iterator[tuple[str, dict[Clearance, bytes]]]:
+        """Yield the app and a frame for each clearance, for every row that has changed."""
         instances = self._service.instances.all()
         for what, rows in (
             ("instance", self._instances(instances)),
@@ -143,13 +150,16 @@ class RowCaster:
         ):
             before = self._seen.get(what, {})
             now = self._seen[what] = {}
+            changed = []
             for app, name, made_of, show in cooperatively(rows):
                 now[app, name] = made_of
                 if before.get((app, name)) != made_of:
-                    yield {kind: named_frame(what, show(kind)) for kind in kinds}
+                    changed.append((app, {kind: named_frame(what, show(kind)) for kind in kinds}))
+            # These come first, because another app may have taken the name of an instance.
             for app, name in before.keys() - now.keys():
-                key = {"app": app, "name": name} if app else {"name": name}
-                yield dict.fromkeys(kinds, named_frame(f"{what}-gone", key))
+                key = {"app": app, "name": name} if what == "queue" else {"name": name}
+                yield app, dict.fromkeys(kinds, named_frame(f"{what}-gone", key))
+            yield from changed
 
     def _instances(self, instances: Collection[Instance]) -> Iterator[_Row]:
         service = self._service
@@ -162,7 +172,7 @@ class RowCaster:
                 fresh.status,
                 service.scaling.mark(instance),
             )
-            yield "", instance.name, made_of, partial(self._instance, instance, fresh)
+            yield instance.app, instance.name, made_of, partial(self._instance, instance, fresh)
 
     def _instance(self, instance: Instance, fresh: FreshStatus, clearance: Clearance) -> object:
         spec, mark = self._service.find.effective(instance), self._service.scaling.mark(instance)
@@ -175,7 +185,7 @@ class RowCaster:
         for app in self._service.apps.all():
             of_app, broker = names.get(app.name, []), self._service.find.broker_of(app)
             show = partial(app_reply, app, of_app, broker=broker)
-            yield "", app.name, (app, of_app, broker), show
+            yield app.name, app.name, (app, of_app, broker), show
 
     def _queues(self) -> Iterator[_Row]:
         for queue in self._service.queues.all():

@@ -25,8 +25,10 @@ from cyme.branch.default_broker import LAST_RESORT
 from cyme.branch.directory import (
     BACKUPS_DIR,
     CANCELLED_TASKS_FILE,
+    CLUSTER_TOKENS_FILE,
     DATABASE_FILE,
     ID_FILE,
+    TOKENS_FILE,
     WORKERS_DIR,
     BranchDirectory,
     database_url,
@@ -43,12 +45,14 @@ from cyme.branch.offline.stand_ins import (
 from cyme.branch.offline.transport import InProcess
 from cyme.branch.registry import running
 from cyme.branch.system_clock import SystemClock
+from cyme.branch.tokens import TokenFile
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.client import Client
 from cyme.errors import DatabaseUnusable, DirectoryLocked, DirectoryUnusable
 from cyme.events.log import Journal
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.tokens.shared import SharedTokens
 from cyme.interpreter.programs import Interpreter
 from cyme.models.access import Caller, Role
 from cyme.models.application import no_application
@@ -178,6 +182,12 @@ def _served(
     nobody: Any = OnlyOnline()
     state = BranchState.LEFT if may_write else BranchState.ALIVE
     members = OfflineMembers(BranchId(branch), settings, state)
+    peers, own_tokens = Peers(members, branch), TokenFile(path / TOKENS_FILE)
+    tokens = SharedTokens(
+        path / CLUSTER_TOKENS_FILE, own=own_tokens, members=members, peers=peers, clock=clock
+    )
+    if may_write:
+        tokens.take_pending()
     parts = Parts(
         records=records,
         find_application=no_application,
@@ -186,7 +196,7 @@ def _served(
         journal=Journal(clock, branch),
         clock=clock,
         members=members,
-        peers=Peers(members, branch),
+        peers=peers,
         default_broker=default,
         default_result_backend=settings.result_backend,
         # New instances go to this branch, although it has left.
@@ -211,8 +221,8 @@ def _served(
         browser=unsupported("reads the tasks in queues"),
         limit_reader=unsupported("reads the figures of limits"),
         load_probe_of=unsupported("measures the load of an app"),
-        token_store=unsupported("manages tokens"),
-        cluster_tokens=unsupported("manages tokens"),
+        token_store=own_tokens,
+        cluster_tokens=tokens,
         cancelled=cancelled_tasks,
         adoption_file=AdoptionFile(),
         alert_targets=unsupported("sends alerts"),

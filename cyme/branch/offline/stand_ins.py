@@ -196,6 +196,9 @@ class OfflineMembers(OnlyOnline):
     def remembered(self) -> Sequence[BranchId]:
         return []
 
+    def returned_at(self) -> float:
+        return 0.0
+
     def is_unfenced(self) -> bool:
         return False
 

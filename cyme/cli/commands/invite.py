@@ -20,6 +20,7 @@ from cyme.cli.session import Session
     "of them the cluster's secret. 'cyme token revoke' revokes both kinds.",
     """
     cyme invite ann --role viewer               prints: cyme login TOKEN
+    cyme invite bob -a shop                     for the app shop alone
     cyme invite --machine                       prints: cyme-branch join TOKEN
     cyme invite --machine autoscaling --expires 90d -o jsonpath='{.token}'
     """,
@@ -57,13 +58,18 @@ def invite(
         session.info(
             f"The cluster's address is {set_address(session, cluster_address)['address']}."
         )
+    session.check_app()
+    app = session.given.app  # a default app of the context does not count
     made = as_row(
-        session.client.cluster_tokens.invite(name, role, machine=machine, expires=expires)
+        session.client.cluster_tokens.invite(name, role, machine=machine, expires=expires, app=app)
     )
+    if made.get("warning"):
+        session.warn(made["warning"])
     if session.given.output is not None:
         print_data(session, made)
         return
-    use = "joins a machine to the cluster" if machine else f"gives {name} the role {role}, once"
+    rights = f"the role {role} in the app {app}" if app else f"the role {role}"
+    use = "joins a machine to the cluster" if machine else f"gives {name} {rights}, once"
     session.info(f"This line {use}. It expires in {expires}.")
     session.out(str(made["command"]))
     session.info(f"To revoke it: cyme token revoke {made['name']}")

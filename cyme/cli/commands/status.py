@@ -109,6 +109,7 @@ def _cluster(session: Session) -> dict[str, Any]:
         "unmanaged_workers": {row["node"]: row["state"] for row in others},
         **{name: diagnosis.get(name) for name in ("waiting", "depth", "reserved")},
         "limited": for_limits,
+        "warnings": list(diagnosis.get("warnings", ())),
         "findings": list(findings),
         "muted": list(diagnosis.get("muted", ())),
         "unknown": [] if diagnosis.get("is_whole", True) else list(diagnosis["unknown"]),
@@ -157,6 +158,7 @@ def _lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
     yield from _branches_lines(session, cluster)
     yield from _workers_lines(session, cluster)
     yield from _waiting_lines(cluster)
+    yield from _warning_lines(session, cluster)
     if cluster["ok"]:
         well = "All is well, apart from what is muted." if cluster["muted"] else "All is well."
         yield session.painted(one_line(cluster["verdict"] or well), Paint.GOOD)
@@ -198,6 +200,12 @@ def _workers_lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str
     if others:
         states = _counted(session, Counter(others.values()))
         yield f"workers    {states}, not started by Cyme: {one_line(listed(list(others)))}"
+
+
+def _warning_lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
+    for warning in cluster["warnings"]:
+        if warning not in cluster["verdict"]:
+            yield f"warning    {session.painted(one_line(warning), Paint.BUSY)}"
 
 
 def _waiting_lines(cluster: Mapping[str, Any]) -> Iterator[str]:

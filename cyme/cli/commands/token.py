@@ -1,4 +1,4 @@
-"""``cyme token``: the tokens of the cluster and of its branches."""
+"""``cyme token``: the tokens of the cluster."""
 
 from __future__ import annotations
 
@@ -12,32 +12,35 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, Named, command, on_branch, option
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import rows_of
-from cyme.cli.reading.cluster import cluster_tokens, here
+from cyme.cli.reading.cluster import all_tokens, cluster_tokens, has_all_tokens, here
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text.tables import Row
+from cyme.models.access import FIRST_ADMIN
 from cyme.text.words import listed
-
-_ON_BRANCH = on_branch(
-    "The branch that stores the token.  [default: the one that the command talks to]"
-)
 
 token = Group(
     name="token",
-    help="Create, list and revoke tokens of the cluster or of one branch. A viewer may read, an "
+    help="Create, list and revoke the tokens of the cluster. A viewer may read, an "
     "operator may also create and change what runs, an administrator may also choose the code that "
     "runs.",
     examples="""
-    cyme token create prometheus --role viewer --all-branches > cyme.token
+    cyme token create prometheus --role viewer > cyme.token
     cyme token create contractor --expires 30d
+    cyme token create ci --role admin -a shop
     cyme token list
-    cyme token revoke prometheus --all-branches
+    cyme token revoke ann --cascade
     """,
 )
 
 
-@command("create", "Create a token and print it. The token is shown only this once.", group=token)
+@command(
+    "create",
+    "Create a token and print it. The token is shown only this once. It works on "
+    "all branches. With -a it is for that app alone; a default app does not count.",
+    group=token,
+)
 @click.argument("name")
 @option(
     "-r, --role",
@@ -46,9 +49,9 @@ token = Group(
     default="operator",
     show_default=True,
 )
-@_ON_BRANCH
-@option("--all-branches", "Create a token of the cluster, which also works on later branches.")
-@option("--expires SECONDS", "Expire after this time, such as 30d. It implies --all-branches.")
+@on_branch("Also show it in this branch's own list, for older scripts.")
+@option("--all-branches", "This is the default.")
+@option("--expires SECONDS", "Expire after this time, such as 30d.")
 @OUTPUT
 def create(
     session: Session,
@@ -59,12 +62,21 @@ def create(
     all_branches: bool,
     expires: float | None,
 ) -> Exit:
-    if expires is not None and branch is not None:
-        raise BadUsage("Only a token of the cluster can expire. Leave --branch out.")
     _check_scope(branch, all_branches=all_branches)
-    if (all_branches or expires is not None) and cluster_tokens(session) is not None:
-        made = as_row(session.client.cluster_tokens.create(name, role, expires_s=expires))
-        _print(session, made, "the cluster")
+    session.check_app()
+    app = session.given.app  # a default app of the context does not count
+    if branch is not None and (expires is not None or app):
+        raise BadUsage("A token works on all branches. Leave --branch out.")
+    is_current = has_all_tokens(session)
+    if app and not is_current:
+        raise CommandFailed(
+            "This branch is too old for the token of an app. Upgrade it.", Exit.USAGE
+        )
+    if branch is None and cluster_tokens(session) is not None:
+        made = as_row(session.client.cluster_tokens.create(name, role, expires_s=expires, app=app))
+        _print(session, made, f"the app {app}" if app else "the cluster")
+        if made.get("warning"):
+            session.warn(made["warning"])
         if made["unconfirmed"]:
             session.warn(
                 f"It has not reached {listed(made['unconfirmed'])} yet. A branch gets it when it "
@@ -82,7 +94,7 @@ def create(
 
     made = know(first)
     # Print the token first, so that it is not lost if sharing it with another branch fails.
-    _print(session, made, f"the branch {first}")
+    _print(session, made, "the cluster" if is_current else f"the branch {first}")
 
     def share(branch: str) -> None:
         if branch != first:
@@ -103,8 +115,8 @@ def _print(session: Session, made: Row, whose: str) -> None:
     session.flush()
 
 
-@command("list", "List the tokens of the cluster and those of a branch.", group=token)
-@_ON_BRANCH
+@command("list", "List all tokens and invitations, and who made them.", group=token)
+@on_branch("List only the tokens that this branch accepts.")
 @LISTED
 def list_tokens(session: Session, branch: str | None) -> None:
     print_rows(session, kinds.TOKENS, rows_of(session, kinds.TOKENS, RowFilter(branch=branch)))
@@ -112,32 +124,36 @@ def list_tokens(session: Session, branch: str | None) -> None:
 
 @command(
     "revoke",
-    "Revoke a token, an invitation or a join token. One of the cluster ends on all branches.",
+    "Revoke a token, an invitation or a join token on all branches. The command names the tokens "
+    "that it has made, and offers to revoke those too.",
     group=token,
 )
 @click.argument("name", type=Named("token"))
 @YES
+@option("--cascade", "Also revoke the tokens that it has made, and those that they have made.")
 @option("--force", "Revoke the token even if this command is using it.")
-@_ON_BRANCH
-@option("--all-branches", "Revoke all tokens of this name, also on branches that are down.")
+@on_branch("Revoke the token in this branch's list, such as its admin.token.")
+@option("--all-branches", "For the name admin: revoke the admin.token of every running branch.")
 def revoke(
-    session: Session, name: str, force: bool, branch: str | None, all_branches: bool
+    session: Session,
+    name: str,
+    *,
+    cascade: bool,
+    force: bool,
+    branch: str | None,
+    all_branches: bool,
 ) -> Exit:
     _check_scope(branch, all_branches=all_branches)
     shared = cluster_tokens(session)
-    is_shared = any(each["name"] == name for each in shared or ())
-    if shared is not None and branch is None and (all_branches or is_shared):
-        session.confirm(f"Revoke the token {name} of all branches", 1)
-        done = session.client.cluster_tokens.revoke(name, force=force)
-        session.info(f"The token {name} is revoked in the whole cluster.")
-        if done["unconfirmed"]:
-            session.warn(
-                f"The revocation has not reached {listed(done['unconfirmed'])} yet. A branch that "
-                "is down learns it when it returns. One that is cut off accepts the token until "
-                "then."
-            )
-        return Exit.OK
-    if is_shared:
+    # All machines have a token of that name, and each needs its own.
+    is_of_one = branch is not None or (name == FIRST_ADMIN and not all_branches)
+    if cascade and (is_of_one or not has_all_tokens(session)):
+        raise BadUsage("--cascade needs Cyme 0.5, and is not for the token of one branch.")
+    if shared is not None and not is_of_one:
+        return _revoke_everywhere(session, name, cascade=cascade, force=force, is_sure=all_branches)
+    if any(each["name"] == name for each in shared or ()) and not any(
+        each.name == name for each in session.client.tokens(branch).all()
+    ):
         session.warn(f"The cluster's token {name} stays valid. Leave --branch out to revoke it.")
     branches = _branches(session, branch, all_branches=all_branches)
     whose = "all branches" if all_branches else f"the branch {branches[0]}"
@@ -148,6 +164,40 @@ def revoke(
         session.info(f"The token {name} of the branch {branch} is revoked.")
 
     return each_of(session, branches, forget)
+
+
+def _revoke_everywhere(
+    session: Session, name: str, *, cascade: bool, force: bool, is_sure: bool
+) -> Exit:
+    access, of_name = all_tokens(session), all_tokens(session, made_by=name)
+    made = sorted({each["name"] for each in of_name["tokens"]}) if of_name else []
+    also = f", and what it has made ({', '.join(made)})" if made and cascade else ""
+    session.confirm(f"Revoke the token {name} of all branches{also}", 1)
+    if made and not (cascade or session.given.yes) and environment.may_ask():
+        cascade = click.confirm(f"{name} has made {', '.join(made)}. Revoke those too?", err=True)
+    done = as_row(session.client.cluster_tokens.revoke(name, force=force, cascade=cascade))
+    if access and not (is_sure or made or any(it["name"] == name for it in access["tokens"])):
+        raise CommandFailed(
+            f"No branch that answers has a valid token named {name}; check the name with 'cyme "
+            "token list'. If a branch that is down has one, that token ends when it returns.",
+            Exit.NOT_FOUND,
+        )
+    session.info(f"The token {name} is revoked in the whole cluster.")
+    if ended := done.get("also_revoked"):
+        session.info(f"So are the tokens that it has made: {', '.join(ended)}.")
+    if valid := done.get("still_valid"):
+        advice = (
+            "This command's token is among them, and has made the others."
+            if cascade
+            else f"To end them: cyme token revoke {name} --cascade"
+        )
+        session.warn(f"{name} has made tokens that stay valid: {', '.join(valid)}. {advice}")
+    if done["unconfirmed"]:
+        session.warn(
+            f"The revocation has not reached {listed(done['unconfirmed'])} yet. A branch that is "
+            "down learns it when it returns. One that is cut off accepts the token until then."
+        )
+    return Exit.OK
 
 
 def _check_scope(branch: str | None, *, all_branches: bool) -> None:

@@ -65,7 +65,7 @@ def poll(session: Session) -> Snapshot:
         branches=[{**row, **loads.get(row["id"], {})} for row in branches],
         instances=[{**row, **used.get(row["name"], {})} for row in instances],
         queues=queues,
-        tasks=vitals.get("tasks", {}),
+        tasks=vitals.get("tasks") or {},
         alerts=vitals.get("alerts", []),
         at=time.time(),
     )

@@ -10,6 +10,7 @@ from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import as_row, as_rows
 from cyme.cli.text.tables import Row
 from cyme.client.errors import InvalidRequest, NotFound, NotSupported
+from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -49,6 +50,35 @@ def read_events(session: Session, row_filter: RowFilter) -> list[Row]:
 
 
 def read_tokens(session: Session, row_filter: RowFilter) -> list[Row]:
+    if (access := all_tokens(session)) is None:
+        return _tokens_of_earlier_version(session, row_filter)
+    if branch := row_filter.branch:
+        session.client.tokens(branch).infos()  # it reports a branch that is unknown or away
+    elif access["missing"]:
+        session.info(f"The own tokens of {listed(access['missing'])} are not listed: no answer.")
+    rows: list[Row] = [
+        {**row, "scope": "branch" if row["branch"] else "app" if row["app"] else "cluster"}
+        for row in access["tokens"]
+        if (not branch or row["branch"] in {None, branch})
+        and session.given.app in {None, row["app"]}
+    ]
+    return rows_named(rows, "name", row_filter.names, "There is no token named")
+
+
+def all_tokens(session: Session, made_by: str | None = None) -> Row | None:
+    """Return the tokens of the cluster and of all branches; None if the branch is too old."""
+    try:
+        return as_row(session.client.cluster_tokens.access(made_by=made_by))
+    except (InvalidRequest, NotFound, NotSupported):
+        return None
+
+
+def has_all_tokens(session: Session) -> bool:
+    """Return whether the branch has Cyme 0.5 or later. For a maker, it asks no other branch."""
+    return all_tokens(session, made_by="local") is not None
+
+
+def _tokens_of_earlier_version(session: Session, row_filter: RowFilter) -> list[Row]:
     branch = row_filter.branch or here(session)
     own = {"scope": "branch", "purpose": "access", "state": "valid", "expires_at": None}
     rows: list[Row] = [{**row, **own} for row in session.client.tokens(branch).infos()]

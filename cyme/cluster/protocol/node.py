@@ -143,8 +143,8 @@ class Node:
         return self._joining.joined
 
     def remembered(self) -> list[BranchId]:
-        """Return the branches of the last life that have not appeared, and are not gone."""
-        return sorted(map(BranchId, self._joining.awaited()))
+        """Return the branches of the last life that have neither appeared nor been deleted."""
+        return sorted({BranchId(each) for each in self._joining.known.values() if each})
 
     # --- time -----------------------------------------------------------------------------------
 

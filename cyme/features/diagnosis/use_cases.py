@@ -128,6 +128,16 @@ class Diagnoses(UseCases):
         diagnosis = self._with_cluster(lambda: self._ask(asked, DIAGNOSIS_TIMEOUT_S))
         return _only(diagnosis, lambda each: each.app == app)
 
+    def within(self, app: str, diagnosis: Diagnosis) -> Diagnosis:
+        """Keep the findings about an app, its broker and its branches."""
+        scope = Scope(
+            apps=(app,),
+            is_app=True,
+            owners={each.name: each.owner for each in self._records.instances_of(app)},
+            brokers=(self._find.broker_of(self._find.app(app)).masked_url,),
+        )
+        return _only(diagnosis, scope.includes)
+
     def of_schedules(self, schedules: Sequence[Schedule]) -> dict[Key, Finding]:
         """Return the gravest finding about each schedule that has one. No broker is asked."""
         findings = self._cluster_facts.ask_branches()[0] if schedules else []

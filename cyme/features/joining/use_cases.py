@@ -150,10 +150,12 @@ class Joining(UseCases):
             )
         return self._tokens.check(secret, Purpose.JOIN)
 
-    def invite_person(self, name: str, role: Role, *, life_s: float, caller: Caller) -> Invitation:
+    def invite_person(
+        self, name: str, role: Role, *, life_s: float, app: str | None = None, caller: Caller
+    ) -> Invitation:
         require(caller, Role.ADMIN, "invite people")
         fingerprint, addresses = self.credentials().fingerprint, self._named()
-        made = self._tokens.issue(name, role, Purpose.LOGIN, life_s=life_s, caller=caller)
+        made = self._tokens.issue(name, role, Purpose.LOGIN, life_s=life_s, app=app, caller=caller)
         return Invitation(Guest.PERSON, tuple(addresses), fingerprint, made.token)
 
     def invite_machine(

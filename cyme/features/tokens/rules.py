@@ -5,6 +5,10 @@ Laws of the list:
 * A revocation covers every token of its name whose issuer had not seen that revocation. So it wins
   over a concurrent creation, no clock takes part, and the name is free again afterwards.
 * The token that an invitation becomes has seen only what the invitation had seen.
+  If both sides of a partition redeem an invitation, the earlier token stays.
+* The app of a token is a part of its digest. Cyme 0.4 drops the fields that it does not know, but
+  passes a digest on unchanged, and finds no secret with such a digest. So it refuses the token.
+* The other fields that Cyme 0.4 drops grant nothing. They only grow, so a merge restores them.
 * Only a crowded list forgets: revoked tokens, whose revocation stays, and names whose tokens all
   expired more than a week ago. The revocation of a token that never expires stays for ever.
 
@@ -12,9 +16,14 @@ Laws of catching up:
 
 * A branch is *behind* after its start and after a pause, and accepts no token of the cluster then.
 * It has caught up when it has merged the list of a branch that has caught up. Otherwise it needs
-  the lists of all branches that it or any of those knows, in one round. So branches that are behind
-  do not vouch for each other while one is missing, but a cluster of one or a whole one can start.
-* A branch that had left in order before this one went away is not awaited. Nor is a deleted one.
+  in one round the lists of the present branches, of those that it knows, of those that they know,
+  and so on. So branches that are behind do not vouch for each other while one is missing.
+* A branch has *outlived* those that were absent when it last was not behind. It keeps them on its
+  disk, and does not count them as known. Nor does it count a deleted one. That is safe: an outlived
+  branch waits for this one, unless a third vouches for it, which then knows it. So the chain of
+  known branches always leads to the last one that accepted tokens.
+* A branch that was cut off may have outlived a running one by mistake. It then accepts after a
+  restart what it accepted before, until the two meet.
 * An unreadable file may have had a revocation, so its branch counts as missing.
 * The failure of others puts no branch behind. But a branch that saw no majority may itself have
   been cut off. When a failed branch returns without a restart, it needs that branch's list first.
@@ -29,6 +38,7 @@ from enum import StrEnum
 from hashlib import sha256
 from typing import Final
 
+from cyme.errors import TooLarge
 from cyme.models.access import FIRST_ADMIN, Role, TokenInfo
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import BranchId
@@ -38,8 +48,21 @@ ENTRIES_MAX: Final = 1000
 CROWDED: Final = 800
 #: A full list has room for this many more tokens under names that were revoked.
 REUSED_MAX: Final = 200
+#: The names of all apps and makers must fit into that message too.
+DETAIL_CHARS_MAX: Final = 100_000
 REMEMBERED_S: Final = 7 * 86_400.0
 LIFE_S_MAX: Final = 3650 * 86_400.0
+
+#: The ``became`` of a token that was revoked without the others of its name.
+ENDED: Final = "revoked"
+#: A token names this many of its makers.
+MAKERS_MAX: Final = 8
+
+#: The status warns this long before the end of a token that was used within ``IN_USE_S``.
+WARNING_S: Final = 7 * 86_400.0
+IN_USE_S: Final = 35 * 86_400.0
+#: A use is noted this often at most, because each note is a write on every branch.
+USE_PERIOD_S: Final = 86_400.0
 
 _TICK_S: Final = 0.001
 
@@ -50,6 +73,10 @@ class Purpose(StrEnum):
     ACCESS = "access"
     LOGIN = "login"
     JOIN = "join"
+
+
+#: A token whose whole life is no longer serves one occasion, so its end surprises nobody.
+_OCCASION_S: Final = {Purpose.ACCESS: 600.0, Purpose.JOIN: 86_400.0, Purpose.LOGIN: math.inf}
 
 
 class State(StrEnum):
@@ -66,9 +93,13 @@ class ClusterToken:
     Attributes:
         expires_at: None if it never expires.
         seen: The ids of the revocations of its name that its issuer knew.
-        became: The digest of the token that an invitation was exchanged for.
+        became: The digest of the token that an invitation was exchanged for, or ``ENDED``.
         copies: The branches that are too old for the list and have it as a token of their own,
             each with the moment of creation that it reports.
+        makers: The name of the token that made it, the name of that one's maker, and so on.
+        invitation: The digest of the invitation that it came from.
+        listed_at: The branches through whose route it was made, which also lists and revokes it.
+        used_at: A recent use of a token that expires; 0 if no branch has seen one.
     """
 
     digest: str
@@ -81,6 +112,31 @@ class ClusterToken:
     seen: tuple[str, ...] = ()
     became: str = ""
     copies: tuple[tuple[BranchId, float], ...] = ()
+    makers: tuple[str, ...] = ()
+    invitation: str = ""
+    listed_at: tuple[BranchId, ...] = ()
+    used_at: float = 0.0
+
+    @property
+    def app(self) -> str | None:
+        """The only app that it is good for."""
+        return self.digest.partition(":")[2] or None
+
+    def is_about_to_expire(self, now: float) -> bool:
+        """Return whether somebody relies on it, and it ends soon. Machines join only rarely."""
+        end = _end(self.expires_at)
+        is_in_use = self.used_at and (self.purpose is Purpose.JOIN or now < self.used_at + IN_USE_S)
+        is_lasting = end > self.created_at + _OCCASION_S[self.purpose]
+        return bool(is_in_use) and is_lasting and end <= now + WARNING_S
+
+
+def hash_in(digest: str) -> str:
+    return digest.partition(":")[0]
+
+
+def for_app(digest: str, app: str | None) -> str:
+    """Return the digest of a token that is good for one app, or with None for all."""
+    return hash_in(digest) if app is None else f"{hash_in(digest)}:{app}"
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -130,6 +186,11 @@ class TokenName:
         until = now if self.tokens and own is None else None
         return TokenName(self.name, revocations=(Revocation(branch, at, until),))
 
+    def as_maker(self, now: float) -> tuple[str, ...]:
+        """Return the makers of a token that this name makes."""
+        earlier = (maker for each in self.valid(now) for maker in each.makers)
+        return tuple(dict.fromkeys((self.name, *earlier)))[:MAKERS_MAX]
+
     def ends_own(
         self,
         branch: BranchId,
@@ -152,7 +213,7 @@ class TokenName:
 
 
 def state_of(token: ClusterToken, now: float, *, is_revoked: bool) -> State:
-    if is_revoked:
+    if is_revoked or token.became == ENDED:
         return State.REVOKED
     if token.became:
         return State.USED
@@ -162,9 +223,31 @@ def state_of(token: ClusterToken, now: float, *, is_revoked: bool) -> State:
 def redeemed(invitation: ClusterToken, digest: str, now: float) -> TokenName:
     """Return the change that exchanges an invitation for the token with a digest."""
     access = replace(
-        invitation, digest=digest, purpose=Purpose.ACCESS, created_at=now, expires_at=None
+        invitation,
+        digest=for_app(digest, invitation.app),
+        purpose=Purpose.ACCESS,
+        created_at=now,
+        expires_at=None,
+        invitation=invitation.digest,
     )
-    return TokenName(invitation.name, (replace(invitation, became=digest), access))
+    return TokenName(invitation.name, (replace(invitation, became=access.digest), access))
+
+
+def made_by(maker: str, names: Collection[TokenName], now: float) -> list[str]:
+    """Return the names of the valid tokens that a name has made, also through other tokens."""
+    tokens, line = [each for name in names for each in name.valid(now)], {maker}
+    while more := {it.name for it in tokens if not line.isdisjoint(it.makers)} - line:
+        line |= more
+    return sorted(line - {maker})
+
+
+def without_details(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
+    """Return a list as Cyme 0.4 keeps it."""
+
+    def plain(token: ClusterToken) -> ClusterToken:
+        return replace(token, makers=(), invitation="", listed_at=(), used_at=0.0)
+
+    return tuple(replace(each, tokens=tuple(map(plain, each.tokens))) for each in names)
 
 
 def entries(names: Iterable[TokenName]) -> int:
@@ -174,6 +257,18 @@ def entries(names: Iterable[TokenName]) -> int:
         + sum(2 if it.purpose is Purpose.LOGIN and not it.became else 1 for it in name.tokens)
         for name in names
     )
+
+
+def check_room(names: Collection[TokenName], name: TokenName) -> None:
+    """Raise ``TooLarge`` unless the list has room for one more entry of a name."""
+    tokens = (each for it in names for each in it.tokens)
+    added = (text for it in tokens for text in (it.app or "", *it.makers, *it.listed_at))
+    is_full = entries(names) >= ENTRIES_MAX + (REUSED_MAX if name.revocations else 0)
+    if is_full or sum(map(len, added)) > DETAIL_CHARS_MAX:
+        raise TooLarge(
+            f"The cluster's list of up to {ENTRIES_MAX} tokens and revocations is full. Expired "
+            "tokens make room after a week. A revoked name keeps its place, and can be used again."
+        )
 
 
 def merged(*lists: Iterable[TokenName], now: float) -> tuple[TokenName, ...]:
@@ -191,10 +286,11 @@ def _joined(versions: Sequence[TokenName]) -> TokenName:
     tokens: dict[str, ClusterToken] = {}
     for each in (each for version in versions for each in version.tokens):
         if (first_seen := tokens.setdefault(each.digest, each)) != each:
-            copies = tuple(sorted({*first_seen.copies, *each.copies}))
-            tokens[each.digest] = replace(
-                each, became=max(first_seen.became, each.became), copies=copies
-            )
+            tokens[each.digest] = _both(first_seen, each)
+    first_uses: dict[str, ClusterToken] = {}
+    for each in sorted(tokens.values(), key=lambda it: (it.created_at, it.digest)):
+        if each.invitation and first_uses.setdefault(each.invitation, each) is not each:
+            tokens[each.digest] = replace(each, became=ENDED)
     every = [each for version in versions for each in version.revocations]
     latest = {each.branch: each for each in sorted(every, key=lambda it: (it.branch, it.at))}
     name = TokenName(
@@ -203,6 +299,19 @@ def _joined(versions: Sequence[TokenName]) -> TokenName:
     ends = [each.expires_at for each in name.tokens if name.is_revoked(each)]
     until = max([*ends, *(each.until for each in every)], key=_end, default=None)
     return replace(name, revocations=tuple(replace(each, until=until) for each in latest.values()))
+
+
+def _both(one: ClusterToken, other: ClusterToken) -> ClusterToken:
+    # Two branches may import one secret at the same time; the first import counts.
+    return replace(
+        min(one, other, key=lambda it: (it.created_at, it.issuer)),
+        became=max(one.became, other.became),
+        copies=tuple(sorted({*one.copies, *other.copies})),
+        makers=max(one.makers, other.makers),
+        invitation=max(one.invitation, other.invitation),
+        listed_at=tuple(sorted({*one.listed_at, *other.listed_at})),
+        used_at=max(one.used_at, other.used_at),
+    )
 
 
 def _thinned(name: TokenName, long_ago: float) -> TokenName:
@@ -239,16 +348,18 @@ class CatchUp:
     Attributes:
         returned_at: Identifies the branch's latest start or pause.
         lost: The boot of each branch that had failed while this one saw no majority.
+        outlived: The branches that it does not wait for. Its next life begins with them.
     """
 
-    def __init__(self, here: BranchId) -> None:
+    def __init__(self, here: BranchId, outlived: Iterable[BranchId] = ()) -> None:
+        self.outlived = frozenset(outlived)
         self.returned_at: float | None = None
         self.lost: dict[BranchId, int] = {}
         self.is_behind = True
         self._here = here
         self._answers: Mapping[BranchId, Standing] = {}
         self._known: set[BranchId] = set()
-        self._left: set[BranchId] = set()
+        self._present: set[BranchId] = set()
         self._returned: set[BranchId] = set()
 
     @property
@@ -256,17 +367,26 @@ class CatchUp:
         return not self.is_behind and not self._returned
 
     def observe(
-        self, returned_at: float, infos: Sequence[BranchInfo], remembered: Collection[BranchId]
+        self,
+        returned_at: float,
+        infos: Sequence[BranchInfo],
+        remembered: Collection[BranchId],
+        parted: Collection[str] = (),
     ) -> None:
-        """Note the members, and the branches of the last life that have not appeared."""
+        """Note the members, and the branches of the last life that have not appeared.
+
+        The ``parted`` branches seem to have failed, but are known to run.
+        """
         if returned_at != self.returned_at:
             self.returned_at, self.is_behind, self._answers = returned_at, True, {}
         boots = {each.id: each.boot for each in infos}
         present = {each.id for each in infos if not each.is_absent}
         failed = {each.id for each in infos if each.state is BranchState.FAILED}
-        self._left = (self._left if self.is_behind else boots.keys()) & boots.keys()
-        self._left -= present | failed
-        self._known = {*boots, *remembered} - self._left - {self._here}
+        others = frozenset({*boots, *remembered} - {self._here})
+        # Two branches that leave together must not both count as the last one.
+        if not self.is_behind and self._here in present:
+            self.outlived = others.difference(present, parted)
+        self._known, self._present = set(others - self.outlived), present
         if len(failed) >= len(present):
             self.lost |= {each: boots[each] for each in failed}
         self.lost = {each: boot for each, boot in self.lost.items() if boots.get(each) == boot}
@@ -289,6 +409,7 @@ class CatchUp:
         is_new = is_empty and not self._answers
         if is_whole and (is_vouched or not (is_new or self._missing())):
             self.is_behind = False
+            self.outlived -= self._present
 
     def awaited(self) -> list[BranchId]:
         """Return the branches that keep this one from having caught up."""
@@ -302,5 +423,8 @@ class CatchUp:
         return Standing(has_caught_up=self.has_caught_up, is_whole=is_whole, known=known_branches)
 
     def _missing(self) -> set[BranchId]:
-        needed = self._known.union(*(each.known for each in self._answers.values()))
+        needed, answers = set(self._known), self._answers
+        while more := {it for id_ in needed & answers.keys() for it in answers[id_].known} - needed:
+            needed |= more
+        needed |= self._present
         return needed - {self._here, *(id_ for id_, it in self._answers.items() if it.is_whole)}

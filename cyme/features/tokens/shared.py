@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
 
@@ -21,15 +21,20 @@ from cyme.errors import (
     NotSupported,
     Unavailable,
 )
+from cyme.features.tokens.outlived import OutlivedFile
+from cyme.features.tokens.pending import changes_in
 from cyme.features.tokens.rules import (
+    USE_PERIOD_S,
     CatchUp,
     ClusterToken,
     Purpose,
     Standing,
     State,
     TokenName,
+    hash_in,
     merged,
     state_of,
+    without_details,
 )
 from cyme.greenlets.gather import Results
 from cyme.greenlets.threads import in_thread
@@ -40,7 +45,7 @@ from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.interfaces import TokenKeeping
-from cyme.text.words import listed
+from cyme.text.words import duration, listed
 
 logger = logging.getLogger(__name__)
 
@@ -62,6 +67,7 @@ class TokenList:
 
     names: tuple[TokenName, ...]
     standing: Standing
+    has_details: bool = False  # Cyme 0.4 drops some fields of a token
 
 
 class SharedTokens:
@@ -72,12 +78,22 @@ class SharedTokens:
     """
 
     def __init__(
-        self, path: Path | None, *, own: TokenKeeping, members: Members, peers: Peers, clock: Clock
+        self,
+        path: Path | None,
+        *,
+        own: TokenKeeping,
+        members: Members,
+        peers: Peers,
+        clock: Clock,
+        outlived_path: Path | None = None,
     ) -> None:
         self.doomed: set[str] = set()
         self._own = own
         self._members, self._peers, self._clock = members, peers, clock
-        self._catch_up = CatchUp(peers.here)
+        self._outlived = OutlivedFile(outlived_path)
+        self._parted: Collection[str] = ()
+        #: The tokens whose latest use is not in the list yet. A request waits for no disk.
+        self._used: dict[str, ClusterToken] = {}
         self._names: dict[str, TokenName] = {}
         self._by_digest: dict[str, tuple[ClusterToken, bool]] = {}  # and whether it is revoked
         #: The names with a new revocation that the own tokens have not been searched for.
@@ -93,6 +109,10 @@ class SharedTokens:
             changed=self._index,
         )
         self.writing = self._list.writing
+
+    @cached_property
+    def _catch_up(self) -> CatchUp:
+        return CatchUp(self._peers.here, self._outlived.read())
 
     def names(self) -> tuple[TokenName, ...]:
         self._list.load()
@@ -126,7 +146,7 @@ class SharedTokens:
         """Return a valid token; raise ``NotAuthenticated``, or ``Unavailable`` while behind."""
         self._list.load()
         noun = _NOUNS[purpose]
-        token, is_revoked = self._by_digest.get(digest, (None, False))
+        token, is_revoked = self._by_digest.get(hash_in(digest), (None, False))
         if token is None:
             self.check_caught_up()
             raise NotAuthenticated(
@@ -134,9 +154,13 @@ class SharedTokens:
             )
         if token.purpose is not purpose:
             raise NotAuthenticated(f"This is {_USES[token.purpose]}. Use {_USES[purpose]}.")
-        state = state_of(token, self._clock.wall(), is_revoked=is_revoked)
+        now = self._clock.wall()
+        state = state_of(token, now, is_revoked=is_revoked)
         if state is State.VALID:
             self.check_caught_up()
+            may_warn = token.expires_at is not None and purpose is not Purpose.LOGIN
+            if may_warn and now >= token.used_at + USE_PERIOD_S:
+                self._used[digest] = replace(token, used_at=now)
             return token
         fate = "was used already" if state is State.USED else "was revoked"
         if state is State.EXPIRED:
@@ -167,6 +191,58 @@ class SharedTokens:
             retry_after_s=1.0 if repeats else 5.0,
         ).suggesting(*repeats)
 
+    def refusal(self, *, only_lasting: bool = False) -> str:
+        """Return a clause about why this branch refuses valid tokens; empty if it does not."""
+        if not self.is_in_use():
+            return ""
+        if not self._is_whole():
+            return "it cannot read their file"
+        self._observe()
+        awaited, unreadable = self._catch_up.awaited(), self._catch_up.unreadable()
+        if only_lasting:
+            silent = {*unreadable, *self._peers.unanswered}
+            awaited = [it for it in awaited if it in silent or self._peers.is_absent(it)]
+        return f"it was away, and {listed(awaited)} may know of a revocation" if awaited else ""
+
+    def expiries(self, app: str | None = None) -> list[str]:
+        """Return a clause for each token in use that expires soon, or for those of one app."""
+        now = self._clock.wall()
+        valid = (
+            self._used.get(hash_in(it.digest), it)
+            for name in self.names()
+            for it in name.valid(now)
+        )
+        return [
+            f"the {_NOUNS[it.purpose]} {it.name}, which is in use, expires in "
+            f"{duration((it.expires_at or now) - now)}"
+            for it in sorted(valid, key=lambda it: it.expires_at or now)
+            if it.is_about_to_expire(now) and app in {None, it.app}
+        ]
+
+    def note_parted(self, branches: Collection[str]) -> None:
+        """Note the branches that run behind a partition. This one does not outlive them."""
+        self._parted = branches
+
+    def keep_outlived(self) -> None:
+        """Store which branches the next start need not wait for."""
+        self._observe()
+        if self._catch_up.outlived != self._outlived.stored:
+            with self.writing:
+                self._outlived.keep(self._catch_up.outlived)
+
+    def take_pending(self) -> list[TokenName]:
+        """Merge the changes of ``cyme-branch token``, and return those that are new."""
+        if not self._own.pending() or not self._is_whole():
+            return []
+        with self.writing:
+            texts, before = self._own.pending(), self._names
+            changes = changes_in(texts)
+            self.take(changes)
+            with suppress(CymeError):  # they stay pending until the list is on the disk
+                self._list.merge(())
+                in_thread(partial(self._own.drop_pending, texts))
+            return [it for it in changes if before.get(it.name) != self._names.get(it.name)]
+
     def check_whole(self) -> None:
         if not self._is_whole():
             raise Unavailable(
@@ -176,17 +252,20 @@ class SharedTokens:
                 "token in admin.token in its directory always works."
             )
 
-    def change(self, name: TokenName) -> None:
-        """Store a change that this branch makes."""
+    def change(self, *names: TokenName) -> None:
+        """Store changes that this branch makes."""
         self.check_whole()
-        self._list.merge([name])
+        self._list.merge(names)
 
     def share(self) -> list[BranchId]:
         """Exchange the tokens with the branches that lack them; return those that are too old."""
         self._list.load()
         self._observe()
+        if used := dict(self._used):
+            self.take([TokenName(each.name, (each,)) for each in used.values()])
+            self._used = {key: each for key, each in self._used.items() if key not in used}
         too_old = self._list.share(again=not self._catch_up.has_caught_up)
-        self._observe()
+        self.keep_outlived()
         self._sweep()
         return too_old
 
@@ -202,8 +281,9 @@ class SharedTokens:
     def merge_tokens_here(self, names: tuple[TokenName, ...]) -> TokenList:
         if self._is_whole():
             self.take(names)
-        self._observe()
-        return TokenList(self._list.items, self._catch_up.standing(is_whole=self._is_whole()))
+        self.keep_outlived()  # before it vouches for a branch that has returned
+        standing = self._catch_up.standing(is_whole=self._is_whole())
+        return TokenList(self._list.items, standing, has_details=True)
 
     def _exchange(
         self, branches: list[BranchId], ours: tuple[TokenName, ...]
@@ -221,6 +301,9 @@ class SharedTokens:
             standings |= {branch: each.standing for branch, each in answers.items()}
             if answers:
                 self.take(name for names in lists.values() for name in names)
+            for branch, each in answers.items():
+                if not each.has_details and each.names == without_details(self._list.items):
+                    lists[branch] = self._list.items  # it has all that it can keep
         self._catch_up.note(asked_in, standings)
         return lists
 
@@ -235,13 +318,15 @@ class SharedTokens:
 
     def _observe(self) -> None:
         members = self._members
-        self._catch_up.observe(members.returned_at(), self._peers.infos(), members.remembered())
+        self._catch_up.observe(
+            members.returned_at(), self._peers.infos(), members.remembered(), self._parted
+        )
         self._catch_up.decide(is_whole=self._is_whole(), is_empty=not self._list.items)
 
     def _index(self) -> None:
         before, self._names = self._names, {each.name: each for each in self._list.items}
         self._by_digest = {
-            token.digest: (token, name.is_revoked(token))
+            hash_in(token.digest): (token, name.is_revoked(token))
             for name in self._names.values()
             for token in name.tokens
         }

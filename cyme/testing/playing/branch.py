@@ -22,6 +22,7 @@ from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.schedules.unsent import UnsentRuns
+from cyme.features.tokens.shared import SharedTokens
 from cyme.greenlets.part import Part
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
@@ -41,6 +42,7 @@ from cyme.testing.playing.scene import APP, BRANCH, BROKER, KILLED, Scene, workd
 from cyme.testing.store import MemoryStore
 from cyme.testing.surveys import FakeBrowser, FakeSurveys
 from cyme.testing.tasks import FakeTaskGateway
+from cyme.testing.tokens import FakeTokenKeeping
 from cyme.testing.worker_logs import FakeWorkerLogs
 from cyme.testing.workers import FakeMachine
 
@@ -113,6 +115,9 @@ class Branch:
             "journal": Journal(clock, BRANCH),
             "members": members,
             "peers": peers,
+            "cluster_tokens": SharedTokens(
+                None, own=FakeTokenKeeping(), members=members, peers=peers, clock=clock
+            ),
             "default_result_backend": None,
             "supervisor": supervisor,
             "known_applications": known,

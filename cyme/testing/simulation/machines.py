@@ -11,7 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cyme.features.tokens.rules import TokenName
-from cyme.models.records import EPOCH_STAMP, Instance, Record, Stamp, WorkerSpec
+from cyme.models.records import EPOCH_STAMP, BranchId, Instance, Record, Stamp, WorkerSpec
 from cyme.models.sync_items import Key, joined, key_of
 
 if TYPE_CHECKING:
@@ -60,6 +60,7 @@ class Disk:
     ran_at: float = 0.0
     full: bool = False
     tokens: tuple[TokenName, ...] = ()
+    outlived: frozenset[BranchId] = frozenset()
 
     def merge(self, record: Record) -> tuple[Record | None, Record]:
         """Make a record durable, and return the stored record before and after the merge."""

@@ -2,6 +2,7 @@
 
 A revocation is *binding* from the moment that all branches which are not behind have it. Before
 that, a branch that is cut off cannot know it. Afterwards no branch may accept the token again.
+A branch that has outlived a running one was cut off. It counts as such while it is down too.
 An exchange takes no time, and needs a way in both directions.
 """
 
@@ -56,6 +57,11 @@ class _Keeper:
         returned_at = life.now if is_stalled else cluster.fence.raised_at
         self.catch_up.observe(returned_at, self._infos, life.node.remembered())
         self.catch_up.decide(is_whole=True, is_empty=not self.names)
+        disk, outlived = life.machine.disk, self.catch_up.outlived
+        if not disk.full:
+            disk.outlived = outlived
+        elif disk.outlived - outlived:
+            disk.outlived = frozenset()
 
     def take(self, names: tuple[TokenName, ...]) -> None:
         if names is not self.names:
@@ -87,6 +93,8 @@ class SimulatedTokens:
         self.binding: set[str] = set()
         self._world, self._random, self._until = world, random, until
         self._keepers: dict[Life, _Keeper] = {}
+        #: The running branches that each machine has outlived.
+        self._mistakes: dict[str, frozenset[BranchId]] = {}
         world.timeline.after(TOKEN_SHARING_PERIOD_S, self._step)
 
     def no_revoked_token_is_accepted(self, keeper: _Keeper) -> None:
@@ -112,7 +120,11 @@ class SimulatedTokens:
         world.timeline.after(TOKEN_SHARING_PERIOD_S, self._step)
         self._keepers = {
             life: self._keepers.get(life)
-            or _Keeper(life, life.machine.disk.tokens, CatchUp(BranchId(life.machine.branch)))
+            or _Keeper(
+                life,
+                life.machine.disk.tokens,
+                CatchUp(BranchId(life.machine.branch), life.machine.disk.outlived),
+            )
             for life in world.lives()
         }
         acting = [each for life, each in self._keepers.items() if life.acts and life.node.joined]
@@ -128,9 +140,26 @@ class SimulatedTokens:
             if life.paused and not keeper.catch_up.is_behind:  # a long pause puts it behind
                 keeper.observe()
         ahead = [each for each in self._keepers.values() if not each.catch_up.is_behind]
+        of_cut_off = self._revoked_at_cut_off(ahead)
         if any(not each.life.machine.disk.full for each in ahead):
-            self.binding |= set.intersection(*(each.digests()[1] for each in ahead))
+            self.binding |= set.intersection(*(each.digests()[1] for each in ahead), *of_cut_off)
             world.watch.figures.revocations = len(self.binding)
+
+    def _revoked_at_cut_off(self, ahead: Sequence[_Keeper]) -> list[set[str]]:
+        """Return the revoked digests of each machine that has outlived a running one."""
+        running, revoked = {each.life.machine.branch for each in ahead}, []
+        for name, machine in self._world.machines.items():
+            earlier = self._mistakes.get(name, frozenset())
+            suspects = {*earlier, *running} if machine.branch in running else earlier
+            self._mistakes[name] = machine.disk.outlived & suspects
+            if self._mistakes[name]:
+                names = machine.disk.tokens
+                revoked.append({it.digest for of in names for it in of.tokens if of.is_revoked(it)})
+        return revoked
+
+    def accepting(self) -> list[str]:
+        """Return the running branches that accept tokens."""
+        return sorted(it.life.name for it in self._keepers.values() if it.catch_up.has_caught_up)
 
     def _request(self, keeper: _Keeper, name: str) -> None:
         life, token_name = keeper.life, keeper.named(name)

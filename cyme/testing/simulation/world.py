@@ -203,6 +203,7 @@ class World:
             seed=self.random.getrandbits(64),
             joins=() if self.beacon else self._seeds(machine),
             known=machine.disk.known,
+            gone=machine.disk.gone,
             is_stale=0 < machine.disk.ran_at < self.wall - STALE_AFTER_S,
             policy=self.policy,
         )

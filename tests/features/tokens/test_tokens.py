@@ -5,6 +5,8 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.branch.offline_tokens import DirectoryTokens
+from cyme.branch.tokens import TokenFile
 from cyme.controller import shared_list
 from cyme.errors import (
     Conflict,
@@ -18,7 +20,8 @@ from cyme.errors import (
     TooLarge,
     Unavailable,
 )
-from cyme.features.tokens import use_cases
+from cyme.features.tokens import rules
+from cyme.features.tokens.of_branches import BranchTokens
 from cyme.features.tokens.rules import LIFE_S_MAX, REMEMBERED_S, Purpose, State
 from cyme.features.tokens.shared import SharedTokens
 from cyme.features.tokens.use_cases import ClusterTokens
@@ -28,9 +31,11 @@ from tests.controller.house import ADMIN
 from tests.controller.town import Town
 
 
-def issue(house, name="ann", purpose=Purpose.ACCESS, life_s=None):
+def issue(house, name="ann", purpose=Purpose.ACCESS, life_s=None, by=ADMIN.name, app=None):
     tokens = house.service.cluster_tokens
-    return tokens.issue(name, Role.OPERATOR, purpose, life_s=life_s, caller=ADMIN).token
+    return tokens.issue(
+        name, Role.OPERATOR, purpose, life_s=life_s, app=app, caller=replace(ADMIN, name=by)
+    ).token
 
 
 def revoke(house, name="ann"):
@@ -64,11 +69,19 @@ def step(*houses):
 def restart(house, directory):
     path = directory / f"{house.peers.here}.json"
     house.shared_tokens = SharedTokens(
-        path, own=house.kept_tokens, members=house.members, peers=house.peers, clock=house.clock
+        path,
+        outlived_path=path.with_suffix(".outlived"),
+        own=house.kept_tokens,
+        members=house.members,
+        peers=house.peers,
+        clock=house.clock,
     )
     service = house.service
+    service.tokens = BranchTokens(
+        service.context, service.branches, house.kept_tokens, house.shared_tokens
+    )
     service.cluster_tokens = ClusterTokens(service.context, house.shared_tokens, service.tokens)
-    house.peers.serve(house.shared_tokens, service.cluster_tokens)
+    house.peers.serve(house.shared_tokens, service.cluster_tokens, service.tokens)
     return path
 
 
@@ -89,6 +102,8 @@ def make_old(town, old):
     def answer(branch, call, arguments):
         if branch == old and call == "merge_tokens_here" and old not in town.cut:
             raise NotSupported("It does not know the call.")
+        if branch == old and call == "put_token_here":
+            return town[old].kept_tokens.put(*map(arguments.get, ("name", "role", "secret")))
         return town.carry(branch, call, arguments)
 
     for house in town:
@@ -330,6 +345,7 @@ def test_a_branch_that_is_too_old_gets_a_copy_until_the_token_ends(cluster):
     secret = issue(cluster["b1"])
     issue(cluster["b1"], "brief", life_s=60)
     issue(cluster["b1"], "m4", Purpose.JOIN)
+    issue(cluster["b1"], "ci", app="shop")
     assert (list(old), old["ann"].token) == (["ann", "brief"], secret)
     assert cluster["b1"].service.cluster_tokens.lacking(secret) == []
     assert revoke(cluster["b2"]) == []
@@ -376,7 +392,7 @@ def test_what_is_refused(cluster, monkeypatch):
     house.kept_tokens.put("own", Role.VIEWER, None)
     with pytest.raises(Conflict, match="already"):
         issue(house, "own")
-    monkeypatch.setattr(use_cases, "ENTRIES_MAX", 1)
+    monkeypatch.setattr(rules, "ENTRIES_MAX", 1)
     secret = issue(house)
     house.members.forwarded.clear()
     for refused in (issue, revoke):
@@ -386,3 +402,82 @@ def test_what_is_refused(cluster, monkeypatch):
     revoke(house)
     assert statuses(cluster, secret) == [401] * 3
     assert statuses(cluster, issue(house)) == [200] * 3
+
+
+def test_a_branch_does_not_wait_for_one_that_it_has_outlived(cluster, tmp_path):
+    revoked, valid = issue(cluster["b1"]), issue(cluster["b1"], "bob")
+    down(cluster, "b2", "b3")
+    revoke(cluster["b1"])
+    for _ in range(2):
+        up(cluster, tmp_path, "b1")
+        step(cluster["b1"])
+        assert (status(cluster["b1"], revoked), status(cluster["b1"], valid)) == (401, 200)
+    down(cluster, "b1")
+    for _ in range(2):  # a branch that is behind outlives nobody, however long it waits
+        up(cluster, tmp_path, "b2")
+        cluster["b2"].clock.advance(1e7)
+        step(cluster["b2"])
+        assert status(cluster["b2"], revoked) == 503
+
+
+def test_a_branch_that_has_returned_is_awaited_again(cluster, tmp_path):
+    secret = issue(cluster["b1"])
+    down(cluster, "b2", "b3")
+    step(cluster["b1"])
+    up(cluster, tmp_path, "b2")
+    step(cluster["b2"])
+    down(cluster, "b1")
+    revoke(cluster["b2"])
+    down(cluster, "b2")
+    up(cluster, tmp_path, "b1")
+    step(cluster["b1"])
+    assert status(cluster["b1"], secret) == 503
+
+
+def test_an_invitation_outlasts_its_issuer_and_keeps_its_app_and_maker(cluster):
+    invitation = issue(cluster["b1"], purpose=Purpose.LOGIN, life_s=60, app="shop")
+    down(cluster, "b1")
+    made = cluster["b2"].service.cluster_tokens.redeem(invitation)
+    tokens = cluster["b3"].service.cluster_tokens
+    assert tokens.authenticate({}.get, made.token) == Caller(Role.OPERATOR, "ann", app="shop")
+    assert tokens.made_by(ADMIN.name) == ["ann"]
+    with pytest.raises(NotAuthenticated, match="used already"):
+        tokens.redeem(invitation)
+
+
+def test_a_cascade_ends_what_a_name_has_made_but_not_the_token_of_the_caller(cluster):
+    line = {"ann": "root", "bob": "ann", "ci": "bob", ADMIN.name: "ann", "tv": ADMIN.name}
+    secrets = {name: issue(cluster["b1"], name, by=maker) for name, maker in line.items()}
+    for name in ("ann", "bob"):
+        revoke(cluster["b2"], name)
+    assert cluster["b2"].service.cluster_tokens.revoke_with_made("ann", caller=ADMIN) == (
+        ["ci"],
+        [],
+    )
+    assert [it for it in line if status(cluster["b3"], secrets[it]) == 200] == [ADMIN.name, "tv"]
+
+
+def test_every_branch_warns_of_a_token_that_one_has_seen_in_use(cluster):
+    used = issue(cluster["b1"], "ci", life_s=30 * 86_400)
+    issue(cluster["b1"], "idle", life_s=30 * 86_400)
+    status(cluster["b2"], used)
+    step(cluster["b2"])
+    assert cluster["b3"].shared_tokens.expiries() == []
+    cluster["b3"].clock.advance(24 * 86_400)
+    (warning,) = cluster["b3"].shared_tokens.expiries()
+    assert warning.startswith("the token ci, which is in use, expires in 6")
+    assert cluster["b3"].shared_tokens.expiries("shop") == []
+
+
+def test_the_command_of_a_machine_changes_the_tokens_of_the_cluster(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr("cyme.branch.tokens.POLL_PERIOD_S", 0.0)
+    house, command = cluster["b1"], DirectoryTokens(tmp_path)
+    house.kept_tokens = TokenFile(tmp_path / "tokens.json")
+    (tmp_path / "cluster-tokens.json").symlink_to(restart(house, tmp_path))
+    secret = command.create("ann", Role.ADMIN)
+    step(house)
+    assert (status(cluster["b2"], secret), house.kept_tokens.pending()) == (200, ())
+    command.revoke("ann")
+    again = command.create("ann", Role.ADMIN)
+    step(house)
+    assert [status(cluster["b2"], it) for it in (secret, again)] == [401, 200]

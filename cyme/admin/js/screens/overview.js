@@ -41,6 +41,8 @@ const STATES = [
   "stopped",
 ];
 
+const ALL_APPS = "needs a token for all apps";
+
 export async function mount(root, /** @type {Context} */ context) {
   const { live, signal } = context;
   const lead = h("p", { class: "lead" });
@@ -206,13 +208,13 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       "Tasks a second",
       href("tasks"),
       () => figure(tasks()?.rate),
-      () => `${count(tasks()?.succeeded)} done in 10 minutes`,
+      () => (tasks() === null ? ALL_APPS : `${count(tasks()?.succeeded)} done in 10 minutes`),
     ),
     tile(
       "Failures",
       href("tasks", { state: "FAILURE" }),
       () => (failing() === null ? "–" : percent(failing())),
-      () => `${count(tasks()?.failed)} failed, ${count(tasks()?.retried)} retried`,
+      () => (tasks() === null ? ALL_APPS : `${count(tasks()?.failed)} failed, ${count(tasks()?.retried)} retried`),
       () => (failing() > 0.05 ? "bad" : ""),
     ),
     tile(
@@ -298,6 +300,7 @@ function throughput(/** @type {Context} */ context) {
       const series = finished.some(hasTasks) ? finished : (tasks?.series ?? []);
       chart.update(series.map(([at, succeeded, failed]) => [at, failed / step, succeeded / step]));
       const isQuiet = !series.some(hasTasks);
+      if (tasks === null) none.replaceChildren(`This chart ${ALL_APPS}. Tasks has that of your app.`);
       none.hidden = !isQuiet;
       chart.node.hidden = isQuiet;
     },

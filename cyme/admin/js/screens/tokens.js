@@ -1,8 +1,8 @@
-/* Creates and revokes the tokens of a branch. A token's secret is shown once. */
+/* Creates and revokes the tokens of the cluster. A token's secret is shown once. */
 
 import { confirm, field, openDialog } from "../widgets/dialog.js";
 import { h } from "../dom.js";
-import { badge, button, code, empty, failed, notice, screenHead, select, time } from "../parts.js";
+import { badge, button, code, empty, failed, notice, screenHead, time } from "../parts.js";
 import { createTable } from "../table/table.js";
 import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
@@ -15,20 +15,20 @@ const ROLES = [
 const RANK = { viewer: 1, operator: 2, admin: 3 };
 const TONES = { viewer: "idle", operator: "info", admin: "warn" };
 
-/** @typedef {"/branches/{}/tokens/{}/"} TokenPath */
-
 export async function mount(root, /** @type {Context} */ context) {
   const { live, session, signal } = context;
-  if (!session.may("admin")) {
+  if (!session.may("admin") || session.app) {
     root.append(
-      screenHead({ title: "Tokens", lead: "Tokens control access to a branch." }),
+      screenHead({ title: "Tokens", lead: "Tokens control access to the cluster." }),
       empty({
         icon: "tokens",
         title: "Only administrators manage tokens",
         body: h(
           "p",
           {},
-          session.isLoggedIn ? `Your token has the role ${session.role}. ` : "You are the local operator. ",
+          session.isLoggedIn
+            ? `Your token has the role ${session.role}${session.app && ` in the app ${session.app} alone`}. `
+            : "You are the local operator. ",
           "Log in with an admin token. At its first start, the branch wrote one into ",
           h("code", {}, "admin.token"),
           " in its directory.",
@@ -49,41 +49,44 @@ class TokensScreen {
   /** @type {Context} */
   #context;
   #root;
-  #branch;
+  #missing = h("span", { class: "quiet" });
   #problem = null;
   #generation = 0;
 
   constructor(root, /** @type {Context} */ context) {
     this.#root = root;
     this.#context = context;
-    this.#branch = context.query.get("branch") || context.session.branch;
   }
 
   start() {
-    const { live, session, query } = this.#context;
+    const { session, query } = this.#context;
     this.many = tally("token");
     this.table = createTable({
       label: "Tokens",
-      /** @type {TableColumn<Schema.TokenReply>[]} */
+      key: (/** @type {Schema.AnyTokenReply} */ row) => `${row.name} ${row.branch} ${row.created_at}`,
+      /** @type {TableColumn<Schema.AnyTokenReply>[]} */
       columns: [
         {
           id: "name",
           label: "Name",
           head: true,
           value: (row) => row.name,
-          render: (row) => [
-            h("span", { class: "strong" }, row.name),
-            row.name === session.name &&
-              this.#branch === session.branch &&
-              session.isLoggedIn &&
-              badge("yours", "accent"),
-          ],
+          render: (row) => [h("span", { class: "strong" }, row.name), this.#isMine(row) && badge("yours", "accent")],
         },
         {
           id: "role",
           label: "Role",
           value: (row) => RANK[row.role],
           render: (row) => badge(row.role, TONES[row.role]),
+        },
+        { id: "reach", label: "For", value: reachOf },
+        { id: "made_by", label: "Made by", value: (row) => row.made_by.join(" ← ") },
+        {
+          id: "expires_at",
+          label: "Expires",
+          value: (row) => row.expires_at ?? "never",
+          render: (row) =>
+            row.state === "expired" ? badge("expired", "idle") : (row.expires_at?.slice(0, 10) ?? "never"),
         },
         {
           id: "created_at",
@@ -116,18 +119,14 @@ class TokensScreen {
           ? failed(this.#problem, () => this.#load())
           : empty({
               icon: "tokens",
-              title: "This branch has no tokens",
+              title: "There are no tokens",
               body: "Create one for each person and program, with the lowest role that is enough.",
             }),
     });
-    const branches = live.branches.all().map((row) => row.id);
-    if (!branches.includes(this.#branch)) branches.push(this.#branch);
     this.#root.append(
       screenHead({
         title: "Tokens",
-        lead:
-          "Tokens control access to a branch. These are valid only on the branch that created them; " +
-          "cyme token list also shows those of the cluster. Revoking a token ends its sessions.",
+        lead: "Tokens control access to the cluster. Revoking a token ends its sessions.",
         actions: [button("New token", { kind: "primary", icon: "plus", run: () => this.#create() })],
       }),
       session.open &&
@@ -141,18 +140,7 @@ class TokensScreen {
             " to change that.",
           ),
         }),
-      h(
-        "div",
-        { class: "toolbar" },
-        select({
-          label: "Tokens of the branch",
-          hideLabel: false,
-          value: this.#branch,
-          options: branches.sort(),
-          run: (id) => this.#choose(id),
-        }),
-        this.many.node,
-      ),
+      h("div", { class: "toolbar" }, this.many.node, this.#missing),
       this.table.node,
     );
     void this.#load();
@@ -166,10 +154,11 @@ class TokensScreen {
   async #load() {
     const generation = ++this.#generation;
     try {
-      const rows = await this.#context.api.get(/** @type {"/branches/{}/tokens/"} */ (this.#path("")));
+      const { tokens, missing } = await this.#context.api.get("/cluster/access/");
       if (generation !== this.#generation) return;
       this.#problem = null;
-      this.#show(rows);
+      this.#missing.textContent = missing.length ? `Without the own tokens of ${missing.join(", ")}: no answer.` : "";
+      this.#show(tokens);
     } catch (error) {
       if (generation !== this.#generation) return;
       this.#problem = error;
@@ -177,20 +166,20 @@ class TokensScreen {
     }
   }
 
-  #show(/** @type {Schema.TokenReply[]} */ rows) {
+  #show(/** @type {Schema.AnyTokenReply[]} */ rows) {
     this.table.setRows(rows);
     this.table.retell();
     this.many.update(this.table);
   }
 
-  #choose(id) {
-    this.#branch = id;
-    this.#context.setQuery({ branch: id === this.#context.session.branch ? "" : id });
-    void this.#load();
+  #isMine(/** @type {Schema.AnyTokenReply} */ row) {
+    const { session } = this.#context;
+    return session.isLoggedIn && row.name === session.name && [null, session.branch].includes(row.branch);
   }
 
   async #create() {
-    const branch = this.#branch;
+    const { api, live } = this.#context;
+    const apps = live.apps.all().map((row) => [row.name, `only ${row.name}`]);
     const fields = {
       name: field({
         name: "name",
@@ -200,15 +189,18 @@ class TokensScreen {
         attributes: { maxlength: 128 },
       }),
       role: field({ name: "role", label: "Role", type: "select", options: ROLES }),
+      app: field({ name: "app", label: "Apps", type: "select", options: [["", "all apps"], ...apps] }),
+      expires: field({ name: "expires", label: "Expires after", placeholder: "90d", hint: "Empty: never." }),
     };
     const make = () => {
       const name = fields.name.value().trim() || this.#freeName(fields.role.value());
-      return this.#context.api.put(/** @type {TokenPath} */ (this.#path(name)), {
-        query: { role: fields.role.value() },
+      const [app, expires] = [fields.app.value(), fields.expires.value().trim()];
+      return api.put(api.path("cluster", "tokens", name), {
+        query: { role: fields.role.value(), ...(app && { app }), ...(expires && { expires }) },
       });
     };
     const made = await openDialog({
-      title: `New token for ${branch}`,
+      title: "New token",
       body: h(
         "div",
         { class: "form" },
@@ -218,7 +210,7 @@ class TokensScreen {
       actions: [{ label: "Cancel" }, { label: "Create token", kind: "primary", run: make, fields }],
     }).done;
     if (!made) return;
-    showSecret(made, branch);
+    showSecret(made);
     await this.#load();
   }
 
@@ -229,9 +221,19 @@ class TokensScreen {
     return `${role}-${number}`;
   }
 
-  async #revoke(/** @type {Schema.TokenReply} */ row) {
-    const { api, session } = this.#context;
-    const isMine = session.isLoggedIn && row.name === session.name && this.#branch === session.branch;
+  async #revoke(/** @type {Schema.AnyTokenReply} */ row) {
+    const { api } = this.#context;
+    const isMine = this.#isMine(row);
+    const { tokens } = await api.get("/cluster/access/", { query: { made_by: row.name } });
+    const cascade = field({
+      name: "cascade",
+      label: "Those tokens",
+      type: "select",
+      options: [
+        ["keep", "stay valid"],
+        ["end", "are revoked too, except yours"],
+      ],
+    });
     const sure = await confirm({
       title: `Revoke ${row.name}?`,
       body: h(
@@ -243,6 +245,8 @@ class TokensScreen {
           "Requests with this token are refused from now on, and streams that were opened with it end. " +
             "You cannot undo this.",
         ),
+        tokens.length > 0 && h("p", {}, `${row.name} has made ${tokens.map((each) => each.name).join(", ")}.`),
+        tokens.length > 0 && !row.branch && cascade.node,
         isMine && h("p", {}, h("strong", {}, "You are logged in with this token, and will be logged out.")),
       ),
       action: "Revoke",
@@ -250,18 +254,24 @@ class TokensScreen {
       typed: row.role === "admin" ? row.name : "",
     });
     if (!sure) return;
-    await api.delete(/** @type {TokenPath} */ (this.#path(row.name)));
+    const query = { force: isMine };
+    if (row.branch) await api.delete(api.path("branches", row.branch, "tokens", row.name), { query });
+    else
+      await api.delete(api.path("cluster", "tokens", row.name), {
+        query: { ...query, cascade: cascade.value() === "end" },
+      });
     toast(`${row.name} is revoked`);
     if (!isMine) await this.#load();
   }
-
-  #path(name) {
-    const { api } = this.#context;
-    return name ? api.path("branches", this.#branch, "tokens", name) : api.path("branches", this.#branch, "tokens");
-  }
 }
 
-function showSecret(/** @type {Schema.NewTokenReply} */ { name, role, token }, branch) {
+function reachOf(/** @type {Schema.AnyTokenReply} */ row) {
+  if (row.purpose === "join") return "joining machines";
+  const reach = row.branch ? `branch ${row.branch}` : row.app ? `app ${row.app}` : "the cluster";
+  return row.purpose === "login" ? `one login to ${reach}` : reach;
+}
+
+function showSecret(/** @type {Schema.NewClusterTokenReply} */ { name, role, token, app, warning }) {
   openDialog({
     title: `The token ${name}`,
     body: [
@@ -271,10 +281,11 @@ function showSecret(/** @type {Schema.NewTokenReply} */ { name, role, token }, b
         body: "Copy it now, and store it as a secret. The branch stores only its hash.",
       }),
       code(token, { copy: true }),
+      Boolean(warning) && notice({ kind: "warn", title: "This app is not separated from the others", body: warning }),
       h(
         "p",
         { class: "quiet" },
-        `Role ${role}, for branch ${branch}. Programs send it as `,
+        `Role ${role}, for ${app ? `the app ${app}` : "all apps"}. Programs send it as `,
         h("code", {}, "Authorization: Bearer TOKEN"),
         ".",
       ),

@@ -14,7 +14,7 @@ from cyme.errors import CymeError, NotSupported
 from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
 from cyme.features.diagnosis.rules.case import MINUTE_S
-from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts
+from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, refuses_tokens
 from cyme.features.diagnosis.rules.compatibility import (
     as_received,
     findings_behind,
@@ -24,6 +24,7 @@ from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.memory import MINUTES
 from cyme.features.diagnosis.rules.observations import observed
+from cyme.features.tokens.shared import SharedTokens
 from cyme.latest import Latest
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Instance
@@ -57,6 +58,7 @@ class ClusterFactFinder(UseCases):
     _statuses: InstanceStatuses
     _vitals: Vitals
     _feed: Feed
+    _tokens: SharedTokens
     _not_joined: Callable[[], str]
     _lasting_findings: Callable[[], Sequence[Finding]]
     _clock_behind_s: Callable[[BranchId], float]
@@ -103,13 +105,16 @@ class ClusterFactFinder(UseCases):
             brokers={it.name: self._find.broker_of(it).masked_url for it in self._records.apps()},
             observed=(*self._fresh(), *(it for it in of_branches if it.cause not in _FRESH)),
             fenced=here if view.fenced and not has_left else "",
+            expiries=tuple(self._tokens.expiries()),
             silent=silent,
         )
 
     @remote(writes=False)
     def observed_here(self) -> Diagnosis:
         """Return the lasting findings that this branch has made from its own observations."""
-        own = (each for each in self._lasting_findings() if each.observation is not None)
+        own = [each for each in self._lasting_findings() if each.observation is not None]
+        if refusal := self._tokens.refusal(only_lasting=True):
+            own.insert(0, refuses_tokens(self._peers.here, refusal))
         return for_any_release(Diagnosis(findings=tuple(own)[:OBSERVED_MAX]))
 
     def ask_branches(self) -> tuple[list[Finding], tuple[str, ...]]:

@@ -111,6 +111,7 @@ CATALOGUE: Final = {
     Cause.ADDITION_MISSING: Entry(older=Cause.SENT_ELSEWHERE),
     Cause.BRANCH_FENCED: Entry(),
     Cause.ROTATION_UNFINISHED: Entry(older=Cause.BRANCH_FENCED),
+    Cause.TOKENS_REFUSED: Entry(),
     Cause.CLOCK_DIFFERS: Entry(observed=(AlertKind.CLOCK_DIFFERS,)),
     Cause.ALERT_UNDELIVERED: Entry(observed=(AlertKind.ALERT_UNDELIVERED,)),
     Cause.SCHEDULE_LATE: Entry(observed=(AlertKind.SCHEDULE_LATE,)),

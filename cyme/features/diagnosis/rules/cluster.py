@@ -54,6 +54,7 @@ class ClusterFacts:
         fenced: The id of that branch if it is fenced; else empty.
         silent: The branches that did not report those in time.
         of_brokers: The findings of the brokers' event leaders.
+        expiries: A clause for each token in use that expires soon.
     """
 
     now: float
@@ -67,6 +68,7 @@ class ClusterFacts:
     fenced: str = ""
     silent: tuple[str, ...] = ()
     of_brokers: tuple[Finding, ...] = ()
+    expiries: tuple[str, ...] = ()
 
 
 _WAITING_FOR_BROKER: Final = frozenset({InstanceState.PENDING, InstanceState.UNKNOWN})
@@ -80,7 +82,7 @@ def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     findings = (*brokers.findings, *(each for each in made if isinstance(each, Finding)))
     gaps = (f"the alerts of {listed(facts.silent)} (no answer in time)",) if facts.silent else ()
     cluster = Diagnosis(findings=findings, unknown=gaps, is_whole=not gaps)
-    whole = without_effects(together([brokers, cluster]))
+    whole = without_effects(together([Diagnosis(notes=facts.expiries), brokers, cluster]))
     explained = behind_partitions(if_isolated(whole.findings, facts.here, facts.branches))
     return replace(whole, findings=tuple(disks_first(explained, facts.owners)))
 
@@ -122,6 +124,20 @@ def _fenced(facts: ClusterFacts) -> Iterator[Finding]:
             ),
             remedy=Remedy(RemedyAction.DESCRIBE_BRANCH, branch=facts.fenced),
         )
+
+
+def refuses_tokens(branch: str, why: str) -> Finding:
+    return Finding(
+        cause=Cause.TOKENS_REFUSED,
+        reason=f"The branch {branch} refuses the tokens of the cluster: {why}.",
+        remedy=Remedy(RemedyAction.DESCRIBE_BRANCH, branch=branch),
+        advice="Start the other branches. If one is gone for good, run 'cyme delete branch NAME' "
+        f"on the machine of {branch}, where admin.token works, and repeat the latest revocations.",
+    )
+
+
+def _refusing(facts: ClusterFacts) -> Iterator[Finding]:
+    return (each for each in facts.observed if each.cause is Cause.TOKENS_REFUSED)
 
 
 def _is_well(worker: WorkerFacts) -> bool:
@@ -168,6 +184,7 @@ def _unless_repeated(finding: Finding, subject: str) -> Fallback:
 CLUSTER_RULES: Final[tuple[Rule[ClusterFacts], ...]] = (
     silent_branches,
     _fenced,
+    _refusing,
     _instances_down,
     _observed,
 )

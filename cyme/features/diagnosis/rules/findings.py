@@ -86,6 +86,7 @@ class Cause(StrEnum):
     ADDITION_MISSING = "addition-missing"
     BRANCH_FENCED = "branch-fenced"
     ROTATION_UNFINISHED = "rotation-unfinished"
+    TOKENS_REFUSED = "tokens-refused"
     CLOCK_DIFFERS = "clock-differs"
     ALERT_UNDELIVERED = "alert-undelivered"
     SCHEDULE_LATE = "schedule-late"

@@ -1,0 +1,181 @@
+"""The checks of a request with the token of an app. Each raises, or narrows the parameters."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any
+
+from cyme.api.operations import ApiRequest
+from cyme.api.workers import app_changes, instance_changes
+from cyme.brokers.keys import broker_key
+from cyme.errors import Forbidden, NotFound
+from cyme.features.tokens.separation import check_change
+from cyme.models.access import Caller
+from cyme.models.bundles import with_one_place
+from cyme.models.changes import instance_spec_with, spec_with
+from cyme.models.parameters import check_changes
+from cyme.models.records import ReleaseState
+from cyme.models.worker_spec import WORKER_PARAMETERS, WorkerSpec
+from cyme.service.service import Service
+
+
+@dataclass(frozen=True, slots=True)
+class Scoped:
+    """A request, the app of its token, and the names in its path."""
+
+    service: Service
+    req: ApiRequest
+    app: str
+    names: Mapping[str, str]
+
+    def require(self, is_allowed: object, action: str) -> None:
+        if not is_allowed:
+            raise refusal(self.req.caller, action)
+
+    def app_of(self, instance: str) -> str | None:
+        """Return the app of an instance, also of a deleted one, whose log and events remain."""
+        record = self.service.parts.records.instance_or_tombstone(instance)
+        return record.app if record else None
+
+    def require_instance(self, name: str | None) -> None:
+        self.require(self.app_of(name or "") in {None, self.app}, f"use the instance {name!r}")
+
+    @property
+    def spec(self) -> WorkerSpec:
+        record = self.service.parts.records.app(self.app)
+        return record.spec if record else WorkerSpec()
+
+
+def refusal(caller: Caller, action: str) -> Forbidden:
+    return Forbidden(
+        f"The token {caller.name!r} is only for the app {caller.app!r}, so it cannot {action}. "
+        "That needs a token for all apps."
+    )
+
+
+# --- what a request names ------------------------------------------------------------------------
+
+
+def one_app(it: Scoped) -> None:
+    """Set the parameter ``app``, which takes one name."""
+    given = it.req.given
+    it.require(given.get("app") in {None, it.app} and not given.get("unmanaged"), "use another app")
+    it.req.given = {**given, "app": it.app}
+
+
+def some_apps(it: Scoped) -> None:
+    """Set the parameter ``app``, which takes a list."""
+    it.require(set(it.req.given.get("app") or ()) <= {it.app}, "use another app")
+    it.req.given = {**it.req.given, "app": (it.app,)}
+
+
+def own_instance(it: Scoped) -> None:
+    for name in (it.names.get("name"), it.req.given.get("name"), it.req.given.get("instance")):
+        it.require_instance(name)
+
+
+def known_instance(it: Scoped) -> None:
+    """Check an instance for an operation that also reaches workers without a record."""
+    name = it.names["name"]
+    it.require(it.app_of(name) == it.app, f"use the instance {name!r}")
+
+
+def own_task(it: Scoped) -> None:
+    it.require(it.service.task_reports.find(it.names["task"]).app == it.app, "use this task")
+
+
+def no_foreign_task(it: Scoped) -> None:
+    """Check a task that may not have run yet. Apps can share a result backend."""
+    with suppress(NotFound):
+        it.require(
+            it.service.task_reports.find(it.names["task"]).app in {None, it.app}, "use this task"
+        )
+
+
+def own_queue(it: Scoped) -> None:
+    """Refuse the messages of a queue that another app has at the same broker."""
+    name, find, parts = it.names["name"], it.service.find, it.service.parts
+    ours = parts.namespace_of(broker_key(find.broker_of(find.app(it.app))))
+    for app in parts.records.apps():
+        if app.name != it.app and parts.namespace_of(broker_key(find.broker_of(app))) == ours:
+            is_shared = parts.records.queue(app.name, name) or find.own_queue(app, name)
+            it.require(not is_shared, f"use the queue {name!r}, which another app has too")
+
+
+def own_subject(it: Scoped) -> None:
+    """Check the subject of a diagnosis. The name of a task may belong to any app."""
+    subject, records = it.req.given.get("subject") or it.app, it.service.parts.records
+    if subject == it.app or it.app_of(subject) == it.app:
+        return
+    is_own = records.schedule(it.app, subject.removeprefix(f"{it.app}/")) is not None
+    with suppress(NotFound):
+        is_own = is_own or bool(it.service.find.direct_or_declared(it.app, subject))
+    with suppress(NotFound):
+        is_own = is_own or it.service.task_reports.find(subject).app == it.app
+    is_ambiguous = records.app(subject) or records.instance(subject)
+    it.require(is_own and not is_ambiguous, f"ask about {subject!r}")
+
+
+def own_records(it: Scoped) -> None:
+    """Check the records of a trial or a comparison."""
+    for each in (*it.req.given.get("changes", ()), *it.req.given.get("records", ())):
+        it.require((each.name if each.kind == "app" else each.app) == it.app, "use another app")
+        if each.kind == "instance":
+            it.require_instance(each.name)
+
+
+# --- whose user runs the code --------------------------------------------------------------------
+
+
+def app_change(it: Scoped) -> None:
+    _check_app(it, with_one_place(it.spec, _changed_app(it)))
+
+
+def new_bundle(it: Scoped) -> None:
+    """Check the settings with which an archive is resolved, which may run its code."""
+    _check_app(it, replace(_changed_app(it), bundle=it.req.given["archive"], workdir=None))
+
+
+def instance_change(it: Scoped) -> None:
+    _check_app(it, it.spec)  # an instance creates its app
+    name = it.names.get("name") or it.req.given.get("name")
+    record = it.service.parts.records.instance(name or "")
+    own = record.spec if record else WorkerSpec()
+    changes = _of_workers(instance_changes(it.service, it.app, name, it.req.given))
+    check_change(own.over(it.spec), instance_spec_with(own, changes).over(it.spec))
+
+
+def rollback(it: Scoped) -> None:
+    """Check both ends of the release that a rollback would begin or turn round."""
+    releases, given = it.service.releases, it.req.given
+    if given.get("to"):
+        release = releases.restore(it.app, given["to"], dry_run=True, **it.req.call)
+    else:
+        release = releases.roll_back(
+            it.app, number=given.get("release"), dry_run=True, **it.req.call
+        )
+    for revision in (release.before, release.after):
+        _check_app(it, revision.spec)
+    if release.state is ReleaseState.REVERTING:  # the app may not have its settings yet
+        check_change(release.after.spec, release.before.spec)
+
+
+def _changed_app(it: Scoped) -> WorkerSpec:
+    return spec_with(it.spec, _of_workers(app_changes(it.service, it.app, it.req.given)))
+
+
+def _of_workers(given: Mapping[str, Any]) -> dict[str, Any]:
+    changes = {name: value for name, value in given.items() if name in WORKER_PARAMETERS}
+    check_changes(changes)
+    return changes
+
+
+def _check_app(it: Scoped, after: WorkerSpec) -> None:
+    records = it.service.parts.records
+    last = records.app_or_tombstone(it.app)
+    # It would return without its --uid.
+    it.require(last is None or not last.deleted, "create that app again after its deletion")
+    for own in (WorkerSpec(), *(each.spec for each in records.instances_of(it.app))):
+        check_change(own.over(it.spec), own.over(after))

@@ -1,0 +1,99 @@
+"""The tokens as ``cyme-branch token`` manages them: by files, whether the branch runs or not."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from cyme.branch.directory import CLUSTER_TOKENS_FILE, ID_FILE, TOKENS_FILE
+from cyme.branch.tokens import TokenFile
+from cyme.errors import Conflict, DirectoryUnusable, NotFound
+from cyme.features.tokens.pending import changes_in, text_of
+from cyme.features.tokens.rules import ClusterToken, Purpose, TokenName, check_room, made_by, merged
+from cyme.models.access import FIRST_ADMIN, Role, TokenInfo, digest_of
+from cyme.models.names import check_name
+from cyme.models.records import BranchId
+from cyme.store.token_secrets import new_secret
+
+#: The maker of a token for which nobody showed a token.
+_MAKER = "local"
+
+
+class DirectoryTokens:
+    """The tokens of the cluster as a directory knows them, and the branch's own."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._own = TokenFile(directory / TOKENS_FILE)
+
+    def create(self, name: str, role: Role) -> str:
+        """Return a new token of the cluster. The name ``admin`` replaces a lost ``admin.token``."""
+        if check_name("token", name) == FIRST_ADMIN:
+            return self._own.create(name, role)
+        secret, now = new_secret(role), time.time()
+        token = ClusterToken(
+            digest=digest_of(secret),
+            name=name,
+            role=role,
+            purpose=Purpose.ACCESS,
+            issuer=self._branch(),
+            created_at=now,
+            makers=(_MAKER,),
+        )
+
+        def issued(pending: Sequence[str]) -> str:
+            names = self._names(pending)
+            named = names.get(name, TokenName(name))
+            if named.valid(now) or self._is_own(name):
+                raise Conflict(
+                    f"There is a token named {name!r} already; choose another name, or revoke it "
+                    f"first: cyme-branch token revoke {name}"
+                )
+            check_room(names.values(), named)
+            return text_of(named.issued(token))
+
+        self._own.add_pending(issued)
+        return secret
+
+    def valid(self) -> list[TokenInfo | ClusterToken]:
+        tokens: list[TokenInfo | ClusterToken] = [*self._own.list()]
+        for name in self._names(self._own.pending()).values():
+            tokens += name.valid(time.time())
+        return sorted(tokens, key=lambda each: each.name)
+
+    def revoke(self, name: str) -> list[str]:
+        """Revoke a name, and return the names of the valid tokens that it has made."""
+        if was_own := self._is_own(name):  # first, because the list may be unreadable
+            self._own.revoke(name)
+        names, now = self._names(self._own.pending()), time.time()
+        if name in names and names[name].valid(now):
+            change = text_of(names[name].revoked(self._branch(), now))
+            self._own.add_pending(lambda _: change)
+        elif not was_own:
+            raise NotFound.of("token", name, "To list the names: cyme-branch token list")
+        return made_by(name, names.values(), now)
+
+    def _is_own(self, name: str) -> bool:
+        return any(each.name == name for each in self._own.list())
+
+    def _branch(self) -> BranchId:
+        try:
+            return BranchId((self._directory / ID_FILE).read_text(errors="replace").strip())
+        except OSError:  # the branch has never started
+            return BranchId(_MAKER)
+
+    def _names(self, pending: Sequence[str]) -> dict[str, TokenName]:
+        path = self._directory / CLUSTER_TOKENS_FILE
+        try:
+            stored = msgspec.json.decode(path.read_bytes(), type=tuple[TokenName, ...])
+        except FileNotFoundError:
+            stored = ()
+        except (OSError, UnicodeError, msgspec.DecodeError) as exc:
+            raise DirectoryUnusable(
+                f"{path} cannot be read ({exc}). Restore it, or use 'cyme token' through another "
+                "branch."
+            ) from exc
+        return {each.name: each for each in merged(stored, changes_in(pending), now=time.time())}
