@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from cyme.models.access import TokenInfo
+from cyme.models.access import Caller, TokenInfo
 from cyme.models.records import Record
 
 
@@ -41,6 +41,9 @@ class TokenKeeping(Protocol):
 
     def list(self) -> list[TokenInfo]:
         """Return all tokens by name."""
+
+    def authenticate(self, token: str) -> Caller | None:
+        """Return the caller that a token belongs to, or None."""
 
     def pending(self) -> Sequence[str]:
         """Return the changes that a command has left for the cluster's list. It does not wait."""

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from cyme.errors import Conflict, NotFound
-from cyme.models.access import Role, TokenInfo, TokenMade
+from cyme.models.access import Caller, Role, TokenInfo, TokenMade
 
 
 class FakeTokenKeeping:
@@ -32,6 +32,12 @@ class FakeTokenKeeping:
         if stored != made or secret is None:
             raise Conflict(f"There is a token named {name!r} already.")
         return replace(made, created=False)
+
+    def authenticate(self, token: str) -> Caller | None:
+        """Return the caller that a token belongs to, or None."""
+        return next(
+            (Caller(it.role, it.name) for it in self.kept.values() if it.token == token), None
+        )
 
     def pending(self) -> Sequence[str]:
         """Return nothing, because no command reaches the memory."""

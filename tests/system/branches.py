@@ -132,7 +132,9 @@ class Branch:
         assert self.process is not None
         assert self.process.poll() is None, self.log.read_text()
         try:
-            return self.ask("GET", "/readyz").status == 200
+            reply = self.ask("GET", "/readyz")
+            # It may wait for the tokens of a branch that the test starts later.
+            return reply.status == 200 or "refuses the tokens" in str(reply.body)
         except OSError:
             return False
 

@@ -69,6 +69,9 @@ class BranchTokens(UseCases):
 
         self._end(self._peers.here, name, caller, end_own)
 
+    def is_own(self, name: str, role: Role, secret: str) -> bool:
+        return self._token_store.authenticate(secret) == Caller(role, name)
+
     def _with_listed(self, branch: BranchId, *own: TokenInfo) -> tuple[TokenInfo, ...]:
         valid = (it for name in self._shared.names() for it in name.valid(self._clock.wall()))
         listed = (

@@ -148,8 +148,14 @@ class ClusterTokens(UseCases):
         check_secret(secret, role)
         digest = digest_of(secret)
         token = self._new(name, role, digest, caller)
+        here, is_own = self._peers.here, self._own.is_own(name, role, secret)
         if not self._shared.has(digest):
+            if is_own and branch == here:  # a program repeats an import from before the upgrade
+                return TokenMade(name=name, role=role, token=secret, created=False)
             self._add(replace(token, listed_at=(branch,)), caller)
+            if is_own:  # revoking the original must end it
+                added = replace(self._shared.token(digest), listed_at=(here,))
+                self._shared.change(TokenName(name, (added,)))
             return self._offered(secret)
         known = self._shared.token(digest)
         is_same = known.purpose is Purpose.ACCESS and known.app is None

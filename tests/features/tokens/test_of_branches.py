@@ -4,6 +4,7 @@ import pytest
 
 from cyme.errors import Conflict, Forbidden, NotFound, OwnerUnreachable
 from cyme.models.access import Caller, Role
+from cyme.store.token_secrets import new_secret
 from tests.controller.house import ADMIN, Acting
 from tests.features.tokens.test_tokens import statuses, step
 
@@ -35,6 +36,16 @@ def test_a_program_can_copy_a_token_to_each_branch_and_revoke_it_on_each(town):
         town["b1"].admin.tokens.revoke(branch, "ci")
     with pytest.raises(Conflict, match="has ended"):
         make(town["b1"], "b2", secret=secret)
+
+
+def test_an_existing_token_can_be_imported_again_and_ends_with_its_original(town):
+    secret = town["b1"].kept_tokens.put("ci", Role.OPERATOR, new_secret(Role.OPERATOR)).token
+    for branch, expected in (("b1", [200, 401]), ("b2", [200, 200])):
+        make(town["b1"], branch, secret=secret)
+        step(*town)
+        assert statuses(town, secret) == expected
+    town["b1"].admin.tokens.revoke("b1", "ci")
+    assert statuses(town, secret) == [401, 401]
 
 
 def test_a_program_can_use_one_name_for_a_token_of_each_branch(town):

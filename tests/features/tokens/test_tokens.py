@@ -44,11 +44,7 @@ def revoke(house, name="ann"):
 
 def status(house, secret):
     """Return the HTTP status that a request with a token gets."""
-
-    def own(secret):
-        kept = house.kept_tokens.kept.values()
-        return next((Caller(it.role, it.name) for it in kept if it.token == secret), None)
-
+    own = house.kept_tokens.authenticate
     try:
         return 200 if house.service.cluster_tokens.authenticate(own, secret) else 401
     except NotAuthenticated:

@@ -6,9 +6,11 @@ import re
 import shutil
 import ssl
 import subprocess
+import sys
 import textwrap
 from contextlib import closing
 from http.client import HTTPSConnection
+from pathlib import Path
 
 import pytest
 
@@ -81,6 +83,34 @@ def test_a_paused_branch_catches_up_first_and_the_dead_can_be_deleted(start_bran
     second.stop()
     second.start()
     assert status(second, bob) == 200
+
+
+@pytest.mark.rare
+def test_a_ci_ships_and_inspects_its_app_and_sees_no_other(start_branch, room):
+    branch, project = start_branch("--require-token"), room / "project"
+    project.mkdir()
+    with admin(branch) as client:
+        client.add("payroll").queues.add("payroll")
+        token = client.cluster_tokens.add("ci", "admin", app="shop").token
+    env = {**os.environ, "HOME": str(room), "CYME_URL": branch.url, "CYME_TOKEN": token}
+
+    def cyme(line):
+        command = [Path(sys.executable).with_name("cyme"), *line.split()]
+        done = subprocess.run(
+            command, cwd=project, env=env, capture_output=True, text=True, timeout=120, check=False
+        )
+        printed = done.stdout + done.stderr
+        assert (done.returncode, "payroll" in printed) == (0, False), printed
+        return done.stdout
+
+    for version in (1, 2):
+        (project / "shop.py").write_text(f"import celery\napp = celery.Celery()\nV = {version}\n")
+        cyme(f"deploy shop --from . celery_app=shop python={sys.executable} --watch 1")
+    cyme("rollback shop")
+    assert "V = 1" in cyme("exec shop -- cat shop.py")
+    for line in ("logs -a shop", "get apps", "get queues"):
+        assert "shop" in cyme(line)
+    assert "1 running" in cyme("status")
 
 
 def sign_on(environ, start_response):
