@@ -61,6 +61,7 @@ class Company:
         self.index, self.out = place.room / "packages", place.room / "out"
         self.laptop, self.index_host = place.computer("laptop"), place.computer("mirror")
         self.project = self.laptop.home / "shop"
+        self.default_broker = place.broker
         self._printed = ""
 
     def write_project(self):
@@ -87,7 +88,7 @@ class Company:
             machine.output("cyme-branch", "join", token, "-i", name, *options)
         else:
             init = ("cyme-branch", "init", "-i", name, *options)
-            self._printed = machine.output(*init, CYME_BROKER=self.office.broker)
+            self._printed = machine.output(*init, CYME_BROKER=self.default_broker)
             self.laptop.output("cyme", "login", token_after("cyme login", self._printed))
         return machine
 
