@@ -15,6 +15,7 @@ import gevent
 from cyme.errors import WorkerStartFailed
 from cyme.models import bundles
 from cyme.models.application import ApplicationSource
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 #: A start waits this long for a build, and checks it this often. Both in seconds.
 BUILD_WAIT_S = 3600.0
@@ -25,7 +26,7 @@ class Builds:
     """The outcomes of the builds of the bundles that this branch needs."""
 
     def __init__(self) -> None:
-        self._faults: dict[str, str] = {}  # by bundle; empty after a good build
+        self._faults: dict[str, str] = {}  # by ``build_name``; empty after a good build
 
     def note_end(self, bundle: str, fault: str = "") -> None:
         self._faults[bundle] = fault
@@ -56,8 +57,13 @@ class Builds:
             raise WorkerStartFailed(f"This branch cannot build the bundle {bundle}: {fault}")
 
 
+def build_name(bundle: str, home: Path | str | None) -> str:
+    """Name one build of a bundle. Each user that runs the bundle has its own."""
+    return f"{bundle} of {Path(home).name}" if home else bundle
+
+
 def _missing_bundle(source: ApplicationSource) -> str | None:
     for path in (source.workdir or "", source.python):
         if (bundle := bundles.bundle_in(path)) and not Path(path).exists():
-            return bundle
+            return build_name(bundle, dict(source.env).get(HOME_VARIABLE))
     return None

@@ -26,8 +26,8 @@ from cyme.application.released import (
     wanted_spec,
 )
 from cyme.errors import WorkerStartFailed
+from cyme.interpreter import homes
 from cyme.latest import Latest
-from cyme.models import bundles
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.clock import Clock
 from cyme.models.load_failures import LoadFailure
@@ -264,7 +264,7 @@ class KnownApplications:
             )
             for each in (*own, *(revision.deployed or ())):
                 spec = with_targets(named, each.targets)
-                yield self._source(bundles.localized(spec, self._records.branch_dir))
+                yield self._source(homes.localized(spec, self._records.branch_dir))
 
     # --- loading --------------------------------------------------------------------------------
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from cyme.models import bundles
+from cyme.interpreter import homes
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import WorkerSpec
 
@@ -50,7 +50,7 @@ class LastGood:
         """Return the code of another branch with the paths that its bundle has on this one."""
         if self.spec.bundle is None:
             return self
-        spec = bundles.localized(self.spec, branch_dir)
+        spec = homes.localized(self.spec, branch_dir)
         return LastGood(spec=spec, application=replace(self.application, workdir=spec.workdir))
 
 

@@ -7,7 +7,8 @@ from hashlib import sha256
 
 from cyme.application.launch import explicit_spec
 from cyme.application.locations import deployed_spec
-from cyme.models import bundles, releases
+from cyme.interpreter import homes
+from cyme.models import releases
 from cyme.models.application import Application, FindApplication
 from cyme.models.records import App, Instance, Release, Revision, WorkerSpec
 from cyme.store.records import RecordStore
@@ -82,7 +83,7 @@ def in_revision(
     """Return a spec with the directories that a revision and its bundle have on this branch."""
     if revision is not None:
         spec = deployed_spec(spec, revision, records.branch_id, instance)
-    return bundles.localized(spec, records.branch_dir)
+    return homes.localized(spec, records.branch_dir)
 
 
 def is_held(records: RecordStore, instance: Instance) -> bool:

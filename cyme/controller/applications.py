@@ -32,7 +32,7 @@ from cyme.errors import (
     WorkerStartFailed,
 )
 from cyme.greenlets.gather import for_all
-from cyme.models import bundles
+from cyme.interpreter import homes
 from cyme.models.access import Role
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.load_failures import LoadFailure
@@ -375,7 +375,7 @@ class Applications(UseCases):
             self._default_broker,
             self._default_result_backend,
         )
-        workdir = bundles.localized(app.spec, self._records.branch_dir).workdir
+        workdir = homes.localized(app.spec, self._records.branch_dir).workdir
         return absolute_url(url, workdir) if url and workdir else url
 
 

@@ -22,7 +22,7 @@ from cyme.errors import (
     TooLarge,
     Unavailable,
 )
-from cyme.models import bundles
+from cyme.interpreter import homes
 from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchVitals, ClusterView
 from cyme.models.labels import Labels
 from cyme.models.placement import UNKNOWN, Candidate, Needs, Resources, needs_of, place
@@ -261,7 +261,7 @@ class Branches(UseCases):
 
     def _missing_here(self, needs: Needs) -> str:
         named = WorkerSpec(python=needs.python, workdir=needs.workdir, bundle=needs.bundle)
-        spec = bundles.localized(named, self._records.branch_dir)
+        spec = homes.localized(named, self._records.branch_dir)
         return self._machine.lacks(spec.python, spec.workdir)
 
     def _count_bound(self, branch: BranchId) -> int:

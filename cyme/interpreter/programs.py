@@ -27,9 +27,11 @@ from gevent.event import Event
 from gevent.pool import Group
 
 from cyme.errors import WorkerStartFailed
+from cyme.interpreter import homes
 from cyme.interpreter.children import Child, spawn
 from cyme.models import bundles
 from cyme.models.application import ApplicationSource
+from cyme.worker_protocol.other_user import HOME_VARIABLE, LATER_PREFIX
 
 #: The script that runs workers and programs in an application's interpreter.
 COMMAND = Path(__file__).resolve().parents[1] / "tasks" / "bin" / "celery"
@@ -85,6 +87,22 @@ class Interpreter:
             whole["PATH"] = f"{shipped}/bin{os.pathsep}{whole.get('PATH', os.defpath)}"
         return whole
 
+    def confined(
+        self, command: Sequence[str], env: Mapping[str, str]
+    ) -> tuple[Sequence[str], Mapping[str, str]]:
+        """Return a command and its environment so that it runs as the user of its home, if any.
+
+        A variable such as ``LD_PRELOAD`` chooses code. So those of the app apply only afterwards.
+        """
+        if HOME_VARIABLE not in env:
+            return command, env
+
+        def is_of_branch(name: str) -> bool:
+            return name.startswith(_BRANCH_PREFIX) or self._inherited.get(name) == env[name]
+
+        variables = {name if is_of_branch(name) else LATER_PREFIX + name: env[name] for name in env}
+        return homes.wrapped(command, *homes.user_of(env[HOME_VARIABLE])), variables
+
     def directory(self, workdir: str | None) -> str:
         """Return the working directory of a program."""
         return workdir or str(self._directory)
@@ -109,10 +127,13 @@ class Interpreter:
             raise WorkerStartFailed("This branch is stopping.")
         cwd = self.directory(workdir)
         check_paths(python, cwd)
+        command, env = self.confined(
+            [python, str(COMMAND), *arguments], self.environment(variables)
+        )
         try:
             child = spawn(
-                [python, str(COMMAND), *arguments],
-                env=self.environment(variables),
+                command,
+                env=env,
                 cwd=cwd,
                 input_fd=input_fd,
                 output_fd=output_fd,

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from cyme.errors import InvalidRequest
 from cyme.models.worker_spec import WorkerSpec, env_map
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 #: In ``workdir`` and in the values of ``env``, this stands for the directory of the bundle.
 PLACE = "/bundle"
@@ -125,14 +126,16 @@ def local_path(text: str, bundle: str, branch_dir: str) -> str:
     return re.sub(elsewhere, lambda _: f"{branch_dir}/{DIRECTORY}/{bundle}", text)
 
 
-def localized(spec: WorkerSpec, branch_dir: str) -> WorkerSpec:
-    """Return a spec with the paths that its bundle has on a branch."""
-    return spec if spec.bundle is None else _localized(spec, spec.bundle, branch_dir)
+def localized(spec: WorkerSpec, branch_dir: str, home: str = "") -> WorkerSpec:
+    """Return a spec with the paths that its bundle has on a branch, or in the home of its user."""
+    return spec if spec.bundle is None else _localized(spec, spec.bundle, home or branch_dir, home)
 
 
 @lru_cache(maxsize=4096)
-def _localized(spec: WorkerSpec, bundle: str, branch_dir: str) -> WorkerSpec:
+def _localized(spec: WorkerSpec, bundle: str, branch_dir: str, home: str) -> WorkerSpec:
     env, python = dict(env_map(spec)), spec.python
+    if home:
+        env[HOME_VARIABLE] = home
     _, lock = parts_of(bundle)
     if python is None and lock:
         env[ENVIRONMENT_VARIABLE] = f"{PLACE}/{ENVIRONMENT}"

@@ -366,7 +366,10 @@ class Service:
 
     def _build_shipping(self, parts: Parts, context: Context) -> None:
         root = Path(parts.records.branch_dir, bundles.DIRECTORY)
-        blobs, directories = Blobs(root / "archives"), BundleDirectories(root, parts.interpreter)
+        blobs, directories = (
+            Blobs(root / "archives"),
+            BundleDirectories(root.parent, parts.interpreter),
+        )
         self._transfers = transfers = Transfers(context, blobs)
         self.bundles = Bundles(context, blobs, transfers, directories)
         self.builder = Builder(context, blobs, transfers, directories, parts.known_applications)

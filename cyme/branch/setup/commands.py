@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 import sys
 from collections.abc import Mapping
@@ -42,6 +43,11 @@ def _set_up_options(function: Any) -> Any:
         "--address",
         metavar="ADDR:PORT",
         help="The address of the HTTP API.  [default: 0.0.0.0:8443]",
+    )(function)
+    function = click.option(
+        "--as-root",
+        is_flag=True,
+        help="Run the service as root, so that each app can have its own user (--uid).",
     )(function)
     return click.option(
         "--foreground",
@@ -126,7 +132,10 @@ def join(token: str | None, foreground: bool, **given: Any) -> None:
 
 def _machine(given: dict[str, Any], foreground: bool) -> tuple[Machine, bool]:
     foreground = foreground or is_container_process()
-    machine = Machine.find(*split(given), may_install=not foreground)
+    as_root = given.pop("as_root", False)
+    if as_root and os.geteuid():
+        raise SettingsError("Only root can give --as-root. Run the command with sudo.")
+    machine = Machine.find(*split(given), may_install=not foreground, as_root=as_root)
     for warning in machine.given.warnings:
         _warn(warning)
     return machine, foreground

@@ -50,11 +50,13 @@ class Machine:
     given: Loaded
 
     @classmethod
-    def find(cls, flags: Flags, file: str | None, *, may_install: bool) -> Machine:
+    def find(
+        cls, flags: Flags, file: str | None, *, may_install: bool, as_root: bool = False
+    ) -> Machine:
         """Return the machine for a command line. ``may_install`` allows a service."""
         environ = worker_environment()
         given = load(flags, environ, file=file, here=Path())
-        service = systemd_service.SystemdService()
+        service = systemd_service.SystemdService(as_root=as_root)
         directory = _directory(given, service.directory if systemd_service.is_available() else None)
         if may_install and systemd_service.is_available() and directory == service.directory:
             environ = {**systemd_service.variables(), **environ}

@@ -1,4 +1,4 @@
-"""A branch as a service of systemd, under an ordinary user.
+"""A branch as a service of systemd, under an ordinary user unless it is to change users.
 
 A unit that the user installed is never changed or deleted. A drop-in gives it the settings file.
 """
@@ -35,6 +35,8 @@ DROP_IN = UNITS / f"{UNIT}.d" / "init.conf"
 
 _HEADING = "# 'cyme-branch init' or 'join' wrote this file. Use 'systemctl edit' for changes.\n"
 _COMMAND_S = 600.0
+#: The users of apps pass through the state directory to their homes.
+_OF_ROOT = {"User": "root", "Group": "root", "StateDirectoryMode": "0711"}
 
 
 def is_available() -> bool:
@@ -56,7 +58,8 @@ class SystemdService:
     directory = SERVICE_HOME / "branch"
     state_dir = SERVICE_STATE_DIR
 
-    def __init__(self) -> None:
+    def __init__(self, *, as_root: bool = False) -> None:
+        self._as_root = as_root
         #: Undoes a set-up that fails. It is None on a machine that was set up earlier.
         self._undo: ExitStack | None = None
 
@@ -64,13 +67,17 @@ class SystemdService:
         self._undo = undo = ExitStack()
         _run("systemctl", "daemon-reload")  # systemd may not know of a unit's latest change
         self._check_earlier_branch()
-        user = _user()
+        user = self._user()
+        if self._as_root and user != "root":
+            raise SettingsError(
+                f"{_property('FragmentPath')} has User={user}. Change that, or leave out --as-root."
+            )
         if user == USER and not _account(USER):
             home = ("--home-dir", str(SERVICE_HOME), "--shell", "/usr/sbin/nologin")
             _run("useradd", "--system", "--user-group", *home, USER)
             undo.callback(_run, "userdel", USER)
         try:
-            _run_branch("--version")
+            _run_branch(user, "--version")
         except StartupError as exc:
             raise StartupError(
                 f"The service's user {user} cannot run Cyme from {sys.prefix}. Install Python and "
@@ -83,7 +90,7 @@ class SystemdService:
                 undo.callback(shutil.rmtree, directory, ignore_errors=True)
                 os.chown(directory, account.pw_uid, account.pw_gid, follow_symlinks=False)
         if not (self.directory / ID_FILE).exists():  # the workers of an earlier branch go on
-            undo.callback(_run_branch, "shutdown", *self._places)
+            undo.callback(_run_branch, user, "shutdown", *self._places)
 
     def start(self) -> None:
         undo = self._undo or ExitStack()
@@ -106,11 +113,19 @@ class SystemdService:
             self._undo.close()
             return
         _run("systemctl", "stop", UNIT)
-        _run_branch("shutdown", *self._places)  # the embedded broker may still run
+        _run_branch(self._user(), "shutdown", *self._places)  # the embedded broker may still run
         self._uninstall(disables=True)
 
     def described(self) -> str:
-        return f"It runs as the service cyme-branch under the user {_user()}, and starts at boot."
+        user = self._user()
+        risk = " An app without --uid in its arguments runs as root too." if user == "root" else ""
+        how = f"as the service cyme-branch under the user {user}"
+        return f"It runs {how}, and starts at boot.{risk}"
+
+    def _user(self) -> str:
+        if _property("FragmentPath"):
+            return _property("User") or "root"
+        return "root" if self._as_root else USER
 
     @property
     def _places(self) -> Sequence[str]:
@@ -152,10 +167,11 @@ class SystemdService:
                 f"[Unit]\nWants={SHUTDOWN_UNIT}\n\n[Service]\nExecStart=\nExecStart={start}\n"
             )
         else:
-            texts[UNITS / UNIT] = _shipped(UNIT, ExecStart=start)
+            identity = _OF_ROOT if self._user() == "root" else {}
+            texts[UNITS / UNIT] = _shipped(UNIT, ExecStart=start, **identity)
         if not _is_by_hand(SHUTDOWN_UNIT):
             stop = _command("shutdown", *self._places)
-            texts[UNITS / SHUTDOWN_UNIT] = _shipped(SHUTDOWN_UNIT, ExecStop=stop, User=_user())
+            texts[UNITS / SHUTDOWN_UNIT] = _shipped(SHUTDOWN_UNIT, ExecStop=stop, User=self._user())
         for path, text in texts.items():
             try:
                 path.parent.mkdir(exist_ok=True)
@@ -206,10 +222,6 @@ def _is_by_hand(unit: str) -> bool:
     return bool(path) and not _is_ours(Path(path))
 
 
-def _user() -> str:
-    return (_property("User") or "root") if _property("FragmentPath") else USER
-
-
 def _account(user: str) -> pwd.struct_passwd | None:
     try:
         return pwd.getpwnam(user)
@@ -227,10 +239,10 @@ def _last_words(since: int) -> str:
     return "'journalctl -u cyme-branch' shows why."
 
 
-def _run_branch(*arguments: str) -> None:
+def _run_branch(user: str, *arguments: str) -> None:
     """Run ``cyme-branch`` as the service does: as its user, and without root's variables."""
-    if (account := _account(_user())) is None:
-        raise StartupError(f"The service's user {_user()} does not exist.")
+    if (account := _account(user)) is None:
+        raise StartupError(f"The service's user {user} does not exist.")
     groups = os.getgrouplist(account.pw_name, account.pw_gid)
     identity = {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
     _run(*branch_program(), *arguments, env={}, **identity)

@@ -24,8 +24,8 @@ from cyme.features.releases.code_check import BROKER_TIMEOUT_S, REASON_CHARS_MAX
 from cyme.features.releases.rules.faults import START_FACTOR, START_TIMEOUT_S
 from cyme.features.shipping.duty import Builder
 from cyme.features.shipping.rules.keeping import could_run
+from cyme.interpreter import homes
 from cyme.latest import Latest
-from cyme.models import bundles
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
 from cyme.models.bundles import StepState
@@ -141,7 +141,7 @@ class Plans(UseCases):
         app, plan = request.app, DeployPlan(state=StepState.DONE, branch=self._peers.here)
         if app.spec.bundle and (build := self._builder.build_ahead(app)).state != StepState.DONE:
             return replace(_failed(plan, app, "build", build.detail), log=build.log)
-        spec = bundles.localized(app.spec, self._records.branch_dir)
+        spec = homes.localized(app.spec, self._records.branch_dir)
         try:
             application = self._load(spec, request.start_timeout_s or START_TIMEOUT_S)
         except CymeError as exc:

@@ -22,7 +22,8 @@ from cyme.errors import CymeError
 from cyme.features.releases.groups import enabled
 from cyme.features.releases.rules import code
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.models import bundles, releases
+from cyme.interpreter import homes
+from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import (
     BranchId,
@@ -57,7 +58,7 @@ class Restarts(UseCases):
         if not targets:
             return None
         spec = with_targets(named_spec(self._records, instance, app), targets)
-        return bundles.localized(spec, self._records.branch_dir)
+        return homes.localized(spec, self._records.branch_dir)
 
     def _followed(self, instance: Instance) -> Targets:
         app, release = self._records.app(instance.app), self._records.release(instance.app)

@@ -24,8 +24,8 @@ from cyme.features.shipping.invocations import Invocation, invocation_of, note_o
 from cyme.features.shipping.programs import BuildFailed, Output, failure_of
 from cyme.features.shipping.rules.progress import NOT_REPEATED, open_command
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
-from cyme.models import bundles
 from cyme.models.bundles import CommandRun, StepState
 from cyme.models.records import App, Release, ReleaseState, WorkerSpec
 from cyme.peers.remote import remote
@@ -111,7 +111,7 @@ class ReleaseCommands(UseCases):
 
     def _run(self, release: Release, running: _Running) -> None:
         note, state, detail = running.note, StepState.FAILED, ""
-        spec = bundles.localized(release.after.spec, self._records.branch_dir)
+        spec = homes.localized(release.after.spec, self._records.branch_dir)
         try:
             invocation = self._invocation(release.app, note.run.command, spec)
             self._store(release, note)
@@ -125,7 +125,7 @@ class ReleaseCommands(UseCases):
                 output=running.output,
             )
             state = StepState.DONE
-            if written := self._bundle_directories.written_in(str(spec.bundle)):
+            if written := self._bundle_directories.of(spec).written_in(str(spec.bundle)):
                 running.output.add_note(note_of_written(written))
         except (CymeError, OSError) as exc:
             detail = failure_of(exc).detail

@@ -16,7 +16,7 @@ import json
 import os
 import sys
 import tempfile
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
@@ -29,11 +29,13 @@ from cyme.features.shipping.dependencies.files import recode_tables
 from cyme.features.shipping.dependencies.values import Format
 from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed
-from cyme.features.shipping.tools import OWN_MINOR, Tools
+from cyme.features.shipping.tools import OWN_MINOR, UNPACKING, Tools
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
 from cyme.models import bundles
 from cyme.models.bundles import ENVIRONMENT
+from cyme.models.records import WorkerSpec, env_map
 
 #: uv's cache is emptied when it has this many bytes that no environment shares.
 CACHE_BYTES_MAX = 1024**3
@@ -45,12 +47,23 @@ _UNFINISHED = ".cyme-unfinished"
 
 
 class BundleDirectories:
-    """All methods may raise ``OSError``."""
+    """The bundles of the branch's user, or those in a home. All methods may raise ``OSError``."""
 
-    def __init__(self, root: Path, interpreter: Interpreter) -> None:
-        self.root = root
-        self._interpreter = interpreter
-        self._scratch, self._cache = root / "scratch", root / "cache"
+    def __init__(
+        self, branch_dir: Path, interpreter: Interpreter, home: Path | None = None
+    ) -> None:
+        self.root, self.home = (home or branch_dir) / bundles.DIRECTORY, home
+        self._branch_dir, self._interpreter = branch_dir, interpreter
+        self._scratch, self._cache = self.root / "scratch", self.root / "cache"
+
+    def of(self, spec: WorkerSpec) -> BundleDirectories:
+        """Return the directories of the user that a spec runs as."""
+        home = homes.home_of(spec, self._branch_dir)
+        return BundleDirectories(self._branch_dir, self._interpreter, home)
+
+    def of_all_users(self) -> list[BundleDirectories]:
+        places = None, *homes.all_of(self._branch_dir)
+        return [BundleDirectories(self._branch_dir, self._interpreter, each) for each in places]
 
     def names(self) -> set[str]:
         return {each.name for each in self.root.glob("*") if bundles.is_name(each.name)}
@@ -62,23 +75,30 @@ class BundleDirectories:
     def recover(self) -> None:
         """Remove what an interrupted build has left. A power cut may have damaged the cache."""
         if self._is_busy():
-            disk.remove(self._cache)
-            disk.remove(self._scratch)
+            disk.remove(self._cache, self.home)
+            disk.remove(self._scratch, self.home)
+            for each in self.home.parent.glob(f"{UNPACKING}*") if self.home else ():
+                disk.remove(each)
 
     def _is_busy(self) -> bool:
         return any(self._scratch.glob("*"))
 
     @contextmanager
-    def tools(self, variables: Mapping[str, str]) -> Iterator[Tools]:
-        self._scratch.mkdir(parents=True, exist_ok=True)
-        scratch = Path(tempfile.mkdtemp(dir=self._scratch))
+    def tools(self, spec: WorkerSpec) -> Iterator[Tools]:
+        """Yield the tools for a spec of this user. Also raises as ``homes.prepare`` does."""
+        homes.prepare(spec, self._branch_dir)
+        scratch = homes.as_owner(self.home, self._new_scratch)
         try:
-            yield Tools(self._interpreter, variables, scratch, self._cache)
+            yield Tools(self._interpreter, env_map(spec), scratch, self._cache, self.home)
         finally:
             is_full = not disk.has_room(scratch)
-            disk.remove(scratch)
+            disk.remove(scratch, self.home)
             if is_full:
-                disk.remove(self._cache)
+                disk.remove(self._cache, self.home)
+
+    def _new_scratch(self) -> Path:
+        self._scratch.mkdir(parents=True, exist_ok=True)
+        return Path(tempfile.mkdtemp(dir=self._scratch))
 
     # --- building -------------------------------------------------------------------------------
 
@@ -88,7 +108,7 @@ class BundleDirectories:
         """Prepare a bundle, or raise ``BuildFailed``. ``python`` is the app's own interpreter."""
         code = self.root / bundle
         if (code / _UNFINISHED).exists():
-            code.rename(tools.scratch / "unfinished")
+            tools.as_owner(lambda: code.rename(tools.scratch / "unfinished"))
         if not code.exists():
             self._unpack(bundle, archive, lock, tools, Path(python or sys.executable))
         if lock is None:
@@ -98,24 +118,25 @@ class BundleDirectories:
         else:
             self._complete(bundle, lock, tools)
         tools.flush()
-        disk.remove(code / ENVIRONMENT)  # it exists if its interpreter was removed from the machine
-        tools.environment.rename(code / ENVIRONMENT)
+        # An environment exists if its interpreter was removed from the machine.
+        disk.remove(code / ENVIRONMENT, self.home)
+        tools.as_owner(lambda: tools.environment.rename(code / ENVIRONMENT))
 
     def _unpack(
         self, bundle: str, archive: Path, lock: Lock | None, tools: Tools, python: Path
     ) -> None:
         unpacked = tools.unpack(archive)
-        (unpacked / _UNFINISHED).unlink(missing_ok=True)
+        tools.as_owner(lambda: (unpacked / _UNFINISHED).unlink(missing_ok=True))
         if lock is not None and lock.format is Format.NONE:
             # With its own interpreter, a worker can start as soon as the code is in place.
             tools.run_build(lock, unpacked, self._variables(bundle, unpacked, tools), python)
         elif lock is not None:
-            recode_tables(unpacked / lock.directory)
+            tools.as_owner(lambda: recode_tables(unpacked / lock.directory))
             if lock.build:
-                (unpacked / _UNFINISHED).touch()
-        in_thread(lambda: _take_inventory(unpacked))
+                tools.as_owner((unpacked / _UNFINISHED).touch)
+        tools.as_owner(lambda: _take_inventory(unpacked))
         tools.flush()
-        unpacked.rename(self.root / bundle)
+        tools.as_owner(lambda: unpacked.rename(self.root / bundle))
 
     def _complete(self, bundle: str, lock: Lock, tools: Tools) -> None:
         code = self.root / bundle
@@ -127,8 +148,8 @@ class BundleDirectories:
             variables = self._variables(bundle, code, tools)
             tools.run_build(lock, code, variables, tools.environment / "bin/python")
         if writes:
-            in_thread(lambda: _take_inventory(code, written))
-        (code / _UNFINISHED).unlink(missing_ok=True)
+            tools.as_owner(lambda: _take_inventory(code, written))
+        tools.as_owner(lambda: (code / _UNFINISHED).unlink(missing_ok=True))
 
     def _variables(self, bundle: str, code: Path, tools: Tools) -> dict[str, str]:
         """Return the app's variables with the places that a bundle has during its build."""
@@ -154,7 +175,7 @@ class BundleDirectories:
             with suppress(BuildFailed):  # some file systems have no hard links
                 tools.clone_environment(max(twins, key=os.path.getmtime) / ENVIRONMENT)
                 return True
-            disk.remove(tools.environment)
+            disk.remove(tools.environment, self.home)
         return False
 
     # --- removing -------------------------------------------------------------------------------
@@ -168,20 +189,24 @@ class BundleDirectories:
 
     def written_in(self, bundle: str) -> list[str]:
         """Return the files of a bundle that were created or changed after its build."""
-        return in_thread(lambda: _written(self.root / bundle))
+        code = self.root / bundle
+        return homes.as_owner(self.home, lambda: _written(code)) if code.exists() else []
 
     def remove(self, bundle: str) -> Path | None:
         """Remove a bundle. Return where its written files are now, if it has any."""
+        return homes.as_owner(self.home, lambda: self._remove(bundle))
+
+    def _remove(self, bundle: str) -> Path | None:
         names = (f"{bundle}.{number}" if number else bundle for number in count())
         kept = next(path for name in names if not (path := self.root / "written" / name).exists())
         kept.parent.mkdir(exist_ok=True)
         (self.root / bundle).rename(kept)
-        in_thread(lambda: _keep_only(kept, set(_written(kept))))
+        _keep_only(kept, set(_written(kept)))
         return kept if kept.exists() else None
 
     def bound_cache(self) -> None:
         if not self._is_busy() and in_thread(self._unshared_bytes) > CACHE_BYTES_MAX:
-            disk.remove(self._cache)
+            disk.remove(self._cache, self.home)
 
     def _unshared_bytes(self) -> int:
         return sum(each.st_size for _, each in _files(self._cache) if each.st_nlink == 1)

@@ -6,7 +6,7 @@ import errno
 import shutil
 from pathlib import Path
 
-from cyme.greenlets.threads import in_thread
+from cyme.interpreter.homes import as_owner
 from cyme.text.sizes import rounded_size
 
 #: This much stays free, or this part of a small disk.
@@ -26,5 +26,5 @@ def check_room(directory: Path, size: int = 0) -> None:
         raise OSError(errno.ENOSPC, f"the disk is too full, with {left} of space left")
 
 
-def remove(directory: Path) -> None:
-    in_thread(lambda: shutil.rmtree(directory, ignore_errors=True))
+def remove(directory: Path, home: Path | None = None) -> None:
+    as_owner(home, lambda: shutil.rmtree(directory, ignore_errors=True))

@@ -12,6 +12,7 @@ from math import inf
 import gevent
 from gevent.lock import BoundedSemaphore
 
+from cyme.application.builds import build_name
 from cyme.application.known import KnownApplications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, WorkerStartFailed
@@ -26,7 +27,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.latest import Latest
 from cyme.models import bundles
 from cyme.models.bundles import Build, StepState
-from cyme.models.records import App, Instance, Record, Release, WorkerSpec, env_map
+from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.peers.remote import remote
 from cyme.text.sizes import rounded_size
 from cyme.text.words import listed
@@ -54,6 +55,7 @@ AHEAD_KEPT_S = 600.0
 class _Attempt:
     """The latest attempt to prepare a bundle."""
 
+    bundle: str
     build: Build
     release: float | None  # when the app's latest release was created
     pause_s: float
@@ -69,7 +71,7 @@ class Builder(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._attempts: dict[str, _Attempt] = {}
+        self._attempts: dict[str, _Attempt] = {}  # by the name of the build
         self._ahead_until: Latest[str, float] = Latest(AHEAD_MAX)
         self._turns = BoundedSemaphore(BUILDS_MAX)
         self._loop = PeriodicTask(
@@ -77,7 +79,8 @@ class Builder(UseCases):
         )
 
     def start(self) -> None:
-        self._directories.recover()
+        for directories in self._directories.of_all_users():
+            directories.recover()
         self._records.listen(self._on_records)
         self._loop.start()
 
@@ -108,31 +111,31 @@ class Builder(UseCases):
 
     def build_ahead(self, app: App) -> Build:
         """Build the bundle of an app that no record has yet, and wait for the outcome."""
-        bundle = str(app.spec.bundle)
-        self._ahead_until[bundle] = inf
+        name = self._name(app.spec)
+        self._ahead_until[name] = inf
         try:
-            if last := self._attempts.get(bundle):
+            if last := self._attempts.get(name):
                 last.retry_at = 0.0  # its variables may be corrected now
             attempt = self._prepare(app, app.spec)
             attempt.greenlet.join()  # each step of a build has its timeout
         finally:
-            self._ahead_until[bundle] = time.monotonic() + AHEAD_KEPT_S
+            self._ahead_until[name] = time.monotonic() + AHEAD_KEPT_S
         return attempt.build
 
     def step(self) -> None:
-        here, needed = self._peers.info(self._peers.here), set[str | None]()
+        here, needed = self._peers.info(self._peers.here), set[str]()
         if here is None or not self._members.is_unfenced():
             return
         for app in self._records.apps():
             instances = self._records.instances_of(app.name)
             for spec in keeping.needed(app, self._releases(app), instances):
-                needed.add(spec.bundle)
+                needed.add(self._name(spec))
                 if keeping.could_run(here, spec, instances):
                     self._prepare(app, spec)
         needed.update(it for it, until in self._ahead_until.items() if until > time.monotonic())
-        for bundle in self._attempts.keys() - needed:
-            self._attempts.pop(bundle).greenlet.kill(block=False)
-            self._known.builds.forget(bundle)
+        for name in self._attempts.keys() - needed:
+            self._attempts.pop(name).greenlet.kill(block=False)
+            self._known.builds.forget(name)
         if self._directories.root.exists():
             try:
                 self._remove_unused()
@@ -156,13 +159,16 @@ class Builder(UseCases):
         """Yield the apps that cannot be taken over, and why. An instance here reports its own."""
         here = self._peers.info(self._peers.here)
         for app in self._records.apps():
-            if here is None or not (fault := self._known.builds.fault(app.spec.bundle or "")):
+            if here is None or not (fault := self._known.builds.fault(self._name(app.spec))):
                 continue
             instances = self._records.instances_of(app.name)
             has_instance = any(each.owner == here.id for each in instances)
             if not has_instance and keeping.could_run(here, app.spec, instances):
                 reason = f"branch {here.id} cannot build the code, so no worker can start there"
                 yield app.name, f"{reason}: {fault}"
+
+    def _name(self, spec: WorkerSpec) -> str:
+        return build_name(spec.bundle or "", self._directories.of(spec).home)
 
     def _releases(self, app: App) -> list[Release]:
         releases = self._records.releases_of(app.name)
@@ -172,37 +178,39 @@ class Builder(UseCases):
 
     def _prepare(self, app: App, spec: WorkerSpec) -> _Attempt:
         """Return the attempt to prepare a bundle, which is new if one is due."""
-        bundle, latest = str(spec.bundle), self._records.release(app.name)
-        last, release = self._attempts.get(bundle), latest.created_at if latest else None
-        if last is not None and not self._is_due(bundle, last, release):
+        name, latest = self._name(spec), self._records.release(app.name)
+        last, release = self._attempts.get(name), latest.created_at if latest else None
+        if last is not None and not self._is_due(spec, last, release):
             return last
         pause_s = min(2 * last.pause_s, RETRY_S_MAX) if last else RETRY_S_MIN
-        attempt = _Attempt(build=Build(self._peers.here), release=release, pause_s=pause_s)
+        attempt = _Attempt(
+            bundle=str(spec.bundle), build=Build(self._peers.here), release=release, pause_s=pause_s
+        )
         attempt.greenlet = gevent.spawn(self._try, app, spec, attempt)
-        self._attempts[bundle] = attempt
+        self._attempts[name] = attempt
         return attempt
 
-    def _is_due(self, bundle: str, last: _Attempt, release: float | None) -> bool:
+    def _is_due(self, spec: WorkerSpec, last: _Attempt, release: float | None) -> bool:
         if last.build.state == StepState.DONE:
-            return not self._directories.is_ready(bundle)
+            return not self._directories.of(spec).is_ready(last.bundle)
         if last.build.state != StepState.FAILED:
             return False
         return (release or 0) > (last.release or 0) or time.monotonic() >= last.retry_at
 
     def _try(self, app: App, spec: WorkerSpec, attempt: _Attempt) -> None:
-        bundle, note = str(spec.bundle), ""
+        bundle, name, note = attempt.bundle, self._name(spec), ""
         try:
-            if not self._directories.is_ready(bundle):
+            if not self._directories.of(spec).is_ready(bundle):
                 self._build(bundle, spec, attempt)
                 note = self._note_of_written(app, bundle)
         except (CymeError, OSError) as exc:
-            self._fail(app, bundle, attempt, failure_of(exc))
+            self._fail(app, name, attempt, failure_of(exc))
         except Exception:  # the top of a greenlet; a release must not wait for ever
             logger.exception("building the bundle %s failed", bundle)
-            self._fail(app, bundle, attempt, BuildFailed("internal error; see the branch's log"))
+            self._fail(app, name, attempt, BuildFailed("internal error; see the branch's log"))
         else:
             attempt.build = Build(self._peers.here, StepState.DONE, note[:DETAIL_CHARS_MAX])
-            self._known.builds.note_end(bundle)
+            self._known.builds.note_end(name)
             self._load_again(bundle)
 
     def _build(self, bundle: str, spec: WorkerSpec, attempt: _Attempt) -> None:
@@ -217,23 +225,24 @@ class Builder(UseCases):
             self._blobs.discard_if_damaged(digest)
             self._transfers.fetch(digest, show)
         attempt.build = Build(here, StepState.WAITING, "other bundles are being built")
-        with self._turns, self._directories.tools(env_map(spec)) as tools:
+        directories = self._directories.of(spec)
+        with self._turns, directories.tools(spec) as tools:
             attempt.build = Build(here, StepState.BUILDING)
             locked = Lock.read(self._blobs.path(lock)) if lock else None
-            self._directories.build(bundle, self._blobs.path(archive), locked, tools, spec.python)
+            directories.build(bundle, self._blobs.path(archive), locked, tools, spec.python)
 
-    def _fail(self, app: App, bundle: str, attempt: _Attempt, failure: BuildFailed) -> None:
+    def _fail(self, app: App, name: str, attempt: _Attempt, failure: BuildFailed) -> None:
         detail = failure.detail[:DETAIL_CHARS_MAX]
         attempt.build = Build(self._peers.here, StepState.FAILED, detail, failure.log)
         attempt.retry_at = time.monotonic() + attempt.pause_s
-        self._known.builds.note_end(bundle, detail)
-        reason = f"branch {self._peers.here} cannot build the bundle {bundle}: {detail}"
+        self._known.builds.note_end(name, detail)
+        reason = f"branch {self._peers.here} cannot build the bundle {name}: {detail}"
         logger.warning("%s\n%s", reason, failure.log)
         self._journal.record("app.build-failed", reason, app=app.name)
 
     def _note_of_written(self, app: App, bundle: str) -> str:
-        running = app.spec.bundle
-        written = self._directories.written_in(running) if running and running != bundle else []
+        running, directories = app.spec.bundle, self._directories.of(app.spec)
+        written = directories.written_in(running) if running and running != bundle else []
         if not written:
             return ""
         names = listed([ascii(each) for each in written])
@@ -249,7 +258,7 @@ class Builder(UseCases):
     # --- removing -------------------------------------------------------------------------------
 
     def _kept(self) -> set[str]:
-        kept = set(self._attempts)
+        kept = {each.bundle for each in self._attempts.values()}
         for app in self._records.apps():
             kept |= keeping.kept(app, self._releases(app), self._records.instances_of(app.name))
         for instance in self._records.instances_owned():  # it may run with its last good code
@@ -258,15 +267,19 @@ class Builder(UseCases):
         return kept
 
     def _remove_unused(self) -> None:
-        if unused := self._directories.names() - self._kept():
-            unused -= self._directories.in_use()
+        for directories in self._directories.of_all_users():
+            self._remove_unused_in(directories)
+        self._blobs.keep_only({part for each in self._kept() for part in bundles.parts_of(each)})
+
+    def _remove_unused_in(self, directories: BundleDirectories) -> None:
+        if unused := directories.names() - self._kept():
+            unused -= directories.in_use()
         for bundle in unused:
             if bundle in self._kept():  # a release may have begun meanwhile
                 continue
-            if written := self._directories.remove(bundle):
+            if written := directories.remove(bundle):
                 reason = f"the files that were written into an old bundle are now in {written}"
                 logger.warning("%s", reason)
                 self._journal.record("branch.files-kept", reason)
         if unused:
-            self._directories.bound_cache()
-        self._blobs.keep_only({part for each in self._kept() for part in bundles.parts_of(each)})
+            directories.bound_cache()

@@ -12,11 +12,12 @@ from pathlib import Path
 from cyme.application.launch import broker_overrides, source_of
 from cyme.application.locations import LOCATION_VARIABLE, location_of
 from cyme.brokers.urls import settled
-from cyme.interpreter import as_user
+from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter, check_paths
 from cyme.models.application import Application
 from cyme.models.records import Broker, WorkerSpec, env_map
 from cyme.text.words import listed
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,10 +37,9 @@ class Invocation:
         return replace(self, env={**self.env, **broker_overrides(url, settings, self.env)})
 
     def as_user(self, user: str, group: str) -> Invocation:
-        if not (user or group):
+        if not (user or group) or HOME_VARIABLE in self.env:  # a home has its user anyway
             return self
-        wrapper = sys.executable, "-IS", as_user.__file__, user, group
-        return replace(self, command=[*wrapper, *self.command])
+        return replace(self, command=homes.wrapped(self.command, user, group))
 
 
 def invocation_of(command: Sequence[str], spec: WorkerSpec, interpreter: Interpreter) -> Invocation:

@@ -130,6 +130,7 @@ def started(
     path = shutil.which(str(cwd / name) if "/" in name else name, path=env.get("PATH"))
     if path is None:
         raise BuildFailed(f"there is no program {name!r} that the branch may execute")
+    words, env = interpreter.confined([path, *arguments], env)
     with ExitStack() as stack:
         with ExitStack() as until_spawned:
             sinks = []
@@ -142,9 +143,7 @@ def started(
                 reader = gevent.spawn(read, source)
                 stack.callback(reader.kill)
                 stack.callback(reader.join, KILL_AFTER_S)
-            child = spawn(
-                [path, *arguments], env=env, cwd=str(cwd), output_fd=sinks[0], error_fd=sinks[-1]
-            )
+            child = spawn(words, env=env, cwd=str(cwd), output_fd=sinks[0], error_fd=sinks[-1])
         program = interpreter.watch(child)
         stack.callback(program.end)
         yield program

@@ -14,7 +14,6 @@ from cyme.features.shipping.dependencies.values import Dependencies, Format, Sel
 from cyme.features.shipping.locks import ITSELF, Lock
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.tools import OWN_MINOR, Tools
-from cyme.greenlets.threads import in_thread
 from cyme.text.words import listed
 
 #: Stands for the lock of an app that has none.
@@ -77,10 +76,10 @@ class Resolver:
             groups=_names(self.choices.groups, earlier.groups),
             member=""
             if has_all
-            else in_thread(lambda: finding.member_of(code, file, self.workdir)),
+            else self.tools.as_owner(lambda: finding.member_of(code, file, self.workdir)),
         )
-        dependencies = in_thread(lambda: reading.read_dependencies(code, file, selection))
-        in_thread(lambda: recode_tables(code / dependencies.directory))
+        dependencies = self.tools.as_owner(lambda: reading.read_dependencies(code, file, selection))
+        self.tools.as_owner(lambda: recode_tables(code / dependencies.directory))
         self._check(dependencies, selection)
         pins, resolved_with = self._pins(dependencies, python)
         has_itself = dependencies.installs_itself and self._can_install_itself(dependencies)
@@ -109,7 +108,7 @@ class Resolver:
 
     def _file(self, named: str | None) -> str:
         earlier = self.earlier.file
-        found = in_thread(lambda: finding.find(self.code, self.workdir, named, earlier))
+        found = self.tools.as_owner(lambda: finding.find(self.code, self.workdir, named, earlier))
         self.file_reason, self.unused_files = found.reason, found.unused
         if found.preferred != found.file:
             self._warn(
@@ -125,9 +124,11 @@ class Resolver:
     def _python(self, file: str) -> tuple[str, pythons.Pythons]:
         """Create the environment. Return its version, and all that the project allows."""
         override = self.tools.variables.get(pythons.OVERRIDE)
-        allowed = in_thread(lambda: pythons.allowed(self.code, file, self.workdir, override))
+        allowed = self.tools.as_owner(
+            lambda: pythons.allowed(self.code, file, self.workdir, override)
+        )
         kept = "" if self.choices.upgrade else pythons.minor_of(self.earlier.python)
-        image = in_thread(lambda: pythons.of_image(self.code, self.workdir))
+        image = self.tools.as_owner(lambda: pythons.of_image(self.code, self.workdir))
         # A forgotten Dockerfile must not move an app that exists, not even with --upgrade.
         if override or self.earlier.python:
             image = image if image == pythons.minor_of(self.earlier.python) else ""
@@ -164,7 +165,7 @@ class Resolver:
 
     def _check_fresh(self, dependencies: Dependencies, selection: Selection) -> None:
         path = self.code / dependencies.file
-        stale = in_thread(lambda: reading.staleness(path, selection))
+        stale = self.tools.as_owner(lambda: reading.staleness(path, selection))
         if not stale or (dependencies.format is Format.UV and self.tools.accepts_lock(path.parent)):
             return
         why, command = stale
@@ -193,7 +194,10 @@ class Resolver:
         if self.earlier.pins.endswith(ITSELF) and not self.choices.upgrade:
             return True
         directory = self.code / dependencies.directory
-        if not project_in(directory).keys() & {"build-system", "project"}:
+        if not self.tools.as_owner(lambda: project_in(directory)).keys() & {
+            "build-system",
+            "project",
+        }:
             self._warn("The project itself is not installed: pyproject.toml has no [build-system].")
             return False
         try:

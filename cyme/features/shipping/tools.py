@@ -6,16 +6,18 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Mapping
+import tempfile
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 from uv import find_uv_bin
 
 from cyme import archives
-from cyme.features.shipping import programs, uv_variables
+from cyme.features.shipping import disk, programs, uv_variables
 from cyme.features.shipping.dependencies import pythons
 from cyme.features.shipping.dependencies.reading import (
     INDIRECT_LOGIN,
@@ -25,14 +27,19 @@ from cyme.features.shipping.dependencies.reading import (
 from cyme.features.shipping.dependencies.syntax import is_public
 from cyme.features.shipping.dependencies.uv import other_version
 from cyme.features.shipping.dependencies.values import Dependencies, Format
-from cyme.features.shipping.disk import check_room
 from cyme.features.shipping.locks import ITSELF, Lock
 from cyme.features.shipping.programs import BuildFailed, Output
-from cyme.greenlets.threads import in_thread
+from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
 from cyme.text.words import listed
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 OWN_MINOR = f"{sys.version_info.major}.{sys.version_info.minor}"
+
+#: The prefix of the directories beside the homes in which root unpacks.
+UNPACKING = "unpacking-"
+
+T = TypeVar("T")
 
 _MIRRORS = ("UV_DEFAULT_INDEX", "UV_INDEX_URL")
 
@@ -45,6 +52,11 @@ class Tools:
     variables: Mapping[str, str]
     scratch: Path
     cache: Path
+    home: Path | None = None  # that of the user whom the programs run as
+
+    def as_owner(self, work: Callable[[], T]) -> T:
+        """Read or write the files of the build, with the rights of their user."""
+        return homes.as_owner(self.home, work)
 
     @property
     def environment(self) -> Path:
@@ -53,8 +65,23 @@ class Tools:
 
     def unpack(self, archive: Path) -> Path:
         code = self.scratch / "code"
-        self._run("unpacking", sys.executable, "-I", "-S", archives.__file__, archive, code)
-        return code
+        if self.home is None:
+            self._run("unpacking", sys.executable, "-I", "-S", archives.__file__, archive, code)
+            return code
+        # Only root can read the archive, and it must not write where the user can put a link.
+        private = Path(tempfile.mkdtemp(prefix=UNPACKING, dir=self.home.parent))
+        of_root, owner = replace(self, variables={}, scratch=private, home=None), self.home.stat()
+        try:
+            unpacked = of_root.unpack(archive)
+            of_root.hand_over(f"{owner.st_uid}:{owner.st_gid}", unpacked, private)
+            return self.as_owner(lambda: unpacked.rename(code))
+        finally:
+            disk.remove(private)
+
+    def hand_over(self, owner: str, tree: Path, parent: Path) -> None:
+        """Give a tree to a user. Its private parent keeps the user out until the end."""
+        self._run("changing the owner", "chown", "-hR", owner, tree)
+        self._run("changing the owner", "chown", owner, parent)
 
     def flush(self) -> None:
         """Write everything to the disk, so that a power cut leaves no empty files."""
@@ -72,7 +99,7 @@ class Tools:
                 self._uv(
                     "the search for Python",
                     *("venv", "--relocatable", "--no-project", "--no-config", *options),
-                    f"--python={sys.executable if request == OWN_MINOR else request}",
+                    f"--python={self._own_python() if request == OWN_MINOR else request}",
                     self.environment,
                     more=uv_variables.of_pyenv(self._variables()),
                 )
@@ -85,6 +112,9 @@ class Tools:
             f"nor download. Install it there, or deploy with env.{pythons.OVERRIDE}={other}",
             log,
         )
+
+    def _own_python(self) -> str:
+        return sys.executable if homes.can_reach(self.home, sys.executable) else OWN_MINOR
 
     def _python_version(self) -> str:
         """Ask the interpreter, because the machine may have upgraded it since ``pyvenv.cfg``."""
@@ -147,13 +177,15 @@ class Tools:
         )
         if unknown := re.search(r"@ file:\S+ does not have an extra named `(.+)`", output):
             raise BuildFailed(f"{dependencies.file} has no extra {unknown[1]}")
-        return dependencies.without_logins(pins.read_text())
+        return dependencies.without_logins(self.as_owner(pins.read_text))
 
     def install(self, lock: Lock, code: Path) -> None:
         """Make the environment match a lock. uv leaves the packages alone that match already."""
         python, directory = self._python_version(), code / lock.directory
         # The options and the logins may have a password, so the lock has no copy of them.
-        dependencies = in_thread(lambda: read_dependencies(code, lock.file, lock.selection(python)))
+        dependencies = self.as_owner(
+            lambda: read_dependencies(code, lock.file, lock.selection(python))
+        )
         command: list[str | Path]
         if lock.format is Format.UV:
             command = ["sync", "--frozen", *dependencies.arguments]
@@ -216,8 +248,8 @@ class Tools:
 
     def _file(self, name: str, text: str) -> Path:
         path = self.scratch / name
-        path.parent.mkdir(exist_ok=True)
-        path.write_text(text, "utf-8")
+        self.as_owner(lambda: path.parent.mkdir(exist_ok=True))
+        self.as_owner(lambda: path.write_text(text, "utf-8"))
         return path
 
     def _uv(
@@ -229,8 +261,9 @@ class Tools:
     ) -> str:
         plain = "--no-progress", "--color=never"
         uv: list[str | Path] = [find_uv_bin(), *plain]
-        if cwd and (required := other_version(cwd)):  # in the project, this uv refuses all work
-            uv += ["--directory", self.scratch, "tool", "run", "--python", sys.executable]
+        if cwd and (required := self.as_owner(lambda: other_version(cwd))):
+            # In the project, this uv refuses all work.
+            uv += ["--directory", self.scratch, "tool", "run", "--python", self._own_python()]
             uv += [f"--from=uv{required}", "uv", *plain, "--directory", cwd]
         return self._run(what, *uv, *arguments, cwd=cwd, more=more)
 
@@ -243,14 +276,16 @@ class Tools:
     ) -> str:
         """Return the end of a program's output. None in ``more`` removes a variable."""
         output, cwd = Output(), cwd or self.scratch
-        variables = {**uv_variables.of_version(cwd), **self._variables(), **(more or {})}
+        version = self.as_owner(lambda: uv_variables.of_version(cwd))
+        variables = {**version, **self._variables(), **(more or {})}
+        variables[HOME_VARIABLE] = str(self.home) if self.home else None
         programs.run(
             self.interpreter,
             command,
             what=what,
             env={name: value for name, value in variables.items() if value is not None},
             cwd=cwd,
-            check=lambda: check_room(self.scratch),
+            check=lambda: disk.check_room(self.scratch),
             output=output,
         )
         return str(output)

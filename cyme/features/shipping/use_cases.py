@@ -32,7 +32,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.bundles import StepState
 from cyme.models.changes import spec_with
 from cyme.models.parameters import check_changes, check_command
-from cyme.models.records import WorkerSpec, env_map
+from cyme.models.records import WorkerSpec
 from cyme.text.words import listed
 
 RESOLUTIONS_MAX = 8
@@ -156,7 +156,7 @@ class Bundles(UseCases):
     def _made(self, request: _Request) -> Resolution:
         spec, earlier = request.spec, self._lock_of(request.spec.bundle)
         self._blobs.discard_if_damaged(request.archive)
-        with self._directories.tools(env_map(spec)) as tools:
+        with self._directories.of(spec).tools(spec) as tools:
             code = tools.unpack(self._blobs.path(request.archive))
             workdir = bundles.subdirectory(spec.workdir)
             resolver = Resolver(tools, code, workdir, request.choices, earlier or NO_LOCK)

@@ -38,6 +38,7 @@ from cyme.models.application import ApplicationSource
 from cyme.models.pools import PATCHING_POOLS
 from cyme.models.workers import CodeVersion, Launch
 from cyme.text.masking import masked_text, secrets_of
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 logger = logging.getLogger(__name__)
 
@@ -344,7 +345,8 @@ class ForkServers:
     @contextmanager
     def head_start(self, guess: Launch, source: ApplicationSource) -> Iterator[None]:
         """Start a server that ``fork`` may complete within a block."""
-        if source in self._head_starts or len(self._head_starts) >= SERVERS_MAX:
+        is_full = len(self._head_starts) >= SERVERS_MAX
+        if source in self._head_starts or is_full or HOME_VARIABLE in guess.env:
             yield
             return
         shared = self._shared(guess, CodeVersion())
@@ -369,6 +371,8 @@ class ForkServers:
         Raises:
             NotForked: No server can fork the worker, or become it.
         """
+        if HOME_VARIABLE in launch.env:  # only root could open the directory of each new worker
+            raise NotForked("shipped code with --uid has no fork server")
         shared = self._shared(launch, version)
         why = self._refusals.pop(launch.instance, "")
         if why and version.needs_cold_start:  # another load would only delay the worker

@@ -59,7 +59,7 @@ from cyme.supervisor.celery_multi.worker_files import (
     recorded,
     remember,
 )
-from cyme.worker_protocol.other_user import SHARED_VARIABLES
+from cyme.worker_protocol.other_user import HOME_VARIABLE, SHARED_VARIABLES
 
 logger = logging.getLogger(__name__)
 
@@ -166,7 +166,7 @@ class CeleryMulti:
         workdir = launch.workdir or str(directory)
         check_paths(launch.python, workdir)
         env = self._interpreter.environment({**launch.env, MARKER: str(directory)})
-        if "--uid" in dict(launch.options) or env.get("CELERY_WORKER_UID"):
+        if "--uid" in dict(launch.options) or env.get("CELERY_WORKER_UID") or HOME_VARIABLE in env:
             for path in filter(None, map(launch.env.get, SHARED_VARIABLES)):
                 share(Path(path))
         with self._tending:
@@ -175,7 +175,7 @@ class CeleryMulti:
             if (fork := self._forks.get(launch.instance)) is not None:
                 child = fork.become_worker(directory, log_fd)
             else:
-                command = command_line(launch, directory)
+                command, env = self._interpreter.confined(command_line(launch, directory), env)
                 child = spawn(command, env=env, cwd=workdir, output_fd=log_fd, error_fd=log_fd)
         finally:
             os.close(log_fd)

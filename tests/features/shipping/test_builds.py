@@ -53,7 +53,7 @@ class Site:
             "UV_HTTP_RETRIES": "0",
         }
         self.interpreter = Interpreter(top, self.machine)
-        self.directories = BundleDirectories(top / "bundles", self.interpreter)
+        self.directories = BundleDirectories(top, self.interpreter)
         self.blobs, self._app = Blobs(top), Mock(spec=["spec"])
         self._app.spec = WorkerSpec()
         context = Mock(**{"records.app.return_value": self._app, "peers.infos": lambda: self.peers})
@@ -75,7 +75,7 @@ class Site:
         assert "scratch" not in lock.read_text()
         # Another branch has nothing of the resolution in its cache.
         shutil.rmtree(self.directories.root / "cache", ignore_errors=True)
-        with self.directories.tools(self.env) as tools:
+        with self.directories.tools(WorkerSpec(env=tuple(self.env.items()))) as tools:
             self.directories.build(
                 made.bundle,
                 self.blobs.path(archive),

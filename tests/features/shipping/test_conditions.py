@@ -30,7 +30,8 @@ def test_a_failed_build_counts_where_an_instance_may_arrive(fault, owner, draine
     context.records.apps.return_value = [replace(records.app(), spec=WorkerSpec(bundle=BUNDLE))]
     context.records.instances_of.return_value = [SimpleNamespace(owner=owner, spec=WorkerSpec())]
     builds.note_end(BUNDLE, fault)
-    found = Builder(context, Mock(), Mock(), Mock(), Mock(builds=builds)).failed_builds()
+    directories = Mock(**{"of.return_value.home": None})
+    found = Builder(context, Mock(), Mock(), directories, Mock(builds=builds)).failed_builds()
     reason = "branch b1 cannot build the code, so no worker can start there: no compiler"
     expected = [(records.app().name, reason)] if is_reported else []
     assert list(found) == expected

@@ -13,7 +13,7 @@ BUNDLE, OTHER = "a" * 16, "b" * 16
 
 @pytest.fixture
 def directories(tmp_path):
-    return BundleDirectories(tmp_path / "bundles", Mock())
+    return BundleDirectories(tmp_path, Mock())
 
 
 def build(directories, bundle=BUNDLE):

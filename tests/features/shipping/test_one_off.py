@@ -61,4 +61,4 @@ def test_a_command_ends_at_its_time_limit(start):
 def test_a_command_keeps_its_bundle_from_any_directory(start, tmp_path):
     run, _ = start("cd /; echo moved; sleep 30; true")
     run.read(0, 0, 20)
-    assert BundleDirectories(tmp_path / "bundles", None).in_use() == {BUNDLE}
+    assert BundleDirectories(tmp_path, None).in_use() == {BUNDLE}

@@ -251,7 +251,7 @@ def test_staging(tmp_path):
         company.deploy("--env-file", ".env")
         laptop = Desk(company.laptop, company.project)
         laptop.run("cp .env .env.staging")
-        laptop.play("staging")
+        laptop.play("staging", exit_code=5)
 
 
 def test_logs(shop):

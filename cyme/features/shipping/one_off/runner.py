@@ -6,7 +6,7 @@ import logging
 import secrets
 import signal
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from gevent.pool import Pool
@@ -50,7 +50,7 @@ class CommandRequest:
 class _Prepared:
     invocation: Invocation
     title: str
-    bundle: str | None
+    spec: WorkerSpec
 
 
 def branch_of(command_id: str) -> str:
@@ -90,7 +90,9 @@ class CommandRunner(UseCases):
         prepared = self._prepared(app, request)
         reason = f"{by} runs '{prepared.title}' in a terminal of branch {self._peers.here}"
         self._journal.record("command.started", reason, app=app, by=by)
-        return prepared.invocation
+        how = prepared.invocation
+        command, env = self._interpreter.confined(how.command, how.env)
+        return replace(how, command=command, env=env)
 
     @remote(writes=False)
     def command_output_here(
@@ -119,6 +121,10 @@ class CommandRunner(UseCases):
         app = self._find.app(name)
         instance = self._find.instance(request.instance, name) if request.instance else None
         spec = self._spec(app, instance)
+        instances = [] if instance else list(self._records.instances_of(name))
+        user = user_of(spec, (each.spec for each in instances))
+        if spec.bundle and user != spec.user:  # that user has its own build
+            spec = self._spec(app, instances[0])
         try:
             invocation = invocation_of(request.command, spec, self._interpreter)
         except WorkerStartFailed as exc:
@@ -132,10 +138,8 @@ class CommandRunner(UseCases):
                 f"The app uses the embedded broker of branch {self._embedded.host(app)!r}. "
                 "Run the command there, because no worker would get the tasks that it sends here."
             )
-        instances = () if instance else self._records.instances_of(name)
-        user = user_of(spec, (each.spec for each in instances))
         title = title_of(request.command, spec.secrets)
-        return _Prepared(invocation.as_user(*user), title, spec.bundle)
+        return _Prepared(invocation.as_user(*user), title, spec)
 
     def _spec(self, app: App, instance: Instance | None) -> WorkerSpec:
         if instance is not None:
@@ -172,18 +176,18 @@ class CommandRunner(UseCases):
             record("command.ended", reason, exit_code=exit_code)
 
     def _perform(self, run: Run, request: CommandRequest, prepared: _Prepared) -> tuple[int, str]:
-        before = self._written(prepared.bundle)
+        before = self._written(prepared.spec)
         exit_code, detail = run.perform(
             self._interpreter,
             prepared.invocation,
             is_merged=request.is_merged,
             time_limit_s=request.time_limit_s,
         )
-        if not detail and (written := self._written(prepared.bundle) - before):
+        if not detail and (written := self._written(prepared.spec) - before):
             detail = note_of_written(sorted(written))
         return exit_code, detail
 
-    def _written(self, bundle: str | None) -> set[str]:
+    def _written(self, spec: WorkerSpec) -> set[str]:
         with suppress(OSError):  # a note must not change the outcome
-            return set(self._directories.written_in(bundle) if bundle else ())
+            return set(self._directories.of(spec).written_in(spec.bundle) if spec.bundle else ())
         return set()

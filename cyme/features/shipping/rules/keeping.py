@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from cyme.models.branches import BranchInfo
@@ -24,7 +24,7 @@ def could_run(branch: BranchInfo, spec: WorkerSpec, instances: Sequence[Instance
 
 
 def needed(
-    app: App, releases: Sequence[Release], instances: Iterable[Instance]
+    app: App, releases: Sequence[Release], instances: Sequence[Instance]
 ) -> list[WorkerSpec]:
     """Return the specs whose bundles a worker may start with now, or after one rollback."""
     specs = [each.after.spec for each in releases[:1] if each.state in OPEN]
@@ -34,10 +34,15 @@ def needed(
         replace(app.spec, bundle=each.before.spec.bundle)
         for each in filter(None, (*releases[:1], last_change(releases)))
     ]
+    # Each user has its own build.
+    specs += [each.before.spec for each in releases[:1] if each.before.spec.user != app.spec.user]
+    by_user = {each.spec.over(app.spec).user: each.spec for each in instances}
+    by_user.pop(app.spec.user, None)
+    specs += [own.over(spec) for spec in specs for own in by_user.values()]
     return [each for each in specs if each.bundle is not None]
 
 
-def kept(app: App, releases: Sequence[Release], instances: Iterable[Instance]) -> set[str]:
+def kept(app: App, releases: Sequence[Release], instances: Sequence[Instance]) -> set[str]:
     """Return the bundles of an app that stay, even if no process uses them."""
     specs = needed(app, releases, instances)
     specs += [each.after.spec for each in (*releases[:1], *lasting(releases))]

@@ -6,8 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 
 from cyme.errors import Conflict
-from cyme.models.records import WorkerSpec, env_map
-from cyme.models.worker_options import read_arguments
+from cyme.models.records import WorkerSpec
 from cyme.text.masking import masked_text
 
 #: A program, its script or module, and a command of Django. Zero bytes end the words.
@@ -27,17 +26,9 @@ def title_of(command: Sequence[str], secrets: Collection[str]) -> str:
 
 def user_of(spec: WorkerSpec, instances: Iterable[WorkerSpec]) -> tuple[str, str]:
     """Return the ``--uid`` and ``--gid`` of a spec, or else those of its instances."""
-    if any(own := _user_in(spec)):
+    if any(own := spec.user):
         return own
-    users = {_user_in(each.over(spec)) for each in instances}
+    users = {each.over(spec).user for each in instances}
     if len(users) > 1:
         raise Conflict("The app's instances run as different users. Choose one with --instance.")
     return next(iter(users), own)
-
-
-def _user_in(spec: WorkerSpec) -> tuple[str, str]:
-    options, env = dict(read_arguments(spec.arguments or "").options), env_map(spec)
-    return (
-        options.get("--uid") or env.get("CELERY_WORKER_UID", ""),
-        options.get("--gid") or env.get("CELERY_WORKER_GID", ""),
-    )
