@@ -127,7 +127,7 @@ class LogsResource(Resource):
         def masked(lines: bytes) -> bytes:
             # The secrets may change, and the instance may be deleted, while its log is followed.
             with suppress(NotFound):
-                secrets.update(find.effective(find.instance(name)).secrets)
+                secrets.update(find.secrets_of_worker(find.instance(name)))
             return masked_text(lines.decode(errors="replace"), secrets).encode()
 
         return masked

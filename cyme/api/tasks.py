@@ -225,9 +225,7 @@ class TasksResource(Resource):
         """Return an outcome; in an error, the app's secrets are masked as in its workers' logs."""
         if req.caller.clearance is Clearance.ALL or outcome.state is TaskState.SUCCESS:
             return outcome
-        find = self._service.find
-        specs = (find.app(app).spec, *(each.spec for each in find.instances_of(app)))
-        secrets = {each for spec in specs for each in spec.secrets}
+        secrets = self._service.find.secrets_of(app)
         return replace(
             outcome,
             result=masked_value(outcome.result, secrets),

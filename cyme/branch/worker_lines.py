@@ -16,8 +16,6 @@ from typing import Final
 import gevent
 from gevent.lock import BoundedSemaphore
 
-from cyme.application.launch import explicit_spec
-from cyme.application.released import wanted_spec
 from cyme.branch.logs import without_secrets
 from cyme.errors import InvalidRequest
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -126,11 +124,7 @@ class WorkerLines(PeriodicTask):
 def secrets_in_records(records: RecordStore, name: str) -> Collection[str]:
     """Return the secrets of an instance, also those from before a release in progress."""
     instance = records.instance(name)
-    if instance is None:
-        return ()
-    app = records.app(instance.app)
-    running = wanted_spec(records, instance, app)
-    return running.secrets | explicit_spec(instance, app).secrets
+    return () if instance is None else records.secrets.of(instance.app)
 
 
 def _write(descriptor: int, data: bytes) -> None:

@@ -158,6 +158,13 @@ class Lookup:
         application = self._find_application(None, record)
         return declaration if application is None else application.declared(declaration)
 
+    def secrets_of(self, app: str) -> frozenset[str]:
+        """Return the present and the replaced secrets of an app and its instances."""
+        return self._records.secrets.of(app)
+
+    def secrets_of_worker(self, instance: Instance) -> frozenset[str]:
+        return self.secrets_of(instance.app) | self.effective(instance).secrets
+
     def effective(self, instance: Instance) -> WorkerSpec:
         """Return an instance's effective spec: its own over its app's over the defaults."""
         app, release = self._records.app(instance.app), self._records.release(instance.app)

@@ -194,10 +194,8 @@ class TaskMonitor:
         flags = (record.spec.show_arguments for record in records if record is not None)
         return next((each for each in flags if each is not None), False)
 
-    def _secrets_of(self, node: str) -> set[str]:
-        where = self.locate(node)
-        records = (self._records.instance(where.instance or ""), self._records.app(where.app or ""))
-        return {each for record in records if record is not None for each in record.spec.secrets}
+    def _secrets_of(self, node: str) -> frozenset[str]:
+        return self._records.secrets.of(self.locate(node).app or "")
 
     def note_sent(
         self, broker: Broker, *, uuid: str, name: str, app: str, queue: str, url: str

@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import gevent
@@ -25,10 +26,11 @@ from cyme.errors import (
     Overloaded,
     Unavailable,
 )
-from cyme.models.records import BranchId
+from cyme.models.records import BranchId, Instance
 from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
 from cyme.peers.remote import remote
 from cyme.supervisor.interfaces import WorkerLogs
+from cyme.text.masking import without_values
 
 #: Maximum number of clients that follow logs through this branch.
 FOLLOWERS_MAX = 100
@@ -89,23 +91,25 @@ class Logs(UseCases):
             wait_s: How long to wait if there is nothing to read.
             left: Whether to read the log even if the instance has moved to another branch.
         """
-        if left:
-            self._find.instance(name)
-        else:
-            self._find.owned(name)
+        instance = self._find.instance(name) if left else self._find.owned(name)
         logs = self._log_files
         if position is None:
             piece = logs.begin(name, lines=lines, since=since, whole=whole)
         else:
             piece = logs.read(name, position, whole=whole)
-        if piece.text or piece.lost:
-            return piece
         has_more = partial(logs.has_more, name, piece.position)
-        if not self._wait_for(has_more, min(wait_s, timeout_s)):
-            return piece
-        if piece.position is None:
-            return logs.begin(name, lines=None, since=None, whole=whole)
-        return logs.read(name, piece.position, whole=whole)
+        if not (piece.text or piece.lost) and self._wait_for(has_more, min(wait_s, timeout_s)):
+            if piece.position is None:
+                piece = logs.begin(name, lines=None, since=None, whole=whole)
+            else:
+                piece = logs.read(name, piece.position, whole=whole)
+        if piece.text and (replaced := self._replaced_secrets(instance)):
+            return replace(piece, text=without_values(piece.text.decode(), replaced).encode())
+        return piece
+
+    def _replaced_secrets(self, instance: Instance) -> set[str]:
+        """Only this branch may still know these, so it masks them for every caller."""
+        return set(self._log_files.secrets(instance.name)) - self._find.effective(instance).secrets
 
     def _wait_for(self, has_more: Callable[[], bool], left_s: float) -> bool:
         """Wait up to ``left_s`` for more of a log; return whether there is more."""
@@ -167,8 +171,8 @@ class Logs(UseCases):
 
     @remote(writes=False)
     def task_log_here(self, name: str, uuid: str) -> tuple[str, ...]:
-        self._find.instance(name)
-        return tuple(self._log_files.of_task(name, uuid))
+        replaced = self._replaced_secrets(self._find.instance(name))
+        return tuple(without_values(each, replaced) for each in self._log_files.of_task(name, uuid))
 
     def leave(self) -> None:
         self._followers -= 1

@@ -35,6 +35,7 @@ from cyme.models.records import (
 from cyme.models.records.merging import merged
 from cyme.models.records.tombstones import age_order, forgettable, is_old
 from cyme.models.sync_items import Key, key_of
+from cyme.store.app_secrets import AppSecrets
 from cyme.store.index import RecordIndex
 from cyme.store.interfaces import Store
 from cyme.store.locks import Changes
@@ -79,6 +80,7 @@ class RecordStore(RecordIndex):
     def __init__(self, store: Store, clock: Clock, branch_id: str, branch_dir: str = "") -> None:
         super().__init__(branch_id)
         self.branch_dir = branch_dir  # the bundles that records name are below it
+        self.secrets = AppSecrets(self)
         self._store = store
         self._clock = clock
         self._last_stamp = EPOCH_STAMP
@@ -253,6 +255,7 @@ class RecordStore(RecordIndex):
 
     def _take_over(self, records: Iterable[Record]) -> None:
         for record in records:
+            self.secrets.note(record)
             self._put(record)
             self._last_stamp = max(self._last_stamp, record.stamp)
 

@@ -136,6 +136,9 @@ class WorkerLogs(Protocol):
     def of_task(self, instance: str, uuid: str) -> Sequence[str]:
         """Return the last records that the worker has noted for a task, the oldest first."""
 
+    def secrets(self, instance: str) -> Sequence[str]:
+        """Return the secrets that the writers of a log were given."""
+
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         """Return whether there is more to read after a position; cheap, and may be wrong."""
 

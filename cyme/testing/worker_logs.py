@@ -10,6 +10,10 @@ class FakeWorkerLogs:
 
     def __init__(self) -> None:
         self.texts: dict[str, bytes] = {}
+        self.given: dict[str, list[str]] = {}
+
+    def secrets(self, instance: str) -> list[str]:
+        return self.given.get(instance, [])
 
     def write(self, instance: str, *lines: str) -> None:
         text = "".join(f"{line}\n" for line in lines).encode()

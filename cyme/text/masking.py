@@ -53,10 +53,15 @@ def secrets_of(env: Mapping[str, str], urls: Iterable[str | None] = ()) -> froze
 
 def masked_text(text: str, secrets: Collection[str]) -> str:
     """Return a text with the given secrets, and the passwords in its URLs, masked."""
+    return masked_in(without_values(text, secrets))
+
+
+def without_values(text: str, secrets: Collection[str]) -> str:
+    """Return a text with only the given secrets masked."""
     # One secret may contain another one.
     for secret in sorted(secrets, key=len, reverse=True):
         text = text.replace(secret, MASK)
-    return masked_in(text)
+    return text
 
 
 def masked_value(value: object, secrets: Collection[str]) -> object:

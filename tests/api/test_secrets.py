@@ -128,3 +128,17 @@ def test_a_password_does_not_follow_its_mask_to_another_address(client, other):
     for path in ("/shop/", W1, "/shop/instances/new/", "/blog/"):
         refused = client.put(path, json={"broker": fields})
         assert (refused.status_code, "masked" in refused.json["detail"]) == (400, True)
+
+
+def test_a_replaced_secret_stays_masked(branch):
+    branch.client.put(W1, json={"env": {"OWN_KEY": "hush-own-key"}}, headers=ADMIN)
+    branch.logs.write("w1", "hush-api-key hush-own-key hush-long-ago")
+    branch.logs.given["w1"] = ["hush-long-ago"]
+    branch.client.put(W1, json={"env": {"OWN_KEY": "new-own-key"}}, headers=ADMIN)
+    branch.client.put("/shop/", json={"env": {"API_KEY": "new-api-key"}}, headers=ADMIN)
+    assert branch.client.get(f"{W1}log/", headers=VIEWER).text == f"{MASK} {MASK} {MASK}\n"
+    failed = TaskEvent(
+        TaskEventKind.FAILED, "t", "w1@branch1", branch.clock.wall(), exception="hush-api-key"
+    )
+    branch.send_task_events("shop", failed)
+    assert branch.client.get("/cluster/tasks/t/").json["exception"] == MASK

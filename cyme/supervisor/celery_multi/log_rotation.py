@@ -24,6 +24,7 @@ from datetime import datetime
 from pathlib import Path
 
 from cyme.supervisor.celery_multi.log_since import LOG_FILE, record_size
+from cyme.supervisor.celery_multi.worker_files import SECRETS_FILE
 
 logger = logging.getLogger(__name__)
 
@@ -90,7 +91,7 @@ def leave_log(directory: Path) -> None:
         for path in directory.iterdir():
             if path.is_dir() and not path.is_symlink():  # that of a worker with --uid
                 shutil.rmtree(path)
-            elif not path.name.startswith(LOG_FILE):
+            elif not path.name.startswith((LOG_FILE, SECRETS_FILE)):
                 path.unlink()
         (directory / _LEFT_FILE).touch(mode=0o600)
     except OSError as exc:

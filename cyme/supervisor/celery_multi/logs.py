@@ -35,6 +35,7 @@ from cyme.supervisor.celery_multi.log_since import (
     noted_sizes,
     start_since,
 )
+from cyme.supervisor.celery_multi.worker_files import given_secrets
 from cyme.worker_protocol import task_logs
 from cyme.worker_protocol.other_user import USER_DIR_PREFIX
 
@@ -83,6 +84,10 @@ class WorkerLogFiles:
     def of_task(self, instance: str, uuid: str) -> Sequence[str]:
         directory = self._directory_of(instance)
         return in_thread(lambda: _records_of(directory, uuid))
+
+    def secrets(self, instance: str) -> Sequence[str]:
+        directory = self._directory_of(instance)
+        return in_thread(lambda: given_secrets(directory))
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         try:

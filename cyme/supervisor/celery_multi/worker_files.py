@@ -6,6 +6,7 @@ allowed at least that long. ``leaving.json`` names the earlier workers, which fi
 Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.inside.worker.finishing``).
 ``worker.fresh`` has its memory before the first task (``cyme.inside.worker.fresh_memory``), and
 ``worker.kept`` the memory that tasks have left behind (``cyme.inside.worker.kept_memory``).
+``worker.secrets`` has the secrets that its workers were given, which its log may still show.
 """
 
 from __future__ import annotations
@@ -21,12 +22,17 @@ from pathlib import Path
 from typing import Any
 
 from cyme.models.workers import Finishing, FinishingTask, Process
+from cyme.store.files import replace_file
 from cyme.supervisor.rules.worker_memory import pages_in, sizes_of
 
 logger = logging.getLogger(__name__)
 
 #: Celery's own, with the pid of the worker's main process.
 PID_FILE = "worker.pid"
+
+SECRETS_FILE = "worker.secrets"
+#: That file has this many of them, beside those of the latest worker.
+EARLIER_SECRETS_MAX = 200
 
 _WORKER = "worker.json"
 _LEAVING = "leaving.json"
@@ -51,6 +57,19 @@ def remember(directory: Path, process: Process | None = None, **more: object) ->
 def recorded(directory: Path) -> Process | None:
     """Return the stored identity of the worker; None if it is missing or unreadable."""
     return _process(facts(directory))
+
+
+def remember_secrets(directory: Path, secrets: Collection[str]) -> None:
+    known = given_secrets(directory)
+    if not set(secrets) <= set(known):
+        earlier = [each for each in known if each not in secrets][-EARLIER_SECRETS_MAX:]
+        with suppress(OSError):  # a full disk takes no line of the log either
+            replace_file(directory / SECRETS_FILE, json.dumps([*earlier, *secrets]))
+
+
+def given_secrets(directory: Path) -> list[str]:
+    stored = _read(directory / SECRETS_FILE)
+    return list(map(str, stored)) if isinstance(stored, list) else []
 
 
 def remember_leaving(directory: Path, leaving: Sequence[Process]) -> None:

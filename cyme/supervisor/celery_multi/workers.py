@@ -58,7 +58,9 @@ from cyme.supervisor.celery_multi.worker_files import (
     kept_bytes,
     recorded,
     remember,
+    remember_secrets,
 )
+from cyme.text.masking import secrets_of
 from cyme.worker_protocol.other_user import HOME_VARIABLE, SHARED_VARIABLES
 
 logger = logging.getLogger(__name__)
@@ -137,6 +139,8 @@ class CeleryMulti:
             # program.
             forget(directory)
             forget_finishing(directory, but=[each.pid for each in self.leaving(instance)])
+            if secrets := secrets_of(launch.env):
+                in_thread(lambda: remember_secrets(directory, secrets))
             worker = self._spawn(resolved_launch(launch), directory)
         except OSError as exc:
             raise WorkerStartFailed(

@@ -49,7 +49,7 @@ def brokers(company, named_in):
 def check_workers(company, url):
     instances = company.laptop.items("instances")
     if url:
-        assert {each["broker"] for each in instances} == {url}
+        assert {each["broker"]["url"] for each in instances} == {url}
     else:
         assert len({each["branch"] for each in instances}) == 1
 

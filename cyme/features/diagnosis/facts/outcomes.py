@@ -169,7 +169,7 @@ class OutcomeFactFinder(UseCases):
 
     def _masked(self, text: str, instance: str) -> str:
         record = self._records.instance(instance)
-        return masked_text(text, () if record is None else self._find.effective(record).secrets)
+        return masked_text(text, () if record is None else self._find.secrets_of_worker(record))
 
 
 def _deployed(latest_first: Sequence[Release]) -> Sides | None:
