@@ -64,6 +64,8 @@ def make_bundle(
     """
     members = {name: parameters[name] for name in _OF_BUNDLE if name in parameters}
     members |= {it: parameters[it] for it in _IF_GIVEN if parameters.get(it) not in (None, False)}
+    if "--uid" in str(parameters.get("arguments")):  # a resolution may run code of the project
+        members["arguments"] = parameters["arguments"]
     members["archive"] = project.digest
     deadline = time.monotonic() + RESOLUTION_S
 

@@ -352,7 +352,17 @@ class WorkerSpec:
             given["celery_app"] = None
         if self.operator_urls and defaults.operator_urls:
             given["operator_urls"] = (*defaults.operator_urls, *self.operator_urls)
-        return replace(defaults, **given) if given else defaults
+        spec = replace(defaults, **given) if given else defaults
+        if spec.bundle and given.keys() & {"arguments", "env"} and not spec.user[0]:
+            return spec.with_user_of(defaults)  # other options must not give it the branch's user
+        return spec
+
+    def with_user_of(self, other: WorkerSpec) -> WorkerSpec:
+        user, group = other.user
+        if not user:
+            return self
+        variables = {"CELERY_WORKER_UID": user, "CELERY_WORKER_GID": group}
+        return replace(self, env=tuple(sorted({**env_map(self), **variables}.items())))
 
 
 WORKER_PARAMETERS = parameters_of(WorkerSpec)

@@ -250,6 +250,10 @@ class Collecting(PeriodicTask):
         key = self.namespace_of(key)
         able = [each for each in self.peers.infos() if each.relays or key not in self._relayed]
         owners, cut_off = self._owners.get(key, frozenset()), self.cut_off(key)
+        if self.default_broker.is_embedded and key == broker_key(self.default_broker):
+            # This key stands for each machine's own broker, which no other machine can read.
+            is_near = partial(self.peers.share_machine, self.peers.here)
+            owners = frozenset(filter(is_near, owners)) or owners
         leader = leader_of(key, able, owners)
         if leader not in cut_off:
             return leader

@@ -417,6 +417,7 @@ class Service:
             inquiries,
             brokers,
             self._shipments,
+            self.partitions,
         )
         self.releases = Releases(
             context,

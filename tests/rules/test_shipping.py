@@ -141,3 +141,20 @@ def test_failed_releases_do_not_push_the_last_five_good_ones_out():
     assert {each.bundle for each in keeping.needed(app, bad + good, own)} == {"v7", "v6", "v1"}
     assert keeping.kept(app, bad + good, own) == {"v15", "v7", "v6", "v5", "v4", "v3", "v1"}
     assert keeping.needed(app, [release(8, "v7", "v8"), *good], [])[0].bundle == "v8"
+
+
+def test_an_instance_of_shipped_code_keeps_the_user_of_its_app():
+    shipped, own = WorkerSpec(bundle=CODE, arguments="--uid shop"), WorkerSpec(arguments="-B")
+    assert own.over(shipped).user == ("shop", "")
+    assert WorkerSpec(arguments="--uid=mail").over(shipped).user == ("mail", "")
+    assert own.over(WorkerSpec(bundle=CODE)).env is None
+    assert own.over(replace(shipped, bundle=None)).user == ("", "")
+    assert WorkerSpec(arguments="'").user == ("", "")
+
+
+def test_each_user_gets_a_build_in_its_home():
+    app = App(name="shop", spec=WorkerSpec(bundle=CODE, arguments="--uid=shop"), stamp=EPOCH_STAMP)
+    needed = keeping.needed(app, [], [instance(), instance(arguments="--uid=mail")])
+    assert [each.user[0] for each in needed] == ["shop", "mail"]
+    local = bundles.localized(app.spec, "/here", "/home")
+    assert (local.workdir, local.env) == (f"/home/bundles/{CODE}", (("CYME_USER_HOME", "/home"),))

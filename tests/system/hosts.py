@@ -122,6 +122,7 @@ class Network:
         self._prefix = f"{PREFIX}{uuid4().hex[:6]}"
         self._bridge = f"{self._prefix}-bridge"
         self._made = []
+        self._names = {}
         self._carried = _CUTS
         self._processes = []
 
@@ -157,6 +158,11 @@ class Network:
         self.plug_in(host)
         self._tell_names()
         return host
+
+    def name(self, name, *hosts):
+        """Let a name lead to some hosts, as a record in DNS does."""
+        self._names[name] = hosts
+        self._tell_names()
 
     def unplug(self, host):
         """Take a host away with its connections, so that no peer learns of their end."""
@@ -222,6 +228,7 @@ class Network:
         known = [
             ("127.0.0.1", "localhost"),
             *((each.address, f"{each.name}.test") for each in self.hosts),
+            *((each.address, name) for name, hosts in self._names.items() for each in hosts),
         ]
         lines = "".join(f"{address} {name}\n" for address, name in known)
         for each in self.hosts:

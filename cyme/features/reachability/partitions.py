@@ -15,9 +15,10 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import OwnerUnreachable
 from cyme.features.reachability.brokers import REACH_TIMEOUT_S, WITNESSES_MAX
+from cyme.features.reachability.rules import is_outnumbered, is_shared
 from cyme.greenlets.gather import for_all
 from cyme.models.branches import BranchState
-from cyme.models.records import BranchId
+from cyme.models.records import BranchId, Broker
 from cyme.peers.remote import remote
 from cyme.text.words import listed
 
@@ -114,11 +115,7 @@ class Partitions(UseCases):
         missed = [it for it in infos if it.state in _MISSED or (it.is_alive and it.id in doubted)]
         if not missed:
             return {}
-        here, cluster = self._peers.here, self._members.view().name
-
-        def sign(writer: str, reader: str) -> str:
-            return sha256(repr((cluster, writer, reader)).encode()).hexdigest()[:16]
-
+        here, sign = self._peers.here, self._sign
         readers = {
             reader
             for some in (missed, [it for it in missed if not it.is_gone], missed[:WITNESSES_MAX])
@@ -127,14 +124,62 @@ class Partitions(UseCases):
         own = [sign(here, each) for each in sorted(readers)]
         reported = [it.id for it in failed if self._peers.is_first(f"branch {it.id}")]
         by_sign = {sign(each, here): each for each in reported[:BRANCHES_MAX]}
-        usable = [it for it, view in self._brokers.views() if view.up and it.kind.has_identity]
         return {
             by_sign[seen]: (
                 f"{here} and {by_sign[seen]} cannot reach each other, but both use the broker "
                 f"{broker.masked_url}"
             )
-            for broker in sorted(usable, key=lambda each: each.masked_url)[:BROKERS_MAX]
+            for broker in self._brokers_for_signs()
             for seen in self._inspections.swap_signs(
                 broker, own, list(by_sign), timeout_s=REACH_TIMEOUT_S
+            )
+        }
+
+    def _sign(self, writer: str, reader: str) -> str:
+        return sha256(repr((self._members.view().name, writer, reader)).encode()).hexdigest()[:16]
+
+    def _brokers_for_signs(self) -> list[Broker]:
+        usable = [it for it, view in self._brokers.views() if view.up and it.kind.has_identity]
+        return sorted(usable, key=lambda each: each.masked_url)[:BROKERS_MAX]
+
+    # --- which side decides ----------------------------------------------------------------------
+
+    def must_yield(self, involved: Collection[str]) -> bool:
+        """Return whether the other side of a partition may go on with the work of some branches."""
+        here, infos = self._peers.here, self._peers.infos()
+        failed = {it.id for it in infos if it.state is BranchState.FAILED and it.id in involved}
+        if not failed:
+            return False
+        counted = [it for it in self._peers.counted() if it.state is not BranchState.LEFT]
+        # The branches behind a cut do not count as failed at the same moment.
+        alive = [it.id for it in counted if it.is_alive and it.id != here]
+        answering = for_all(
+            alive[:BRANCHES_MAX],
+            lambda each: self._peers.check_answers(each, timeout_s=REACH_TIMEOUT_S),
+            timeout_s=REACH_TIMEOUT_S,
+        )
+        ours = {here, *answering, *(alive[BRANCHES_MAX:] if answering else ())}
+        silent = {it.id for it in counted} - ours
+        if len(ours) > len(silent | failed):
+            return False
+        if brokers := [it for it in self._brokers_for_signs() if not it.is_embedded]:
+            return is_outnumbered(ours, self._with_signs(silent | failed, ours, brokers))
+        has_lost_broker = any(it.up is False and is_shared(at) for at, it in self._brokers.views())
+        return has_lost_broker or len(ours) < len(silent)
+
+    def _with_signs(
+        self, writers: Collection[BranchId], readers: Collection[BranchId], brokers: list[Broker]
+    ) -> set[BranchId]:
+        """Return the branches that run, as their signs for this side show."""
+        infos = [it for it in self._peers.infos() if it.id in readers]
+        by_sign = {
+            self._sign(each, self._peers.ranking_among(f"branch {each}", infos)[0]): each
+            for each in writers
+        }
+        return {
+            by_sign[seen]
+            for broker in brokers
+            for seen in self._inspections.swap_signs(
+                broker, [], list(by_sign), timeout_s=REACH_TIMEOUT_S
             )
         }

@@ -9,6 +9,7 @@ Laws:
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -28,6 +29,11 @@ def is_shared(broker: Broker) -> bool:
     """Return whether branches connect to a broker, and its URL means one server to all of them."""
     is_local = (broker.hostname or "localhost").startswith(_LOOPBACK)
     return not (is_local or broker.kind.needs_local_channel)
+
+
+def is_outnumbered(ours: Collection[BranchId], theirs: Collection[BranchId]) -> bool:
+    """Return whether the other side of a partition is larger. The first id breaks a tie."""
+    return (-len(theirs), sorted(theirs)) < (-len(ours), sorted(ours))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,6 +15,7 @@ from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
+from cyme.features.reachability.partitions import Partitions
 from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.code_check import without_secrets
 from cyme.features.releases.groups import enabled, loading
@@ -35,6 +36,7 @@ from cyme.models.records import (
     Instance,
     Record,
     Release,
+    ReleaseKind,
     ReleaseState,
 )
 from cyme.models.releases import OPEN
@@ -59,6 +61,8 @@ WRITE_TIMEOUT_S = 10.0
 #: A release names this as its author when an earlier Cyme, or a concurrent write, changed the app.
 UNKNOWN_AUTHOR = "another branch"
 
+CUT_OFF = "its branch seems cut off from the others; if those are gone, run 'cyme delete branch'"
+
 
 class ReleaseDriver(UseCases):
     _release_checks: ReleaseChecks
@@ -69,6 +73,7 @@ class ReleaseDriver(UseCases):
     _inquiries: Inquiries
     _brokers: Brokers
     _shipments: Shipments
+    _partitions: Partitions
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -159,9 +164,26 @@ class ReleaseDriver(UseCases):
             if was_overtaken:
                 self._start_again(app, release, UNKNOWN_AUTHOR)
             return STANDBY_S
+        if self._is_cut_off(release):
+            if release.waits_for != CUT_OFF:
+                self._write(app, release, replace(release, waits_for=CUT_OFF))
+            return STANDBY_S
+        if release.waits_for == CUT_OFF:
+            self._write(app, release, replace(release, waits_for=None))
+            return DRIVE_PERIOD_S
         if not self._ship(app, release):
             return DRIVE_PERIOD_S
         return self._advance(app, release)
+
+    def _is_cut_off(self, release: Release) -> bool:
+        """A verdict from here could replace that of the other side when the network heals."""
+        goes_back = release.state is ReleaseState.REVERTING or release.kind is ReleaseKind.ROLLBACK
+        if goes_back or release.state not in OPEN:
+            return False
+        involved: set[str] = {each.owner for each in self._records.instances_of(release.app)}
+        if shipment := release.shipment:
+            involved.update(each.branch for each in (*shipment.builds, shipment.before) if each)
+        return self._partitions.must_yield(involved)
 
     def _ship(self, app: App, release: Release) -> bool:
         """Take a step on the way of a release's bundle; return whether none was left."""

@@ -11,7 +11,6 @@ from cyme.features.shipping.commands import ReleaseCommands
 from cyme.features.shipping.duty import Builder
 from cyme.features.shipping.rules import progress
 from cyme.features.shipping.rules.keeping import could_run
-from cyme.models.branches import BranchState
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
 from cyme.models.parameters import check_command
 from cyme.models.records import App, BranchId, Release, ReleaseKind, ReleaseState
@@ -19,8 +18,6 @@ from cyme.models.releases import RolloutOptions
 
 #: A branch has this many seconds for its report.
 REPORT_TIMEOUT_S = 2.0
-
-_CUT_OFF = "it waits, because most branches do not answer; 'cyme rollback {app}' ends it"
 
 
 class Shipments(UseCases):
@@ -88,36 +85,10 @@ class Shipments(UseCases):
     def next_step(self, app: App, release: Release) -> Release:
         """Return a release with the present state of its builds, or else of its command."""
         run = progress.open_command(release)
-        if run is not None and self._is_cut_off(release, run):
-            return replace(release, reason=_CUT_OFF.format(app=app.name))
         # The record shows all builds before the command begins, and no later build interrupts it.
         if run is not None and progress.is_built(release):
             return progress.with_command(release, self._report_of(run, app, release))
         return progress.with_builds(release, self._builds(app, release))
-
-    def _is_cut_off(self, release: Release, run: CommandRun) -> bool:
-        """Return whether most branches are silent, and may continue a release without this one.
-
-        A verdict from here would replace theirs when the network heals.
-        """
-        involved = {run.branch, *(it.branch for it in (release.shipment or Shipment()).builds)}
-        members = [
-            it
-            for it in self._peers.infos()
-            if it.state is not BranchState.LEFT and (it.id in involved or not it.is_gone)
-        ]
-        if not any(it.is_absent and it.id in involved for it in members):
-            return False
-        # The branches behind a cut do not count as failed at the same moment.
-        return 2 * sum(it.is_alive and self._answers(it.id) for it in members) < len(members)
-
-    def _answers(self, branch: BranchId) -> bool:
-        try:
-            if branch != self._peers.here:
-                self._peers.check_answers(branch, timeout_s=REPORT_TIMEOUT_S)
-        except CymeError:
-            return False
-        return True
 
     def explained(self, release: Release) -> Release:
         """Return a release whose reason names the extra or the group with a missing module."""

@@ -7,7 +7,10 @@ import pytest
 from cyme.brokers.interfaces import BrokerView
 from cyme.errors import OwnerUnreachable
 from cyme.models.branches import BranchState
+from cyme.models.records import Broker
 from tests.controller.house import BROKER
+
+SHARED = Broker("redis://mq:6379/0")
 
 
 @pytest.fixture
@@ -75,3 +78,31 @@ def test_a_branch_leaves_signs_before_it_counts_the_others_as_failed(town, sign)
             town["b2"].peers.unanswered.add(other)
     found(town["b2"])
     assert [*found(town["b1"]), *found(town["b3"])] == ["b2"]
+
+
+def split(town, one, others):
+    for other in others:
+        town[other].members.change(one, state=BranchState.FAILED)
+        town[one].members.change(other, state=BranchState.FAILED)
+
+
+def yields(house):
+    return house.service.partitions.must_yield({"b1", "b2"})
+
+
+def test_the_smaller_side_yields_unless_the_others_are_dead(town):
+    split(town, "b1", ["b2", "b3"])
+    assert not yields(town["b1"])
+    for house in town:
+        found(house)
+    assert [yields(each) for each in town] == [True, False, False]
+
+
+@pytest.mark.parametrize(("has_broker", "yielding"), [(True, "b2"), (False, "b1")])
+def test_one_side_of_an_even_split_continues(town, has_broker, yielding):
+    split(town, "b1", ["b2"])
+    town["b1"].controls.views = lambda: [(SHARED, BrokerView(has_broker, 0.0))]
+    for name in ("b1", "b2"):
+        town[name].members.change("b3", state=BranchState.LEFT)
+        found(town[name])
+    assert [name for name in ("b1", "b2") if yields(town[name])] == [yielding]

@@ -368,3 +368,15 @@ def test_a_strict_deploy_is_refused_beside_a_branch_that_knows_no_doubts(town):
     town["b1"].members.change("b2", version="0.4.0")
     with pytest.raises(Conflict, match="cannot drive a strict deploy"):
         town["b1"].admin.releases.deploy("shop", {}, RolloutOptions(is_strict=True))
+
+
+def test_a_branch_that_is_cut_off_passes_no_verdict(town, monkeypatch):
+    deploy(town, pool="threads")
+    house = town[driver(town)]
+    assert driven(house, 1).state is ReleaseState.FIRST
+    with monkeypatch.context() as patch:
+        patch.setattr(house.service.partitions, "must_yield", lambda involved: "b2" in involved)
+        waiting = driven(house)
+    assert waiting.state is ReleaseState.FIRST
+    assert "cut off" in waiting.waits_for
+    assert driven(house).state is ReleaseState.DONE

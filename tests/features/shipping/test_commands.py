@@ -16,7 +16,7 @@ from cyme.models.records import BranchId, Broker, WorkerSpec
 from cyme.models.releases import RolloutOptions
 from tests.controller.house import House
 from tests.controller.test_embedded import embedded
-from tests.rules.releases.samples import APP, deploy
+from tests.rules.releases.samples import deploy
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.processes
@@ -131,16 +131,3 @@ def test_a_command_whose_branch_has_failed_is_not_reported_as_unsent(house):
     with pytest.raises(OwnerUnreachable, match="has started") as raised:
         house.admin.commands.output("shop", "b2.1", stdout_offset=0, stderr_offset=0)
     assert "Nothing was sent" not in raised.value.detail
-
-
-@pytest.mark.parametrize(
-    ("third", "state"), [("alive", "failed"), ("suspect", "checking"), ("failed", "checking")]
-)
-def test_a_branch_that_is_cut_off_does_not_fail_the_command_of_the_others(third, state):
-    states = {"b1": "alive", "b2": "failed", "b3": third}
-    house = House(*(BranchInfo(id=BranchId(it), state=BranchState(states[it])) for it in states))
-    house.members.answer = lambda *_: None  # type: ignore[assignment]
-    release = deploy(shipment=Shipment(before=CommandRun("migrate", "b2")))
-    step = house.service._shipments.next_step(APP, release)
-    house.stop()
-    assert step.state == state

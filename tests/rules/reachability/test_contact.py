@@ -2,7 +2,13 @@
 
 import pytest
 
-from cyme.features.reachability.rules import CONTACT_S_MAX, FORGET_AFTER_S, Contact, is_shared
+from cyme.features.reachability.rules import (
+    CONTACT_S_MAX,
+    FORGET_AFTER_S,
+    Contact,
+    is_outnumbered,
+    is_shared,
+)
 from cyme.models.records import Broker
 
 
@@ -37,3 +43,9 @@ def test_each_cut_doubles_the_contact_that_a_return_needs():
         False,
         True,
     )
+
+
+@pytest.mark.parametrize(("winner", "loser"), [("bc", "a"), ("ad", "bc"), ("z", "")])
+def test_exactly_one_side_is_outnumbered(winner, loser):
+    assert is_outnumbered(loser, winner)
+    assert not is_outnumbered(winner, loser)

@@ -273,3 +273,21 @@ def test_the_container_lets_its_task_finish(guest):
     guest.run("podman stop --time 600 shop")
     assert has_ended(guest, "stop")
     assert guest.run("podman inspect --format '{{.State.ExitCode}}' shop") == "0"
+
+
+def test_a_service_of_root_keeps_shipped_code_from_its_secrets(guest):
+    guest.run(f"useradd --system shop; CYME_BROKER={BROKER} {INIT} --as-root")
+    guest.run(
+        "cd /srv/shop; cyme --timeout 600 deploy shop --from . celery_app=shop arguments=--uid=shop"
+        " python=/opt/cyme/bin/python --start-timeout 600"
+        " --build 'touch /srv/marks/build' --before 'touch /srv/marks/before'"
+    )
+    begin_task(guest, "first", 1)
+    assert guest.run("stat -c %U /srv/marks/* | sort -u") == "shop"
+    assert "denied" in guest.attempt("cyme exec shop -- ls /var/lib/cyme/branch").stderr
+    earlier = worker(guest)
+    guest.run("systemctl restart cyme-branch")
+    begin_task(guest, "second")
+    assert worker(guest) == earlier
+    guest.cycle("systemctl reboot")
+    assert has_ended(guest, "second")

@@ -11,12 +11,14 @@ import shlex
 import shutil
 import subprocess
 import sys
+import tempfile
 from contextlib import ExitStack, closing
 from itertools import count
 from pathlib import Path
 
 import pytest
 
+from tests import package_index
 from tests.house.checkout import ROOT
 from tests.house.tutorial import examples, shows
 from tests.system.branches import clean_environment
@@ -243,6 +245,15 @@ def test_deploy(tmp_path):
         laptop.run("echo .env > .gitignore; git init -q; git add .")
         laptop.run("git -c user.name=Ada -c user.email=ada@example.com commit -qm 'Open the shop'")
         laptop.play("deploy")
+
+
+def test_other_user():
+    with tempfile.TemporaryDirectory() as room, open_company(Path(room)) as company:
+        Path(room).chmod(0o755)
+        package_index.add_module(company.index, "async_timeout", "5.0", "timeout = None")
+        company.add_machine("m1", "-D", f"{room}/branch")
+        company.deploy("--env-file", ".env")
+        Desk(company.laptop, company.project).play("other-user")
 
 
 def test_staging(tmp_path):

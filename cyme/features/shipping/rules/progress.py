@@ -7,7 +7,6 @@ Laws:
 * The first version of a release names the one branch that may run its command. So two drivers ask
   the same branch, which notes the run on its disk before it begins.
 * A release fails if that branch is gone, because no driver can know what the command has done.
-  A driver that has lost most branches waits instead.
 """
 
 from __future__ import annotations
