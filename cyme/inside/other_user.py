@@ -19,8 +19,8 @@ from cyme.worker_protocol.other_user import (
     MARKER,
     NEEDS_ROOT,
     OWN_FILES,
-    open_files,
 )
+from cyme.worker_protocol.user_files import open_files
 
 _PR_SET_DUMPABLE = 4
 

@@ -17,7 +17,7 @@ from typing import NoReturn
 if __name__ == "__main__":
     sys.path.append(str(Path(__file__).parents[2]))
 
-from cyme.worker_protocol import other_user
+from cyme.worker_protocol import other_user, user_files
 
 #: The exit code of a shell that cannot execute a program.
 NOT_EXECUTED = 126
@@ -55,7 +55,7 @@ def _enter_home(user: str, group: str) -> None:
     env.update(USER=account.pw_name, LOGNAME=account.pw_name)
     later = {name.removeprefix(prefix): env.pop(name) for name in env if name.startswith(prefix)}
     if other_user.MARKER in env:
-        for descriptor in other_user.open_files(uid):
+        for descriptor in user_files.open_files(uid):
             os.set_inheritable(descriptor, True)
     become(user, group)
     os.chdir(Path.cwd())  # root may have followed a link to where the user may not go

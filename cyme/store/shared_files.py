@@ -1,4 +1,4 @@
-"""Lets workers with ``--uid`` read some private files (``cyme.worker_protocol.other_user``).
+"""Lets workers with ``--uid`` read some private files (``cyme.worker_protocol.user_files``).
 
 Such a worker has a descriptor of the directory ``shared`` beside a file, which has a hard link to
 that file. The private directory above keeps all other processes out. Without such a worker, there

@@ -179,8 +179,8 @@ class CeleryMulti:
             if (fork := self._forks.get(launch.instance)) is not None:
                 child = fork.become_worker(directory, log_fd)
             else:
-                command, env = self._interpreter.confined(command_line(launch, directory), env)
-                child = spawn(command, env=env, cwd=workdir, output_fd=log_fd, error_fd=log_fd)
+                command, given = self._interpreter.confined(command_line(launch, directory), env)
+                child = spawn(command, env=given, cwd=workdir, output_fd=log_fd, error_fd=log_fd)
         finally:
             os.close(log_fd)
         process = self._processes.identify(child.pid, launch.digest)
