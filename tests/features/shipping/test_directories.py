@@ -21,7 +21,9 @@ def build(directories, bundle=BUNDLE):
     (unpacked / "shop").mkdir(parents=True)
     (unpacked / "shop/tasks.py").write_text("code")
     (unpacked / "db").write_text("shipped")
-    directories.build(bundle, Mock(), None, Mock(unpack=lambda _: unpacked))
+    directories.build(
+        bundle, Mock(), None, Mock(unpack=lambda _: unpacked, as_owner=lambda work: work())
+    )
     return directories.root / bundle
 
 
