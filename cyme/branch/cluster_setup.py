@@ -137,6 +137,7 @@ class ClusterSetup:
                 if settings.serves_tls and not is_loopback(it)
             ],
             endpoint=self.links.calls_at,
+            unmet=self.members.remembered,
             greet=self.driver.on_found,
         )
 

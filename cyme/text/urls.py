@@ -48,6 +48,8 @@ _SECRET_IN_TEXT = re.compile(
     r"(?i)([?&][^\s&=?]{0,64}(?:pass|secret|token|key|sig)[^\s&=]{0,64})=[^\s&\"']*"
 )
 
+_HOST_CHARS_MAX = 253
+
 
 def is_address(host: str) -> bool:
     """Return whether a host is an IP address, and not a name."""
@@ -250,15 +252,19 @@ def check_target(url: str) -> str:
 
 def host_and_port(text: str, usual_port: int) -> str:
     """Return ``NAME[:PORT]`` with its port, in lower case; raise ``ValueError`` if it is none."""
+    text = text.strip().lower()
+    usual_port = 443 if text.startswith("https://") else usual_port
     label = r"(?!-)[a-z0-9-]{1,63}(?<!-)"
     match = re.fullmatch(
         rf"(?:https://)?(?:\[([0-9a-f:.]+)\]|((?:{label}\.)*{label})\.?)(?::([0-9]{{1,5}}))?/?",
-        text.strip().lower(),
+        text,
     )
     if match is not None:
         host, port = match[1] or match[2], int(match[3] or usual_port)
         is_numeric = bool(match[1]) or host.rpartition(".")[2].isdigit()
-        is_host = is_address(host) and host.strip("0.:") if is_numeric else len(host) <= 253  # noqa: PLR2004
+        is_host = (
+            is_address(host) and host.strip("0.:") if is_numeric else len(host) <= _HOST_CHARS_MAX
+        )
         if is_host and 0 < port < 2**16:
             return authority_of(host, port)
     raise ValueError("must be a name with an optional port, such as cyme.example.com:8443")

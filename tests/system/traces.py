@@ -24,6 +24,7 @@ _RUNNING = (
     "applications",
     "cluster",
     "outlived.json",
+    "addresses.json",
     ".said",
 )
 

@@ -28,6 +28,8 @@ KEY_TRIAL_S = 1.5
 #: The trials follow each other at once for this long after a change, and then with this pause.
 EAGER_S = 30.0
 TRIAL_PAUSE_S = 3.0
+#: The first trial waits this long, because a branch without the offer would log it as a stranger.
+SPREADING_S = 0.3
 
 
 def open_keyring(settings: Settings, directory: Path, *, owner: int | None = None) -> Keyring:
@@ -63,7 +65,9 @@ class KeyFollower:
         self._changed_at = time.monotonic()
         # Separate tasks, so that a switch does not wait for the end of a trial.
         self._applying = PeriodicTask(self._apply, period_s=None, what="using the new secret")
-        self._trying = PeriodicTask(self._try, period_s=self._pause_s, what="trying a new secret")
+        self._trying = PeriodicTask(
+            self._try, period_s=self._pause_s, what="trying a new secret", gather_s=SPREADING_S
+        )
 
     def start(self) -> None:
         self._keyring.listen(self._changed)
@@ -92,6 +96,7 @@ class KeyFollower:
         for_all(self._keyring.offers, self._try_offer, timeout_s=EAGER_S)
 
     def _try_offer(self, offer: SecretOffer) -> None:
+        self._links.expect_other_keys(EAGER_S)
         others = offer.endpoints[1:]
         tried = (*offer.endpoints[:1], *random.sample(others, min(len(others), TRIED_MAX)))
         if self._links.finds_secret(offer.secret.encode(), tried, KEY_TRIAL_S):

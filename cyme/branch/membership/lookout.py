@@ -59,7 +59,8 @@ class Lookout:
     """Finds branches, and learns whether the cluster has changed its secret without this one.
 
     Attributes:
-        guessed: Further addresses at which an API may be, while no other branch is present.
+        guessed: Further addresses at which an API may be, while known branches have not appeared.
+        unmet: Returns those branches.
         endpoint: This branch's own.
         greet: Greets a branch at an endpoint.
     """
@@ -69,6 +70,7 @@ class Lookout:
     peers: Peers
     directory: Path
     guessed: Sequence[str]
+    unmet: Callable[[], Sequence[str]]
     endpoint: str
     greet: Callable[[str], None]
 
@@ -90,16 +92,20 @@ class Lookout:
         others = [each for each in self.peers.infos() if each.id != self.peers.here]
         present = [api for it in others if not it.is_absent and (api := api_address(it))]
         absent = [api for it in others if it.is_absent and (api := api_address(it))]
-        apis = tuple(dict.fromkeys((*present, *absent)))[:APIS_MAX]
-        if present and apis != self._apis:
+        # Two machines that were away together must not take each other for the whole cluster.
+        is_searching = not self.peers.others() or bool(self.unmet())
+        apis = tuple(dict.fromkeys((*present, *absent, *(self._apis if is_searching else ()))))[
+            :APIS_MAX
+        ]
+        if apis != self._apis:
             self._apis = apis
             in_thread(
                 lambda: write_hosts(self.directory, replace(read_hosts(self.directory), apis=apis))
             )
         if time.monotonic() < self._due_at:
             return
-        missing = absent if self.peers.others() else [*absent, *self._apis, *self.guessed]
-        for endpoint in self._look(missing):
+        known = (*self._apis, *self.guessed) if is_searching else absent
+        for endpoint in self._look([each for each in known if each not in present]):
             self.greet(endpoint)
         self._due_at = time.monotonic() + self._pause_s
         self._pause_s = min(self._pause_s + LOOK_PAUSE_S_MIN, LOOK_PAUSE_S_MAX)

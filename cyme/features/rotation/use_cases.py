@@ -56,6 +56,7 @@ class Rotation(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._proposing = Semaphore()
+        self._without_chain: set[BranchId] = set()
 
     @property
     def _secrets(self) -> Secrets:
@@ -105,7 +106,7 @@ class Rotation(UseCases):
                     "Repeat it if you accept that."
                 )
             if self._switch(plan.branches):
-                out = f", without {listed(plan.shut_out)}" if plan.shut_out else ""
+                out = f" (without {listed(plan.shut_out)})" if plan.shut_out else ""
                 self._writes.record("secret.rotated", caller, f"the cluster's secret changed{out}")
             standings = self._standings(plan.branches, FOLLOWING_TIMEOUT_S)
             self._joining.end_join_tokens(plan.join_tokens, caller=caller)
@@ -156,11 +157,12 @@ class Rotation(UseCases):
     def learn_chain(self) -> None:
         """Fetch the earlier authorities, without which a new branch would refuse old logins."""
         if self._secrets.lacks_chain:
-            others = self._peers.others()
+            others = set(self._peers.others())
             chains = self._peers.ask_all(
-                others, self.authority_chain_here, timeout_s=SHARE_TIMEOUT_S
+                others - self._without_chain, self.authority_chain_here, timeout_s=SHARE_TIMEOUT_S
             )
             self._secrets.learn_chain(max(chains.values(), key=len, default=()))
+            self._without_chain = others & {*self._without_chain, *chains}
 
     def findings(self) -> list[Finding]:
         """Report an unfinished rotation, unless its proposer can do that."""
