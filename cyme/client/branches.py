@@ -20,6 +20,7 @@ class Branch(Model):
 
     id: Field[str] = Field("Its name.")
     state: Field[str] = Field("``alive``, ``suspect``, ``failed``, ``leaving``, ``left``.")
+    gone: Field[bool] = Field("Whether it is absent, and no longer counts.", bool)
     url: Field[str | None] = Field("The URL of its HTTP API.")
     address: Field[str | None] = Field("The address at which other branches reach it.")
     port: Field[int | None] = Field("The port of its HTTP API.")

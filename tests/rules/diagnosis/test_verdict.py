@@ -76,6 +76,15 @@ def test_a_failed_branch_is_certain_and_a_silent_one_is_not():
     ]
 
 
+def test_a_gone_branch_is_a_finding_only_at_first_or_with_instances():
+    def findings(after_s, **owners):
+        gone = BranchInfo(id="b2", state=BranchState.FAILED, is_gone=True, since=100.0)
+        facts = ClusterFacts(now=100.0 + after_s, branches=(gone,), owners=owners)
+        return len(with_cluster(Diagnosis(), facts).findings)
+
+    assert (findings(10), findings(60, w1="b2"), findings(60, w1="b1")) == (1, 1, 0)
+
+
 def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
     found = verdict(silent=("b2",))
     assert (found.stuck, found.is_whole) == (False, False)

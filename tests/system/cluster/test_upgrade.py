@@ -1,0 +1,113 @@
+"""A cluster that Cyme 0.4 has made upgrades one machine at a time, and its tasks go on."""
+
+import shutil
+import subprocess
+import sys
+import sysconfig
+import venv
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from cyme.version import __version__
+from tests.house.checkout import ROOT
+from tests.system.computers import office as open_office
+from tests.system.computers import token_after
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(900)]
+
+RELEASE_0_4 = "0de0cb1"
+
+SHOP = """
+import time
+from celery import Celery
+app = Celery("shop")
+
+@app.task(name="work")
+def work(ledger, number):
+    with open(ledger, "a") as file:
+        file.write(f"{number} {time.monotonic()}\\n")
+"""
+PRODUCER = """
+import celery, itertools, sys, time
+app = celery.Celery(broker=sys.argv[1])
+for number in itertools.count():
+    app.send_task("work", [sys.argv[2], number])
+    time.sleep(0.1)
+"""
+
+
+@pytest.fixture
+def earlier(tmp_path):
+    """Return a directory with the package of Cyme 0.4."""
+    archive = tmp_path / "earlier.tar"
+    command = ["git", "-C", ROOT, "archive", "--output", archive, RELEASE_0_4, "cyme"]
+    if not shutil.which("git") or subprocess.run(command, check=False).returncode:
+        pytest.skip("the history of the repository lacks Cyme 0.4")
+    subprocess.run(["tar", "-xf", archive, "-C", tmp_path], check=True)
+    return tmp_path
+
+
+def install(computer, source):
+    """Replace Cyme in a computer's environment as pip would; return the programs' directory."""
+    prefix = computer.home / "environment"
+    venv.create(prefix, symlinks=True)
+    [packages] = prefix.glob("lib/*/site-packages")
+    (packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
+    shutil.rmtree(packages / "cyme", ignore_errors=True)
+    shutil.copytree(source / "cyme", packages / "cyme")
+    for name in ("cyme", "cyme-branch"):
+        code = Path(sys.executable).with_name(name).read_text().partition("\n")[2]
+        (prefix / "bin" / name).write_text(f"#!{prefix}/bin/python\n{code}")
+        (prefix / "bin" / name).chmod(0o755)
+    return prefix / "bin"
+
+
+def test_each_machine_needs_the_installation_and_one_command(earlier, tmp_path):
+    with open_office(tmp_path) as office:
+        laptop, *machines = map(office.computer, ("laptop", "m1", "m2", "m3"))
+        cyme, ledger = install(laptop, earlier) / "cyme", tmp_path / "ledger"
+        programs = [install(each, earlier) / "cyme-branch" for each in machines]
+        printed = machines[0].output(programs[0], "init", "-i", "m1", CYME_BROKER=office.broker)
+        token = token_after("cyme-branch join", printed)
+        for machine, program in zip(machines[1:], programs[1:], strict=True):
+            machine.output(program, "join", token, "-i", machine.home.name)
+        laptop.output(cyme, "login", token_after("cyme login", printed))
+        (laptop.home / "shop").mkdir()
+        (laptop.home / "shop/shop.py").write_text(SHOP)
+        deploy = (cyme, "deploy", "shop", "--from", "shop", "--watch", 1)
+        laptop.output(*deploy, "celery_app=shop", f"python={sys.executable}")
+        for name in {"m1", "m2", "m3"} - {each["branch"] for each in laptop.items("instances")}:
+            place = (f"branch={name}", "pinned=false", "--wait")
+            laptop.output(cyme, "create", "instance", f"w-{name}", "-a", "shop", *place)
+
+        def workers():
+            return {it: it.read_text() for it in tmp_path.glob("m?/.local/**/workers/*/*.pid")}
+
+        def versions():
+            return sorted(each["version"].partition("+")[0] for each in laptop.items("branches"))
+
+        before = workers()
+        assert (len(before), versions()) == (3, ["0.4.0"] * 3)
+        command = laptop.host.command(sys.executable, "-c", PRODUCER, office.broker, str(ledger))
+        with subprocess.Popen(command) as producer:
+            try:
+                eventually(ledger.exists, 60)
+                for done, machine in enumerate(machines, 1):
+                    printed = machine.output(install(machine, ROOT) / "cyme-branch", "upgrade")
+                    assert ("run another version" in printed) == (done < 3)
+                    assert versions() == ["0.4.0"] * (3 - done) + [__version__] * done
+                    eventually(lambda: laptop.run(cyme, "status").returncode == 0, 60)
+            finally:
+                producer.terminate()
+        assert workers() == before
+
+        (laptop.home / "shop/shop.py").write_text(SHOP + "# the next release\n")
+        laptop.output(*deploy)
+        runs = [line.split() for line in ledger.read_text().splitlines()]
+        assert sorted(int(number) for number, _ in runs) == list(range(len(runs)))
+        pause_s = max(b - a for a, b in pairwise(sorted(float(at) for _, at in runs)))
+        print(f"{len(runs)} tasks, longest pause {pause_s:.2f} s")
+        assert pause_s < 3
