@@ -42,6 +42,7 @@ from cyme.features.joining.use_cases import Credentials
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
+from cyme.models.records.tombstones import is_old
 from cyme.peers.peers import Peers
 from cyme.settings import Settings, shared_dir
 from cyme.text.urls import authority_of, host_and_port, is_loopback
@@ -287,6 +288,7 @@ def node_settings(
         is_restored=remembered.boot == 1 and not (remembered.branches or settings.join),
         policy=OwnershipPolicy(takeover_s=settings.takeover_s),
         size_of=wire.size_of,
+        is_old=lambda record: is_old(record, base.clock.wall()),
     )
 
 

@@ -45,7 +45,7 @@ class Members(Protocol):
         """Return a value that changes when this branch finds that it was paused."""
 
     def remembered(self) -> Sequence[BranchId]:
-        """Return the branches of the last life that have not appeared, and are not gone."""
+        """Return the branches of the last life that have neither appeared nor been deleted."""
 
     def forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], *, timeout_s: float

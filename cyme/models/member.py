@@ -54,6 +54,10 @@ class Profile:
     labels: tuple[tuple[str, str], ...] = ()
     drained: bool = False
 
+    @property
+    def keeps_old_tombstones(self) -> bool:
+        return not self.version.startswith(("0.1.", "0.2.", "0.3.", "0.4."))
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statement:

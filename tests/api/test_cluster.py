@@ -91,11 +91,12 @@ def test_the_cluster_is_shown_as_this_branch_sees_it(branch, here):
     shown = branch.client.get("/cluster/").json
     members = shown.pop("branches")
     digest = "0123456789abcdef"
+    assert shown.pop("caught_up") is False
     assert shown == {"name": "test", "branch": "branch1", "digest": digest, "fenced": False}
     assert [(each["id"], each["instances"]) for each in members] == [("branch1", 1), ("branch2", 0)]
     assert set(members[1]) == {
         "id", "state", "incarnation", "boot", "since", "heard_s", "accused_by", "instances",
-        "epochs", "url",
+        "epochs", "url", "gone",
     }  # fmt: skip
 
 

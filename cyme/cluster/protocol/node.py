@@ -66,6 +66,7 @@ class NodeSettings:
         is_stale: Whether the branch was off for very long (``fence``).
         is_restored: Whether the records come from the backup of a cluster that is lost.
         size_of: Estimates the bytes that an item takes in a message.
+        is_old: Returns whether a record is a tombstone that earlier versions have forgotten.
     """
 
     branch: BranchId
@@ -80,6 +81,7 @@ class NodeSettings:
     is_restored: bool = False
     policy: OwnershipPolicy = field(default_factory=OwnershipPolicy)
     size_of: Callable[[Item], int] = lambda _item: 400
+    is_old: Callable[[Record], bool] = lambda _record: False
 
 
 class Node:
@@ -130,6 +132,7 @@ class Node:
             syncs=self._syncs,
             outbox=self._outbox,
             peers=self._peers,
+            is_old=settings.is_old,
             actions=self._actions,
         )
         self.ownership = Ownership(settings.policy, self.cluster)

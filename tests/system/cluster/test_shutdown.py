@@ -71,6 +71,7 @@ def test_a_dead_machine_becomes_a_note_and_a_new_one_may_have_its_name_and_addre
 @pytest.mark.soak
 def test_an_upgrade_fails_until_the_branch_reaches_another(pair):
     office, first, second, _ = pair
+    second.kill_all()
     office.power_off(first)
     for _ in range(2):
         done = second.run("cyme-branch", "upgrade", "--timeout", 8)
