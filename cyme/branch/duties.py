@@ -1,6 +1,7 @@
 """Builds and starts the work that a branch does without a request.
 
-The duties start in the order of ``start_duties``, and stop in the reverse order.
+The duties start in the order of ``start_duties``, and stop in the reverse order. Those that
+record tasks stop after the workers, whose last tasks they would otherwise miss.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from cyme.branch.alerting import disk_shortage, thresholds_of
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
 from cyme.branch.cluster_setup import ClusterSetup
+from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources
 from cyme.features.diagnosis.duty import DiagnosisMonitor
@@ -153,11 +155,17 @@ def _findings(
 # --- starting ------------------------------------------------------------------------------------
 
 
-def start_duties(base: Base, service: Service, namespaces: Namespaces, duties: Duties) -> None:
+def start_duties(
+    base: Base,
+    service: Service,
+    namespaces: Namespaces,
+    duties: Duties,
+    after_workers: ShutdownStack,
+) -> None:
     run = base.lifetimes.run
-    _start_tracing(base, service)
+    _start_tracing(base, service, after_workers)
     run(namespaces)
-    run(service.telemetry)
+    after_workers.run(service.telemetry)
     run(service.lost_tasks)
     run(_orphan_workers(base, service))
     _start_following_workers(base, service)
@@ -175,13 +183,13 @@ def start_duties(base: Base, service: Service, namespaces: Namespaces, duties: D
     run(duties.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
 
 
-def _start_tracing(base: Base, service: Service) -> None:
+def _start_tracing(base: Base, service: Service, after_workers: ShutdownStack) -> None:
     url, telemetry = base.settings.traces_url, service.telemetry
     if url is None:
         return
     traces = TraceExporter(collector_outbox(url), telemetry.sighting)
     telemetry.follow(traces.note)
-    base.lifetimes.run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
+    after_workers.run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
 
 
 def _start_budgets(base: Base, service: Service) -> None:

@@ -89,6 +89,7 @@ class _Parts:
     supervisor: Supervisor
     service: Service
     duties: Duties
+    after_workers: ShutdownStack
 
 
 def start_branch(
@@ -124,7 +125,7 @@ def start_branch(
     lifetimes.step("finding other branches", cluster.wait_joined)
     _start_sharing_identity(base, cluster, service)
     _start_sharing_tokens(base, service)
-    start_duties(base, service, parts.namespaces, parts.duties)
+    start_duties(base, service, parts.namespaces, parts.duties, parts.after_workers)
     service.draining.resume()
     if apply is not None:
         lifetimes.step("applying the fleet file", partial(apply, service, lifetimes))
@@ -150,6 +151,8 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     brokers = broker_parts.brokers
     files = open_feature_files(base)
     turns = RestartTurns(cluster.peers, base.clock)
+    after_workers = ShutdownStack(lambda: False)  # for parts that start later, but stop later too
+    base.lifetimes.at_end(after_workers.stop)
     supervisor = start_supervisor(base, cluster, broker_parts, applications, turns)
 
     # The scheduler notes refused runs here, and the use cases clear those that a user has sent.
@@ -181,7 +184,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     open_alerts.close(duties.alerts)
 
     _answer_other_branches(cluster, broker_parts, turns, service, duties)
-    return _Parts(brokers, namespaces, supervisor, service, duties)
+    return _Parts(brokers, namespaces, supervisor, service, duties, after_workers)
 
 
 def _answer_other_branches(

@@ -98,6 +98,11 @@ class BranchInfo:
         """Whether its version knows the extras, the groups and the build command of a bundle."""
         return self.knows_doubts
 
+    @property
+    def hands_events_over(self) -> bool:
+        """Whether its version passes its unfinished tasks to the next event leader."""
+        return self.knows_doubts
+
     def can_use(self, kind: BrokerKind) -> bool:
         """Return whether its version can run and watch the workers on a kind of broker."""
         return self.relays or not kind.needs_local_channel

@@ -7,14 +7,12 @@ of one broker share a ledger and a listener (``cyme.monitoring.namespaces``).
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
 import gevent
-from msgspec import structs
 
 from cyme.application.released import applications_in_use, running_app
 from cyme.brokers.keys import Access, NamespaceOf, broker_key, heard_at
@@ -22,18 +20,19 @@ from cyme.brokers.task_interfaces import ListenerOf
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import Application, FindApplication
+from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.records import PLAIN, BranchId, Broker, Record
-from cyme.models.task_events import TaskEvent, WorkerEvent
+from cyme.models.task_events import TaskEvent
+from cyme.monitoring.collected import Collected, TaskFollower
+from cyme.monitoring.handover import HANDOVER_TIMEOUT_S, Handover
+from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.leader import brokers_in_use, leader_of
-from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
-from cyme.text.masking import masked_text
 from cyme.timers import timer_s
-
-logger = logging.getLogger(__name__)
 
 #: Seconds between two choices of the event leaders.
 JUDGE_PERIOD_S: Final = timer_s(2.0)
@@ -63,76 +62,8 @@ LEDGERS_MAX: Final = 2 * LISTENERS_MAX
 LISTENER_STOP_S: Final = 2.0
 
 
-#: Called with a task and its latest event. It must neither wait nor raise.
-TaskFollower = Callable[[SeenTask, TaskEvent], None]
-
 #: A broker's key, and where on that broker the workers publish their events.
 _Source = tuple[str, tuple[object, ...]]
-
-
-@dataclass(eq=False, repr=False)
-class Collected:
-    """The ``EventSink`` of a broker. It keeps one ledger for all listeners of the broker.
-
-    Attributes:
-        left_at: When this branch stopped listening (monotonic seconds); None while it listens.
-    """
-
-    broker: Broker
-    clock: Clock
-    followers: Sequence[TaskFollower]
-    shows_arguments: Callable[[str], bool]
-    secrets_of: Callable[[str], Collection[str]]
-
-    def __post_init__(self) -> None:
-        self.ledger = TaskLedger()
-        self.left_at: float | None = None
-        self._is_lost = False
-
-    def use(self, broker: Broker) -> None:
-        """Name the broker as its newest listener reaches it."""
-        self.broker = broker
-
-    def note_listening(self, is_listening: bool, now: float) -> None:
-        if is_listening:
-            self.left_at = None
-        elif not self.left_at:
-            self.left_at = now
-
-    def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
-        now = self.clock.wall()
-        for event in map(self._masked, events):
-            task = self.ledger.take(event, now)
-            if task is not None and isinstance(event, TaskEvent):
-                for follow in self.followers:
-                    follow(task, event)
-
-    def _masked(self, event: TaskEvent | WorkerEvent) -> TaskEvent | WorkerEvent:
-        """Mask the worker's secrets in an exception, which every caller may read."""
-        if not isinstance(event, TaskEvent) or not event.exception:
-            return event
-        exception = masked_text(event.exception, self.secrets_of(event.node))
-        return structs.replace(event, exception=exception)
-
-    def on_shed(self, events: int) -> None:
-        self.ledger.note_shed(events, self.clock.wall())
-
-    def on_unreadable(self, messages: int) -> None:
-        self.ledger.note_unreadable(messages)
-
-    def on_connected(self) -> None:
-        self._is_lost = False
-        self.ledger.note_gap(self.clock.wall())
-        logger.info("listening to the events of workers on %s", self.broker.masked_url)
-
-    def on_lost(self, reason: str) -> None:
-        """Record that the connection is lost. This is logged once until it is restored."""
-        if not self._is_lost:
-            self._is_lost = True
-            self.ledger.note_interruption()
-            logger.warning(
-                "cannot receive the events of workers on %s: %s", self.broker.masked_url, reason
-            )
 
 
 class _Ledgers(Mapping[str, TaskLedger]):
@@ -173,6 +104,7 @@ class Collecting(PeriodicTask):
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
     secrets_of: Callable[[str], Collection[str]]
+    history: TaskHistory
 
     def __post_init__(self) -> None:
         super().__init__(
@@ -183,6 +115,8 @@ class Collecting(PeriodicTask):
             gather_s=GATHER_CHANGES_S,
         )
         self._collected: dict[str, Collected] = {}
+        self.handover = Handover(self.peers, self.history, self._sink_of, self.wake)
+        self._changing: dict[str, gevent.Greenlet] = {}  # the handovers under way, by their keys
         self._listeners: dict[_Source, tuple[Broker, Part]] = {}
         self._seen_collecting: dict[BranchId, float] = {}
         self._brokers: Mapping[Access, Broker] = {}
@@ -198,9 +132,19 @@ class Collecting(PeriodicTask):
     # --- lifecycle ------------------------------------------------------------------------------
 
     def stop(self, timeout_s: float) -> None:
-        """Stop listening. The ledgers stay."""
+        """Hand over to the next leaders, and stop listening. The ledgers stay."""
+        was_running = self.is_running
         super().stop(timeout_s)
+        with gevent.Timeout(HANDOVER_TIMEOUT_S + timeout_s, False):
+            gevent.joinall(list(self._changing.values()))
+            for key in self.listening() if was_running else ():
+                self._changing[key] = gevent.spawn(self._hand_over, key)
+            gevent.joinall(list(self._changing.values()))
+        gevent.killall(list(self._changing.values()))
         gevent.joinall([self._leave(each) for each in list(self._listeners)], timeout=timeout_s)
+        for each in self._collected.values():
+            each.release()
+            each.end_span(self.clock.wall())
 
     def _on_records(self, _records: Sequence[Record], _here: bool) -> None:
         self._is_outdated = True
@@ -309,6 +253,7 @@ class Collecting(PeriodicTask):
         self._refresh()
         now = self.clock.monotonic()
         mine: dict[_Source, Broker] = {}
+        of_others: set[str] = set()
         for (key, _), broker in self._by_namespace():
             branch = self._leader(key)
             if branch is not None:
@@ -320,14 +265,63 @@ class Collecting(PeriodicTask):
             )
             if branch == self.records.branch_id and is_better:
                 mine[source] = broker
+            elif branch != self.records.branch_id:
+                of_others.add(key)
         for source in list(mine)[LISTENERS_MAX:]:
             del mine[source]
+        self._follow(mine, of_others)
+        self._forget(now)
+
+    def _follow(self, mine: Mapping[_Source, Broker], of_others: Collection[str]) -> None:
+        """Start and stop listeners. Only a running branch waits for the other leader."""
+        self._changing = {key: each for key, each in self._changing.items() if not each.dead}
+        before = self.listening()
         for source, (broker, _) in list(self._listeners.items()):
-            if mine.get(source) != broker and (source in mine or not self._is_reading()):
+            key = source[0]
+            if key in of_others and self.is_running:
+                if key not in self._changing:
+                    self._changing[key] = gevent.spawn(self._hand_over, key)
+            elif mine.get(source) != broker and (source in mine or not self._is_reading()):
                 self._leave(source)
         for source in mine.keys() - self._listeners.keys():
-            self._listen(source, mine[source])
-        self._forget(now)
+            if source[0] in before or source[0] not in self._changing:
+                self._listen(source, mine[source])
+        for key in before - self.listening():
+            self._collected[key].end_span(self.clock.wall())
+        for key in self.listening() - before:
+            if self.is_running and (formers := self._possible_formers()):
+                self._collected[key].hold()
+                self._changing[key] = gevent.spawn(self._take_over, key, formers)
+
+    def _possible_formers(self) -> list[BranchId]:
+        """Return the branches that may still listen. One that is leaving cannot be asked."""
+        leaving = {each.id for each in self.peers.infos() if each.state is BranchState.LEAVING}
+        return sorted(set(self.peers.others()) - (leaving - self._seen_collecting.keys()))
+
+    def _take_over(self, key: str, formers: Collection[BranchId]) -> None:
+        collected = self._collected[key]
+        if self.handover.await_former(collected, formers) and self._leader(key) != self.peers.here:
+            # The choice has changed again, and the former leader has taken these events itself.
+            self._stop_listening(key)
+            collected.discard_held()
+        collected.release()
+        self.wake()
+
+    def _hand_over(self, key: str) -> None:
+        collected = self._collected[key]
+        branch = self.handover.await_next(key, partial(self._leader, key))
+        if branch is None and self._leader(key) in {None, self.peers.here}:
+            return  # the last branch listens until its workers have ended
+        # After a lost connection, the next leader must not claim the time since.
+        until = self.clock.wall() if collected.is_listening else None
+        self._stop_listening(key)
+        if branch is not None:
+            self.handover.hand_over(collected, branch, until)
+        self.wake()
+
+    def _stop_listening(self, key: str) -> None:
+        gevent.joinall([self._leave(each) for each in list(self._listeners) if each[0] == key])
+        self._collected[key].end_span(self.clock.wall())
 
     def _by_namespace(self) -> Iterator[tuple[Access, Broker]]:
         """Return the brokers by the keys of their namespaces, those with the key's own host first.
@@ -355,7 +349,15 @@ class Collecting(PeriodicTask):
     def _listen(self, source: _Source, broker: Broker) -> None:
         collected = self._collected.setdefault(
             source[0],
-            Collected(broker, self.clock, self.followers, self.shows_arguments, self.secrets_of),
+            Collected(
+                source[0],
+                broker,
+                self.clock,
+                self.followers,
+                self.shows_arguments,
+                self.secrets_of,
+                self.history.note_span,
+            ),
         )
         collected.use(broker)
         listener = self.listener_of(broker, collected)
@@ -402,8 +404,16 @@ class Collecting(PeriodicTask):
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
-        if collected := self._collected.get(self.namespace_of(key)):
-            collected.take([event])
+        if collected := self._sink_of(key):
+            collected.enter([event])
+
+    def spans(self) -> list[Span]:
+        """Return a span until now for each broker whose events arrive."""
+        now = self.clock.wall()
+        return [span for each in self._collected.values() if (span := each.span(now))]
+
+    def _sink_of(self, key: str) -> Collected | None:
+        return self._collected.get(self.namespace_of(key))
 
 
 def _login_of(broker: Broker) -> tuple[object, ...]:

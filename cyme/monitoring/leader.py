@@ -2,8 +2,8 @@
 
 One branch per broker is enough, and it can be any branch that reaches the broker. Each branch
 computes the leader from its own view of the cluster, so branches agree without asking each other.
-While their views differ, there may briefly be two leaders, which is harmless, or none, which only
-loses events. On a relayed broker, two leaders each get a part of the events.
+While their views differ, there may briefly be two leaders or none; ``handover`` bridges that time.
+On a relayed broker, two leaders each get a part of the events.
 """
 
 from __future__ import annotations

@@ -311,6 +311,12 @@ class RecentTasks:
         self._keep(task)
         return task if is_news else None
 
+    def adopt(self, task: SeenTask) -> None:
+        """Continue with the state that another branch has built."""
+        self._open.pop(task.uuid, None)
+        self._ended.pop(task.uuid, None)
+        self._keep(task)
+
     def expect(self, uuid: str) -> None:
         self.awaited[uuid] = None
 

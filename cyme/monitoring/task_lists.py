@@ -68,6 +68,21 @@ def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
     return replace(task, **merged)
 
 
+def latest_by_id(tasks: Iterable[TaskSighting]) -> dict[str, TaskSighting]:
+    """Return the latest record of each task, completed from its earlier ones."""
+    latest: dict[str, TaskSighting] = {}
+    for task in sorted(tasks, key=lambda each: each.at):
+        latest[task.uuid] = completed(task, latest.get(task.uuid, task))
+    return latest
+
+
+def tasks_in(part: FoundTasks) -> tuple[TaskSighting, ...]:
+    try:
+        return _decode(part.packed)
+    except msgspec.DecodeError:
+        return ()  # the other branch has a later version with another format
+
+
 def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
     """Pack tasks for another branch, truncated to the size that it accepts."""
     packed = _encode(tasks)
@@ -85,11 +100,7 @@ def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
     latest: dict[str, tuple[int, TaskSighting]] = {}
     whole_to = 0
     for part in parts:
-        try:
-            tasks = _decode(part.packed)
-        except msgspec.DecodeError:
-            continue  # the other branch has a later version with another format
-        ordered = [(position_of(task.at, task.uuid), task) for task in tasks]
+        ordered = [(position_of(task.at, task.uuid), task) for task in tasks_in(part)]
         for position, task in ordered:
             if not matches(task):
                 continue

@@ -23,10 +23,12 @@ from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import SentTask, TaskEvent, TaskEventKind
-from cyme.monitoring.collector import Collecting, TaskFollower
+from cyme.monitoring.collected import TaskFollower
+from cyme.monitoring.collector import Collecting
 from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
 from cyme.monitoring.errors.record import ErrorRecord
 from cyme.monitoring.errors.storage import ERRORS_FILE, ErrorFile
+from cyme.monitoring.history.copying import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, ended_run
@@ -123,7 +125,16 @@ class TaskMonitor:
         self._unmanaged = NOWHERE if watched_app is None else WorkerLocation(app=watched_app)
         self._records = records
         self._clock = clock
-        self.history = TaskHistory(history, clock=clock, sighting=self.sighting, queues=queues)
+        self.history: TaskHistory = TaskHistory(
+            history,
+            clock=clock,
+            sighting=self.sighting,
+            queues=queues,
+            branch=records.branch_id,
+            listening=lambda: self.collecting.spans(),  # noqa: PLW0108 - it is built later
+            answered=lambda: self.copies.answered(),  # noqa: PLW0108 - likewise
+        )
+        self.copies: HistoryCopies = HistoryCopies(self.history, peers, clock)
         self.errors = ErrorRecord()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [
@@ -133,7 +144,7 @@ class TaskMonitor:
         ]
         #: The app and the release of each worker, by its node name and its pid.
         self._worker_releases: Latest[tuple[str, int | None], tuple[str, int]] = Latest(WORKERS_MAX)
-        self.collecting = Collecting(
+        self.collecting: Collecting = Collecting(
             listener_of=listener_of,
             records=records,
             find_application=find_application,
@@ -144,17 +155,24 @@ class TaskMonitor:
             followers=self._followers,
             shows_arguments=self._shows_arguments,
             secrets_of=self._secrets_of,
+            history=self.history,
         )
         self._sent = SentTasks(self.enter_sent, peers)
         self._pulling = TaskPulling(self.collecting, self.task_feed, peers, feed)
-        self._parts: list[Part] = [self.history, self.collecting, self._sent, self._pulling]
+        self._parts: list[Part] = [
+            self.history,
+            self.copies,
+            self.collecting,
+            self._sent,
+            self._pulling,
+        ]
         if history is not None:
             path = history.path.with_name(ERRORS_FILE)
             self._parts.insert(0, ErrorFile(self.errors, path, clock, kept_s=history.kept_s))
 
     def remote_targets(self) -> Sequence[object]:
         """Return the parts that other branches call."""
-        return self._sent, self._pulling
+        return self._sent, self._pulling, self.copies, self.collecting.handover
 
     def start(self) -> None:
         for part in self._parts:

@@ -184,7 +184,7 @@ class PerformanceReports(UseCases):
         **arguments: Any,
     ) -> Iterator[V]:
         """Yield the rows of all branches, and add those that give none to ``missing``."""
-        everyone = self._members.ids()
+        everyone = self._telemetry.copies.needed()
         parts = self._peers.ask_all(everyone, call, timeout_s=READ_TIMEOUT_S, **arguments)
         for branch in everyone:
             try:

@@ -2,7 +2,7 @@
 
 Cyme knows tasks from worker events, which the event leader of each broker collects. Other branches
 ask the leader. For older tasks they ask all branches, because any may have been the leader then. A
-branch that does not answer in time is left out.
+branch that does not answer in time is left out; ``missing_periods`` reports what that costs.
 """
 
 from __future__ import annotations
@@ -21,10 +21,11 @@ from cyme.errors import NotFound
 from cyme.events.event import Event, EventFilter
 from cyme.events.feed import Feed
 from cyme.models.records import App, BranchId, Instance
+from cyme.models.task_events import STATES
 from cyme.models.tasks import TaskState
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
-from cyme.monitoring.positions import position_of
+from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, matcher
 from cyme.monitoring.task_lists import (
@@ -33,7 +34,9 @@ from cyme.monitoring.task_lists import (
     TaskList,
     completed,
     found_tasks,
+    latest_by_id,
     task_list,
+    tasks_in,
 )
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
@@ -56,6 +59,9 @@ YIELD_S: Final = 0.002
 LOOKED_UP_NAMES_MAX: Final = 5
 LOOKED_UP_TASKS_MAX: Final = 50
 LOOK_UP_S: Final = 0.2
+
+#: A count checks this many of each branch's newest tasks without success for a later row.
+RECHECKED_MAX: Final = 500
 
 #: The kinds of event that report a worker's restart.
 RESTARTS: Final = ("instance.restarting",)
@@ -104,7 +110,9 @@ class TaskReports(UseCases):
             limit=wanted.limit,
         )
         merged = task_list(parts.values(), wanted)
-        if len(parts) == 1 or wanted == TaskFilter(limit=wanted.limit):
+        is_one_file = len(parts) == 1 and not self._telemetry.copies.has_several_volumes()
+        is_newest = wanted == TaskFilter(limit=wanted.limit)
+        if is_one_file or (is_newest and all(each.name for each in merged.tasks)):
             return merged
         return replace(merged, tasks=self._up_to_date(merged.tasks, wanted, timeout_s=timeout_s))
 
@@ -116,7 +124,7 @@ class TaskReports(UseCases):
         A branch that stopped collecting after a task started lists it as running for ever. The
         branch that saw the task end does not list it, because there it does not match the filter.
         """
-        unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS]
+        unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS or not task.name]
         sightings = self.sightings(unsure, timeout_s=timeout_s) if unsure else {}
         latest = (sightings.get(task.uuid, task) for task in tasks)
         # A sighting may lack the arguments that its task was found by.
@@ -125,10 +133,44 @@ class TaskReports(UseCases):
         return tuple(task for task in latest if matches(task))
 
     def count(self, wanted: TaskFilter) -> TaskCount:
-        """Count the matching tasks. A task that two branches collected counts twice."""
+        """Count the matching tasks."""
         parts = list(self._ask_all(self.count_tasks_here, wanted=wanted))
         is_exact = len(parts) > len(self._peers.others()) and all(each.is_exact for each in parts)
-        return TaskCount(sum(each.count for each in parts), is_exact)
+        count = sum(each.count for each in parts)
+        if count and self._telemetry.copies.has_several_volumes():
+            count -= self._outdated_rows(wanted)
+        return TaskCount(max(0, count), is_exact)
+
+    def _outdated_rows(self, wanted: TaskFilter) -> int:
+        """Count the matching rows that are too many, because another volume has a later one.
+
+        A leader that dies leaves such rows, and so does a failed task that is sent again later.
+        """
+        states = tuple(set(wanted.states or STATES.values()) - {TaskState.SUCCESS})
+        if not states:
+            return 0
+        unsure = replace(wanted, states=states)
+        parts = self._ask_all(self.find_tasks_here, wanted=unsure, limit=RECHECKED_MAX)
+        rows = [task for part in parts for task in tasks_in(part)]
+        if not rows:
+            return 0
+        times = {task.uuid: task.at for task in sorted(rows, key=_age)}
+        parts = self._ask_all(self.later_tasks_here, times=times)
+        later = [task for part in parts for task in tasks_in(part)]
+        latest = latest_by_id([*rows, *later])
+        recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
+        matches = matcher(recheck, self._telemetry.locate)
+        # A later row may match only with the name of the earlier one, which then counts for it.
+        moved = {task.uuid for task in later}
+        staying = sum(uuid not in moved or matches(task) for uuid, task in latest.items())
+        return len(rows) + sum(map(matches, later)) - staying
+
+    @remote(writes=False)
+    def later_tasks_here(self, times: Mapping[str, float], *, timeout_s: float) -> FoundTasks:
+        """Return the rows that this branch has of tasks after given times, as they count."""
+        rows = self._telemetry.history.rows(list(times), timeout_s=timeout_s)
+        later = [it for it in rows if first_position(it.at) > first_position(times[it.uuid])]
+        return found_tasks(later, is_whole=True)
 
     @remote(writes=False)
     def count_tasks_here(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
@@ -219,7 +261,7 @@ class TaskReports(UseCases):
                 branches, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
             )
             seen = sorted([*seen, *filter(None, answers.values())], key=_age)
-            if seen and (
+            if any(each.name for each in seen) and (
                 seen[-1].state == TaskState.SUCCESS or collecting.knows_sources_since(seen[-1].at)
             ):
                 break
@@ -237,10 +279,7 @@ class TaskReports(UseCases):
     ) -> Mapping[str, TaskSighting]:
         """Return the latest sighting of each task, by id. Unknown tasks are left out."""
         parts = self._ask_all(self.task_sightings_here, timeout_s=timeout_s, uuids=tuple(uuids))
-        latest_by_id: dict[str, TaskSighting] = {}
-        for seen in sorted(chain.from_iterable(parts), key=_age):
-            latest_by_id[seen.uuid] = completed(seen, latest_by_id.get(seen.uuid, seen))
-        return latest_by_id
+        return latest_by_id(chain.from_iterable(parts))
 
     @remote(writes=False)
     def task_sightings_here(
@@ -307,7 +346,7 @@ class TaskReports(UseCases):
 
     def period(self, minutes: Minutes) -> tuple[PeriodFigures, list[BranchId]]:
         """Return the figures of a period, and the branches whose part is missing."""
-        everyone = self._members.ids()
+        everyone = self._telemetry.copies.needed()
         parts = self._peers.ask_all(
             everyone, self.period_here, timeout_s=PERIOD_QUERY_TIMEOUT_S, minutes=minutes
         )

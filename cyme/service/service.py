@@ -111,6 +111,7 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.errors import ErrorReports
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
+from cyme.reports.missing_periods import MissingPeriods
 from cyme.reports.performance import PerformanceReports
 from cyme.reports.running_tasks import RunningTasks
 from cyme.reports.tasks import TaskReports
@@ -231,6 +232,7 @@ class Service:
         self.events = Events(context, self.feed)
         self.logs = Logs(context, parts.log_files)
         self.task_reports = TaskReports(context, self.feed, telemetry)
+        self.missing_periods = MissingPeriods(context, telemetry)
         self.error_reports = ErrorReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
         self.running_tasks = RunningTasks(
@@ -529,6 +531,7 @@ class Service:
         reports = [
             self.events,
             self.logs,
+            self.missing_periods,
             self.performance,
             self.running_tasks,
             self.task_reports,

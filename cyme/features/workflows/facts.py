@@ -91,7 +91,7 @@ class WorkflowFacts(UseCases):
             among: The branches to ask; None for all.
         """
         deadline = self._deadlines.after(timeout_s)
-        branches = set(self._members.ids() if among is None else among)
+        branches = set(self._telemetry.copies.needed() if among is None else among)
         by_id: dict[str, WorkflowTask] = {}
         leads, read, is_whole = _Leads(uuid), cache(plan_in), True
         for ties in leads:
@@ -113,7 +113,8 @@ class WorkflowFacts(UseCases):
             leads.add("roots", named.union(task.root or task.uuid for task in tasks))
             leads.add("groups", (each for task in tasks for each in (task.group, task.outer_group)))
             leads.add("uuids", named.union(task.root for task in tasks) - by_id.keys())
-            if len(branches) > 1:  # a branch that saw only a task's end does not know its ties
+            # A branch that saw only a task's end does not know its ties.
+            if len(branches) > 1 or self._telemetry.copies.has_several_volumes():
                 leads.add("uuids", (task.uuid for task in tasks if task.state != SUCCESS))
         return Gathered(by_id, is_whole)
 

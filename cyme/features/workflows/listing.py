@@ -70,7 +70,7 @@ class WorkflowLists(UseCases):
 
     def page(self, wanted: TaskFilter, state: str | None) -> WorkflowList:
         """Return the workflows in a state that have a matching task."""
-        everyone = self._members.ids()
+        everyone = self._telemetry.copies.needed()
         parts = self._peers.ask_all(
             everyone,
             self.workflow_leads_here,
@@ -111,7 +111,7 @@ class WorkflowLists(UseCases):
         covered.update((key,), ties.roots, ties.groups)
         if not tasks:
             return None  # the history has removed them meanwhile
-        is_whole = gathered.is_whole and len(branches) == len(self._members.ids())
+        is_whole = gathered.is_whole and set(branches) >= set(self._telemetry.copies.needed())
         summary = listing.summary_of(tasks, is_whole=is_whole, now=self._clock.wall())
         if len(tasks) <= ARRANGED_MAX:
             return summary

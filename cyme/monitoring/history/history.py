@@ -4,7 +4,8 @@ Laws:
 
 * a caller that records a task never waits, and the write buffer is bounded;
 * a task that is not written yet is still available, from ``unwritten``;
-* if the file cannot be used, the branch works without it.
+* if the file cannot be used, the branch works without it;
+* an answer covers the own file, and the copies for which this branch answers (``volumes``).
 """
 
 from __future__ import annotations
@@ -14,27 +15,38 @@ import sqlite3
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
+from heapq import nlargest, nsmallest
+from itertools import chain
+from operator import attrgetter, itemgetter
+from pathlib import Path
 from typing import Final, TypeVar
 
 import gevent
 from gevent.lock import BoundedSemaphore
 from gevent.threadpool import ThreadPool
+from gevent.util import wrap_errors
 
 from cyme.errors import Unavailable
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
+from cyme.latest import Latest
 from cyme.models.clock import Clock
 from cyme.models.task_events import TaskEvent
 from cyme.models.tasks import TaskState
-from cyme.monitoring.history import charts, performance, search, workflows
+from cyme.monitoring.history import charts, performance, schema, search, volume_file, workflows
+from cyme.monitoring.history.shelf import Shelf
+from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.writer import HistoryWriter
+from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.performance.spans import Selection
 from cyme.monitoring.performance.summaries import Summary, Totals
-from cyme.monitoring.periods import Minutes, PeriodFigures
+from cyme.monitoring.periods import Minutes, PeriodFigures, together
+from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
+from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
+from cyme.monitoring.task_lists import latest_by_id
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
 
@@ -52,6 +64,12 @@ UNWRITTEN_MAX: Final = 20_000
 
 #: Seconds between two samples of the queues.
 QUEUE_SAMPLE_PERIOD_S: Final = 60.0
+
+#: Without a task, the branch records this often that it still listens, in seconds.
+LISTENING_PERIOD_S: Final = 20.0
+
+#: Maximum number of ended spans that wait to be written.
+UNWRITTEN_SPANS_MAX: Final = 1_000
 
 T = TypeVar("T")
 
@@ -71,8 +89,8 @@ class TaskHistory:
 
     Attributes:
         sighting: Converts a task to a ``TaskSighting`` with its instance and its app.
-
-    Attributes:
+        listening: Returns a span until now for each broker that this branch listens to.
+        answered: Returns the ids of the copies for which this branch answers.
         is_well: Whether all tasks are in the file except those that are ``unwritten``.
     """
 
@@ -81,8 +99,17 @@ class TaskHistory:
     clock: Clock
     sighting: Callable[[SeenTask], TaskSighting]
     queues: Callable[[], Sequence[QueueVitals]] = tuple
+    branch: str = ""
+    listening: Callable[[], Sequence[Span]] = tuple
+    answered: Callable[[], Sequence[str]] = tuple
 
     def __post_init__(self) -> None:
+        self.shelf = None if self.writer is None else Shelf(self.writer, self.branch)
+        self._spans: Latest[tuple[float, str, str], Span] = Latest(UNWRITTEN_SPANS_MAX)
+        self._spans_at = float("-inf")
+        self._losses: dict[Reason, Span] = {}  # the latest of each reason
+        self._handed_over: deque[str] = deque(maxlen=UNWRITTEN_MAX)
+        self._is_written = BoundedSemaphore()
         self._queues_at = float("-inf")
         self._unwritten: dict[str, _Unwritten] = {}
         self._runs: deque[Run] = deque(maxlen=UNWRITTEN_MAX)
@@ -110,21 +137,35 @@ class TaskHistory:
 
     def stop(self, timeout_s: float) -> None:
         """Write the waiting tasks within ``timeout_s`` seconds, and close the file."""
-        if self.writer is None or self._thread is None:
+        if self.shelf is None or self._thread is None:
             return
         reader, self._reader = self._reader, None
         self._writing.stop(timeout_s)
         with gevent.Timeout(timeout_s, False):
             self.write(whole=True)
-            self._thread.apply(self.writer.close)
+            self._thread.apply(self.shelf.close)
             self._thread.kill()
             if reader is not None:
                 reader.kill()
         self._thread = None
 
+    def finish(self) -> None:
+        """Write all tasks, and end the periodic writes, so that a last copy is complete."""
+        self.write(whole=True)
+        self._writing.stop(WRITE_PERIOD_S)
+
+    def in_writer(self, work: Callable[[], T]) -> T:
+        """Do work on the shelf in its thread."""
+        if self._thread is None:
+            raise Unavailable("The branch is starting or stopping.")
+        done: T | Exception = self._thread.apply(wrap_errors(Exception, work))
+        if isinstance(done, Exception):
+            raise done
+        return done
+
     # --- writing --------------------------------------------------------------------------------
 
-    def note(self, task: SeenTask, event: TaskEvent) -> None:
+    def note(self, task: SeenTask, event: TaskEvent | None = None) -> None:
         """Queue a task for writing after one of its events."""
         if self.writer is None:
             return
@@ -133,10 +174,29 @@ class TaskHistory:
         self._unwritten[task.uuid] = _Unwritten(
             task,
             self._round if before is None else before.round,
-            event.traceback or (before.traceback if before is not None else ""),
+            (event and event.traceback) or (before.traceback if before is not None else ""),
         )
         if len(self._unwritten) > UNWRITTEN_MAX:
-            del self._unwritten[next(iter(self._unwritten))]
+            dropped = self._unwritten.pop(next(iter(self._unwritten))).task
+            self.note_loss(dropped.heard_at or self.clock.wall(), Reason.DROPPED)
+
+    def note_loss(self, at: float, reason: Reason) -> None:
+        """Record that tasks of a moment are lost. Close losses of one reason form one period."""
+        last = self._losses.get(reason)
+        if last is None or not last.since <= at <= last.until + LISTENING_PERIOD_S:
+            last = Span(at - IN_FLIGHT_S, at, reason.value)
+        self._losses[reason] = last._replace(until=max(at, last.until))
+        self.note_span(self._losses[reason])
+
+    def note_span(self, span: Span) -> None:
+        """Queue a span for writing. It replaces the one with the same beginning."""
+        self._spans[span.since, span.reason, span.broker] = span
+
+    def note_handed_over(self, uuids: Sequence[str]) -> None:
+        """Remove unfinished tasks that another branch's history has now."""
+        self._handed_over += uuids
+        for uuid in uuids:
+            self._unwritten.pop(uuid, None)
 
     def note_run(self, run: Run) -> None:
         if self.writer is not None:
@@ -144,40 +204,63 @@ class TaskHistory:
 
     def write(self, *, whole: bool = False) -> None:
         """Write the finished tasks, and the unfinished ones that have waited for a while."""
-        self._round += 1
-        ready = [
-            each
-            for each in self._unwritten.values()
-            if whole or each.task.is_over or self._round - each.round > ROUNDS_OPEN
-        ]
-        batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
-        are_queues_due = not 0 <= self.clock.wall() - self._queues_at < QUEUE_SAMPLE_PERIOD_S
-        has_upkeep = are_queues_due or (self.writer is not None and self.writer.is_behind)
-        if not batches and (self._runs or has_upkeep):
-            batches = [[]]
-        for batch in batches:
-            self.is_well = self._write(batch)
-            if not self.is_well:
-                return
-            for each in batch:
-                if self._unwritten.get(each.task.uuid) is each:
-                    del self._unwritten[each.task.uuid]
+        with self._is_written:
+            self._round += 1
+            ready = [
+                each
+                for each in self._unwritten.values()
+                if whole or each.task.is_over or self._round - each.round > ROUNDS_OPEN
+            ]
+            batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
+            ended, spans = dict(self._spans), self._unwritten_spans()
+            if not batches and self._has_other_work(is_listening=bool(spans)):
+                batches = [[]]
+            for batch in batches:
+                # A span claims that its tasks are in the file, so it goes with the last of them.
+                self.is_well = self._write(batch, spans if batch is batches[-1] else ())
+                if not self.is_well:
+                    return
+                for each in batch:
+                    if self._unwritten.get(each.task.uuid) is each:
+                        del self._unwritten[each.task.uuid]
+            for key, span in ended.items():
+                if self._spans.get(key) is span:
+                    del self._spans[key]
 
-    def _write(self, batch: Sequence[_Unwritten]) -> bool:
-        """Write a batch, and return whether that succeeded."""
-        writer, thread = self.writer, self._thread
-        assert writer is not None
-        assert thread is not None
+    def _unwritten_spans(self) -> list[Span]:
+        return [*self._spans.values(), *self.listening()]
+
+    def _has_other_work(self, *, is_listening: bool) -> bool:
         now = self.clock.wall()
-        queues = None
-        if not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S:
-            self._queues_at, queues = now, self.queues()
+        return (
+            bool(self._runs or self._spans or self._handed_over)
+            or not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S
+            or (is_listening and not 0 <= now - self._spans_at < LISTENING_PERIOD_S)
+            or (self.writer is not None and self.writer.is_behind)
+        )
+
+    def _write(self, tasks: Sequence[_Unwritten], spans: Sequence[Span]) -> bool:
+        """Write a batch, and return whether that succeeded."""
+        shelf, now = self.shelf, self.clock.wall()
+        assert shelf is not None
         runs, self._runs = self._runs, deque(maxlen=UNWRITTEN_MAX)
+        batch = Batch(now=now, runs=list(runs), spans=spans, handed_over=list(self._handed_over))
+        self._handed_over.clear()
+        if not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S:
+            self._queues_at, batch.queues = now, [each for each in self.queues() if each.depth]
+        if spans:
+            self._spans_at = now
+
+        def write() -> None:
+            batch.tasks = list(map(self._row, tasks))
+            shelf.write(batch)
+
         try:
-            thread.apply(lambda: writer.write(list(map(self._row, batch)), now, queues, runs))
+            self.in_writer(write)
         except (sqlite3.Error, OSError) as exc:
             runs.extend(self._runs)
             self._runs = runs
+            self._handed_over += batch.handed_over
             self._log.warn("cannot write the task history", str(exc))
             return False
         return True
@@ -208,7 +291,10 @@ class TaskHistory:
 
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the matching written tasks, the newest first; none if the file is unreadable."""
-        return self._read(search.search, wanted, limit, timeout_s=timeout_s, otherwise=[])
+        parts, _ = self._read(search.search, wanted, limit, timeout_s=timeout_s)
+        if len(parts) == 1:
+            return parts[0]
+        return nlargest(limit, chain(*parts), lambda task: position_of(task.at, task.uuid))
 
     def tied(
         self, ties: Ties, cursor: int, limit: int, *, timeout_s: float
@@ -216,31 +302,40 @@ class TaskHistory:
         """Return the written tasks of some ties after a position, with their positions.
 
         Raises:
-            Unavailable: The file did not answer in time. A workflow must not look whole then.
+            Unavailable: A file did not answer in time. A workflow must not look whole then.
         """
-        return self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s) or []
+        parts = self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s)
+        return nsmallest(limit, chain(*parts), itemgetter(0))
 
     def leads(self, wanted: TaskFilter, *, only_open: bool, timeout_s: float) -> Leads:
         """Return the written tasks that lead to workflows. Raises like ``tied``."""
-        return self._read_whole(workflows.leads, wanted, only_open, timeout_s=timeout_s) or Leads()
+        parts = self._read_whole(workflows.leads, wanted, only_open, timeout_s=timeout_s)
+        newest = {it.key: it for it in sorted(chain(*(each.leads for each in parts)))}
+        cursor = max((each.cursor for each in parts if each.cursor), default=None)
+        return Leads(leads=tuple(sorted(newest.values(), reverse=True)), cursor=cursor)
 
     def tally(self, ties: Ties, left_out: Sequence[str], *, timeout_s: float) -> list[Tally]:
         """Count the written tasks of some ties, except those with the ids in ``left_out``."""
-        return self._read(workflows.tally, ties, left_out, timeout_s=timeout_s, otherwise=[])
+        parts, _ = self._read(workflows.tally, ties, left_out, timeout_s=timeout_s)
+        return list(chain(*parts))
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
         """Count the matching written tasks, except those with the ids in ``left_out``."""
-        nothing = TaskCount(is_exact=self.writer is None or not self.writer.path.exists())
-        return self._read(search.count, wanted, left_out, timeout_s=timeout_s, otherwise=nothing)
+        parts, is_whole = self._read(search.count, wanted, left_out, timeout_s=timeout_s)
+        is_exact = is_whole and all(each.is_exact for each in parts)
+        return TaskCount(sum(each.count for each in parts), is_exact)
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
         """Return the full records of tasks, including those that are not written yet."""
-        waiting = self._unwritten
-        written = [uuid for uuid in uuids if uuid not in waiting]
-        sightings = [self._row(waiting[uuid]) for uuid in uuids if uuid in waiting]
-        if written:
-            sightings += self._read(search.find, written, timeout_s=timeout_s, otherwise=[])
-        return sightings
+        return list(latest_by_id(self.rows(uuids, timeout_s=timeout_s)).values())
+
+    def rows(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
+        """Return the records of tasks as they are. Several volumes may have one of a task."""
+        waiting = [self._row(self._unwritten[uuid]) for uuid in uuids if uuid in self._unwritten]
+        named = {task.uuid for task in waiting if task.name}
+        if rest := [uuid for uuid in uuids if uuid not in named]:
+            return list(chain(*self._read(search.find, rest, timeout_s=timeout_s)[0], waiting))
+        return waiting
 
     def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
         """Return the tasks that certainly had no end and no other event here after given times.
@@ -249,73 +344,89 @@ class TaskHistory:
         """
         if self.writer is None or not self.is_well:
             return []
-        # Collect these before reading the file, because a task may be written meanwhile.
+        # Collect these before reading the files, because a task may be written meanwhile.
         waiting = [self._row(self._unwritten[uuid]) for uuid in since if uuid in self._unwritten]
-        read: tuple[list[TaskSighting], float] | None = ([], 0.0)
-        if self.writer.path.exists():
-            read = self._read(
-                search.find_with_oldest, [*since], timeout_s=timeout_s, otherwise=None
-            )
-        if read is None:
+        parts, is_whole = self._read(search.find_with_oldest, [*since], timeout_s=timeout_s / 2)
+        spans, has_spans = self.spans(timeout_s=timeout_s / 2)
+        if not (is_whole and has_spans):
             return []
-        written, oldest = read
-        complete_since = self.writer.complete_since(self.clock.wall(), oldest)
+        complete_since = max(
+            self.writer.complete_since(self.clock.wall(), parts[0][1] if parts else 0.0),
+            max((each.until for each in spans if each.reason), default=0.0),
+        )
         with_news = {
             task.uuid
-            for task in (*written, *waiting)
+            for task in chain(*(written for written, _ in parts), waiting)
             if TaskState(task.state).is_final or task.at > since[task.uuid]
         }
         return [
             uuid for uuid, at in since.items() if at >= complete_since and uuid not in with_news
         ]
 
+    def spans(self, *, timeout_s: float) -> tuple[list[Span], bool]:
+        """Return when the volumes listened and what they lost, and whether all could be read."""
+        unwritten = self._unwritten_spans()
+        parts, is_whole = self._read(volume_file.spans, timeout_s=timeout_s)
+        latest = {(it.since, it.reason, it.broker): it for it in chain(*parts, unwritten)}
+        return nlargest(volume_file.SPANS_MAX, latest.values(), attrgetter("until")), is_whole
+
     def chart(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
-        now = self.clock.wall()
-        return self._read(charts.chart, wanted, now, timeout_s=timeout_s, otherwise=())
+        parts, _ = self._read(charts.chart, wanted, self.clock.wall(), timeout_s=timeout_s)
+        return added_up(chain(*parts))
 
     def names(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
-        now = self.clock.wall()
-        return self._read(charts.names, wanted, now, timeout_s=timeout_s, otherwise=())
+        parts, _ = self._read(charts.names, wanted, self.clock.wall(), timeout_s=timeout_s)
+        return by_name(chain(*parts))
 
     def period(self, minutes: Minutes, *, timeout_s: float) -> PeriodFigures:
-        return self._read(charts.period, minutes, timeout_s=timeout_s, otherwise=PeriodFigures())
+        return together(self._read(charts.period, minutes, timeout_s=timeout_s)[0])
 
     def totals_by_name(
         self, wanted: Selection, limit: int, *, timeout_s: float
     ) -> list[tuple[str, str, Totals]]:
         """Return the totals of each app and name. Raises ``Unavailable`` like ``tied``."""
-        totals = self._read_whole(performance.totals_by_name, wanted, limit, timeout_s=timeout_s)
-        return totals or []
+        parts = self._read_whole(performance.totals_by_name, wanted, limit, timeout_s=timeout_s)
+        return parts[0] if len(parts) == 1 else performance.added_by_name(parts, limit)
 
     def summaries(
         self, wanted: Selection, step_s: int, *, timeout_s: float
     ) -> list[tuple[Series, int, Summary]]:
-        """Return the summary of each series and step. Raises ``Unavailable`` like ``tied``."""
-        return self._read_whole(performance.summaries, wanted, step_s, timeout_s=timeout_s) or []
+        """Return the summaries of each series and step. Raises ``Unavailable`` like ``tied``."""
+        parts = self._read_whole(performance.summaries, wanted, step_s, timeout_s=timeout_s)
+        return list(chain(*parts))
 
-    def _read_whole(self, read: Callable[..., T], *arguments: object, timeout_s: float) -> T | None:
-        """Return None if there is no usable history. A slow one raises ``Unavailable``."""
-        if self.writer is None or not self.writer.path.exists():
-            return None
-        result = self._read(read, *arguments, timeout_s=timeout_s, otherwise=None)
-        if result is None and self.is_well:
+    def _read_whole(self, read: Callable[..., T], *arguments: object, timeout_s: float) -> list[T]:
+        """Read like ``_read``. A history that is usable but slow raises ``Unavailable``."""
+        parts, is_whole = self._read(read, *arguments, timeout_s=timeout_s)
+        if not is_whole and self.is_well:
             raise Unavailable("The task history did not answer in time. Try again.")
-        return result
+        return parts
 
     def _read(
-        self, read: Callable[..., T], *arguments: object, timeout_s: float, otherwise: T
-    ) -> T:
-        if self.writer is None or not self.writer.path.exists():
-            return otherwise
+        self, read: Callable[..., T], *arguments: object, timeout_s: float
+    ) -> tuple[list[T], bool]:
+        """Return the result of each volume, the own first, and whether all have given one."""
+        paths, reader = self._paths(), self._reader
         deadline = self.clock.monotonic() + timeout_s
-        if self._reader is None or not self._is_read.acquire(timeout=timeout_s):
-            return otherwise
-        result = otherwise
+        if not paths or reader is None or not self._is_read.acquire(timeout=timeout_s):
+            return [], not paths
+        parts: list[T] = []
         try:
-            left_s = deadline - self.clock.monotonic()
-            result = self._reader.apply(read, (self.writer.path, *arguments, left_s))
-        except sqlite3.Error as exc:
-            self._log.warn("cannot search the task history", str(exc))
+            for path in paths:
+                left_s = deadline - self.clock.monotonic()
+                part = reader.apply(wrap_errors(sqlite3.Error, read), (path, *arguments, left_s))
+                if not isinstance(part, sqlite3.Error):
+                    parts.append(part)
+                    continue
+                self._log.warn("cannot search the task history", str(part))
+                if self.shelf is not None and schema.is_damaged(part):
+                    self.shelf.note_damaged(path)
         finally:
             self._is_read.release()
-        return result
+        return parts, len(parts) == len(paths)
+
+    def _paths(self) -> list[Path]:
+        if self.writer is None or self.shelf is None:
+            return []
+        paths = (self.writer.path, *map(self.shelf.path_of, self.answered()))
+        return [each for each in paths if each.exists()]

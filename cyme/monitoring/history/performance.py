@@ -33,6 +33,7 @@ from cyme.monitoring.performance.summaries import (
     Sums,
     Totals,
     added_summaries,
+    added_totals,
     summary_of,
 )
 
@@ -175,6 +176,18 @@ def totals_by_name(
     )
     with reading(path, timeout_s) as db:
         return [(app, name, _totals(rest)) for app, name, *rest in db.execute(query, values)]
+
+
+def added_by_name(
+    parts: Iterable[Iterable[tuple[str, str, Totals]]], limit: int
+) -> list[tuple[str, str, Totals]]:
+    """Return the results of ``totals_by_name`` for several files as one."""
+    by_name: defaultdict[tuple[str, str], list[Totals]] = defaultdict(list)
+    for part in parts:
+        for app, name, totals in part:
+            by_name[app, name].append(totals)
+    rows = [(app, name, added_totals(same)) for (app, name), same in by_name.items()]
+    return sorted(rows, key=lambda row: -row[2].run_s.total)[:limit]
 
 
 def summaries(

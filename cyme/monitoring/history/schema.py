@@ -145,6 +145,15 @@ CREATE TABLE depths (
 ) WITHOUT ROWID;
 """
 
+#: The label of the volume and its spans (``volume_file``). They raise no version, because an
+#: earlier Cyme can ignore them.
+_OF_VOLUME: Final = """
+CREATE TABLE IF NOT EXISTS volume (label BLOB);
+CREATE TABLE IF NOT EXISTS spans (
+    since REAL, until REAL, reason TEXT, broker TEXT, PRIMARY KEY (reason, broker, since)
+) WITHOUT ROWID;
+"""
+
 
 def connect(path: Path) -> sqlite3.Connection:
     """Open a history for writing. An unusable file is set aside and replaced with a new one.
@@ -218,6 +227,7 @@ def _prepare(db: sqlite3.Connection) -> None:
         error = sqlite3.DatabaseError("it is not a task history of this version")
         error.sqlite_errorcode = sqlite3.SQLITE_NOTADB
         raise error
+    db.executescript(_OF_VOLUME)
 
 
 # --- how a task is written and read -------------------------------------------------------------

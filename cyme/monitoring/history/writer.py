@@ -14,7 +14,8 @@ import errno
 import json
 import shutil
 import sqlite3
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -24,8 +25,9 @@ from cyme.monitoring.history import schema
 from cyme.monitoring.history.charts import MINUTE_S, MINUTES
 from cyme.monitoring.history.performance import PerformanceWriter
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
+from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.performance.runs import RUN_S_MAX, Run
-from cyme.monitoring.positions import POSITION_MAX, first_position, moment_at, position_of
+from cyme.monitoring.positions import first_position, moment_at, position_of
 from cyme.monitoring.task_lists import completed
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 
@@ -38,11 +40,15 @@ MINUTES_OPEN: Final = 4
 #: adds, if that is more.
 PRUNED_MIN: Final = 500
 
+#: One step of upkeep without a write removes at most this many tasks.
+PRUNED_IN_UPKEEP: Final = 5_000
+
 #: The minimum bytes that a task takes in the file, including its indexes.
 TASK_BYTES: Final = 100
 
 #: Number of pages that are returned to the file system at a time.
 PAGES_FREED: Final = 256
+PAGE_BYTES: Final = 4096
 
 #: Seconds between two sweeps for rows that no task refers to.
 SWEEP_S: Final = 3600.0
@@ -100,7 +106,7 @@ class HistoryWriter:
     def __init__(self, path: Path, *, kept_s: float, bytes_max: int) -> None:
         self.path = path
         self.kept_s = kept_s
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
         self._db: sqlite3.Connection | None = None
         self._swept_at = float("-inf")
         self._performance = PerformanceWriter(bytes_max)
@@ -116,6 +122,7 @@ class HistoryWriter:
         now: float,
         queues: Iterable[QueueVitals] | None = None,
         runs: Iterable[Run] = (),
+        first: Callable[[sqlite3.Connection], None] = lambda _db: None,
     ) -> None:
         """Write tasks, and remove expired ones.
 
@@ -123,14 +130,58 @@ class HistoryWriter:
             now: Seconds since 1970, UTC.
             queues: The figures of the queues, passed once a minute.
             runs: The runs that have ended since the last write.
+            first: Runs at the beginning of the transaction.
 
         Raises:
             sqlite3.Error: Nothing was written. A damaged file has been set aside.
             OSError: The same.
         """
-        if shutil.disk_usage(self.path.parent).free < DISK_LEFT:
-            why = f"its disk has less than {DISK_LEFT // 2**20} MB left"
-            raise OSError(errno.ENOSPC, why, str(self.path))
+        check_room(self.path.parent)
+        with self._transaction() as db:
+            first(db)
+            self._performance.write(db, runs, now)
+            self._write_tasks(db, tasks)
+            if queues is not None:
+                self._write_depths(db, now, queues)
+            self._remove_old(db, now, max(PRUNED_MIN, 2 * len(tasks)))
+
+    def expire(self, now: float) -> bool:
+        """Do a step of the upkeep of a file that gets no tasks; return whether it was the last."""
+        with self._transaction() as db:
+            self._performance.write(db, (), now)
+            removed = self._remove_old(db, now, PRUNED_IN_UPKEEP)
+        _free_pages(db)
+        return removed < PRUNED_IN_UPKEEP and not self.is_behind
+
+    def shrink(self, excess: int) -> None:
+        """Do a step towards a file with fewer bytes. Its figures go after its last task."""
+        with self._transaction() as db:
+            size, used = _sizes(db)
+            count = min(PRUNED_IN_UPKEEP, 1 + excess // TASK_BYTES)
+            if size == used and not _remove_for_room(db, count):
+                for table in ("totals", "details", "minutes", "depths", "texts", "labels"):
+                    db.execute(f"DELETE FROM {table}")
+        _free_pages(db)
+
+    def size(self) -> int:
+        """Return the bytes of the file, once its log has been applied."""
+        return self.path.stat().st_size if self._db is None else _sizes(self._db)[0]
+
+    def oldest_at(self) -> float | None:
+        """Return the time of what ``shrink`` would remove next; None if nothing is left."""
+        with self._transaction() as db:
+            size, used = _sizes(db)
+            (position,) = db.execute("SELECT min(position) FROM tasks").fetchone()
+            if size - used > PAGES_FREED * PAGE_BYTES:
+                return 0.0
+            if position is not None:
+                return moment_at(position)
+            (minute,) = db.execute("SELECT max(minute) FROM minutes").fetchone()
+            (at,) = db.execute("SELECT max(at) FROM totals").fetchone()
+        return max(at or 0, (minute or 0) * MINUTE_S) or None
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
         if self._db is not None and not self.path.exists():
             self.close()  # the file was removed, perhaps to free space
         is_first = self._db is None
@@ -140,11 +191,7 @@ class HistoryWriter:
                 db.execute("BEGIN IMMEDIATE")
                 if is_first:
                     _catch_up(db)
-                self._performance.write(db, runs, now)
-                self._write_tasks(db, tasks)
-                if queues is not None:
-                    self._write_depths(db, now, queues)
-                self._remove_old(db, now, max(PRUNED_MIN, 2 * len(tasks)))
+                yield db
             self._give_back(db)
         except sqlite3.Error as exc:
             if schema.is_damaged(exc):
@@ -155,7 +202,7 @@ class HistoryWriter:
     def complete_since(self, now: float, oldest: float) -> float:
         """Return the time after which no task was removed. ``oldest`` is the first task's time."""
         try:
-            is_full = self.path.stat().st_size >= FULL_PART * self._bytes_max
+            is_full = self.path.stat().st_size >= FULL_PART * self.bytes_max
         except OSError:
             is_full = False
         return max(now - self.kept_s, oldest if is_full else 0.0)
@@ -202,24 +249,26 @@ class HistoryWriter:
 
     # --- bounds ---------------------------------------------------------------------------------
 
-    def _remove_old(self, db: sqlite3.Connection, now: float, count: int) -> None:
-        before = first_position(now - self.kept_s)
-        if (excess := _sizes(db)[1] - self._bytes_max) > 0:
-            before, count = POSITION_MAX, min(count, 1 + excess // TASK_BYTES)
-        db.execute(
-            "DELETE FROM tasks WHERE position IN "
-            "(SELECT position FROM tasks WHERE position < ? ORDER BY position LIMIT ?)",
-            (before, count),
-        )
+    def _remove_old(self, db: sqlite3.Connection, now: float, count: int) -> int:
+        if (excess := _sizes(db)[1] - self.bytes_max) > 0:
+            removed = _remove_for_room(db, min(count, 1 + excess // TASK_BYTES))
+        else:
+            removed = db.execute(
+                "DELETE FROM tasks WHERE position IN "
+                "(SELECT position FROM tasks WHERE position < ? ORDER BY position LIMIT ?)",
+                (first_position(now - self.kept_s), count),
+            ).rowcount
         if not 0 <= now - self._swept_at < SWEEP_S:
             self._swept_at = now
             self._sweep(db, now)
+        return removed
 
     def _sweep(self, db: sqlite3.Connection, now: float) -> None:
         """Remove expired figures, and the texts and labels that no task uses."""
         minute = int((now - periods.MINUTES_RETENTION_S) // MINUTE_S)
         db.execute("DELETE FROM minutes WHERE minute < ?", (minute,))
         db.execute("DELETE FROM depths WHERE minute < ?", (minute,))
+        db.execute("DELETE FROM spans WHERE until < ?", (now - self.kept_s,))
         (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
         day = int((now if oldest is None else moment_at(oldest)) // DAY_S)
         db.execute("DELETE FROM texts WHERE day < ?", (day,))
@@ -229,8 +278,35 @@ class HistoryWriter:
 
     def _give_back(self, db: sqlite3.Connection) -> None:
         """Shrink a file that exceeds its maximum size by releasing free pages."""
-        if _sizes(db)[0] > self._bytes_max:
-            db.execute(f"PRAGMA incremental_vacuum({PAGES_FREED})").fetchall()
+        if _sizes(db)[0] > self.bytes_max:
+            _free_pages(db)
+
+
+def check_room(directory: Path, needed: int = 0) -> None:
+    """Raise ``OSError`` unless the history may write so many more bytes."""
+    if shutil.disk_usage(directory).free < DISK_LEFT + needed:
+        why = f"its disk has less than {(DISK_LEFT + needed) // 2**20} MB left"
+        raise OSError(errno.ENOSPC, why, str(directory))
+
+
+def _free_pages(db: sqlite3.Connection) -> None:
+    # ``execute`` may stop after the first page.
+    db.executescript(f"PRAGMA incremental_vacuum({PAGES_FREED})")
+
+
+def _remove_for_room(db: sqlite3.Connection, count: int) -> int:
+    """Remove the oldest tasks, record their period as missing, and return their number."""
+    oldest = "SELECT position FROM tasks ORDER BY position LIMIT ?"
+    first, last = db.execute(
+        f"SELECT min(position), max(position) FROM ({oldest})", (count,)
+    ).fetchone()
+    if first is None:
+        return 0
+    span = {"since": moment_at(first), "until": moment_at(last), "reason": Reason.SIZE_LIMIT.value}
+    extend = "UPDATE spans SET until = max(until, :until) WHERE reason = :reason"
+    if not db.execute(extend, span).rowcount:
+        db.execute("INSERT INTO spans VALUES (:since, :until, :reason, '')", span)
+    return db.execute("DELETE FROM tasks WHERE position <= ?", (last,)).rowcount
 
 
 def _catch_up(db: sqlite3.Connection) -> None:

@@ -1,0 +1,143 @@
+"""The file of one volume (``volumes``), and the batches that change it.
+
+A copy applies the same batches as the original, with the same code. A batch and the mark that it
+leads to are one transaction, so no batch is applied twice. All functions wait for the disk.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import sqlite3
+import tempfile
+import zlib
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import BinaryIO, Final
+
+import msgspec
+
+from cyme.monitoring.history import schema
+from cyme.monitoring.history.search import reading
+from cyme.monitoring.history.volumes import Mark, Volume
+from cyme.monitoring.history.writer import HistoryWriter, check_room
+from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.performance.runs import Run
+from cyme.monitoring.vitals import QueueVitals, TaskSighting
+
+#: A branch reports at most this many spans, the latest. The time before them counts as missing.
+SPANS_MAX: Final = 5_000
+
+#: The suffix of files that are not complete yet. A start removes them.
+PARTIAL: Final = ".partial"
+
+
+class Batch(msgspec.Struct, kw_only=True):
+    """One write.
+
+    Attributes:
+        handed_over: The ids of unfinished tasks that the next event leader has taken.
+        after: The state that it applies to, and ``mark`` the state that it leads to.
+    """
+
+    now: float
+    tasks: Sequence[TaskSighting] = ()
+    queues: Sequence[QueueVitals] | None = None
+    runs: Sequence[Run] = ()
+    spans: Sequence[Span] = ()
+    handed_over: Sequence[str] = ()
+    after: Mark | None = None
+    mark: Mark | None = None
+
+    def packed(self) -> bytes:
+        return zlib.compress(msgspec.msgpack.encode(self), 1)
+
+    @classmethod
+    def unpacked(cls, packed: bytes) -> Batch:
+        return msgspec.msgpack.decode(zlib.decompress(packed), type=cls)
+
+
+def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) -> Volume | None:
+    """Write a batch into a branch's own file, and set its marks.
+
+    Returns None while the file has nothing to copy, because its branch has never listened.
+    """
+    volume = None
+
+    def label(db: sqlite3.Connection) -> None:
+        nonlocal volume
+        volume = label_in(db)
+        if volume is None:
+            began_at = batch.now
+            if db.execute("SELECT 1 FROM tasks LIMIT 1").fetchone():
+                # An earlier Cyme wrote them, and did not record when it listened.
+                began_at, batch.spans = 0.0, [Span(0.0, batch.now), *batch.spans]
+            elif not (batch.tasks or batch.spans or batch.runs):
+                return
+            volume = Volume(secrets.token_hex(8), branch, began_at, batch.now, Mark(0, life))
+        batch.after, batch.mark = volume.mark, Mark(volume.mark.serial + 1, life)
+        volume = _advance(db, volume, batch)
+
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, label)
+    return volume
+
+
+def write_copy(writer: HistoryWriter, batch: Batch) -> Volume:
+    """Apply a batch to a copy. Raises ``ValueError`` if the copy is in another state."""
+    advanced: list[Volume] = []
+
+    def label(db: sqlite3.Connection) -> None:
+        volume = label_in(db)
+        if volume is None or volume.mark != batch.after:
+            raise ValueError("the batch does not follow the last one")
+        advanced.append(_advance(db, volume, batch))
+
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, label)
+    return advanced[0]
+
+
+def _advance(db: sqlite3.Connection, volume: Volume, batch: Batch) -> Volume:
+    assert batch.mark is not None
+    db.executemany("INSERT OR REPLACE INTO spans VALUES (?, ?, ?, ?)", batch.spans)
+    handed_over = [(schema.packed_id(each),) for each in batch.handed_over]
+    db.executemany("DELETE FROM tasks WHERE uuid = ?", handed_over)
+    volume = volume._replace(mark=batch.mark, written_at=batch.now)
+    _set_label(db, volume)
+    return volume
+
+
+def label_in(db: sqlite3.Connection) -> Volume | None:
+    row = db.execute("SELECT label FROM volume").fetchone()
+    return None if row is None else msgspec.json.decode(row[0], type=Volume)
+
+
+def _set_label(db: sqlite3.Connection, volume: Volume) -> None:
+    label = msgspec.json.encode(volume)
+    db.execute("INSERT OR REPLACE INTO volume (rowid, label) VALUES (1, ?)", (label,))
+
+
+def snapshot(path: Path, directory: Path) -> BinaryIO:
+    """Return a copy of a volume, as a file without a name in a directory. Writes may go on."""
+    directory.mkdir(mode=0o700, exist_ok=True)
+    check_room(directory, path.stat().st_size)
+    descriptor, name = tempfile.mkstemp(PARTIAL, dir=directory)
+    try:
+        with closing(schema.connect_to_read(path)) as source, closing(sqlite3.connect(name)) as db:
+            db.execute("PRAGMA synchronous = OFF")
+            source.backup(db)
+            if (volume := label_in(db)) is None:
+                raise sqlite3.DatabaseError("the file was replaced")
+            with db:
+                _set_label(db, volume._replace(depth=volume.depth + 1))
+        return Path(name).open("rb")
+    finally:
+        os.close(descriptor)
+        Path(name).unlink()
+
+
+def spans(path: Path, timeout_s: float) -> list[Span]:
+    """Return the latest spans of a volume. Raises ``sqlite3.Error`` like a search."""
+    with reading(path, timeout_s) as db:
+        rows = db.execute(f"SELECT * FROM spans ORDER BY until DESC LIMIT {SPANS_MAX}")
+        return [Span(*row) for row in rows]

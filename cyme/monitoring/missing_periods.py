@@ -1,0 +1,108 @@
+"""Finds the periods that the history lacks.
+
+A machine that is lost cannot report what was lost with it. So a volume records when its writer
+*listened*, in the same transaction as the tasks. Each moment that no answering volume covers is
+missing, whatever the cause. A loss that the writer notices is a span with a reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+#: The events of this many seconds may still have been on their way when a listener ended.
+IN_FLIGHT_S: Final = 2.0
+
+#: A new app has no worker for this many seconds, so a listener that starts then misses nothing.
+FIRST_LISTENER_S: Final = 5.0
+
+#: An answer has at most this many periods. The oldest are joined into one.
+PERIODS_MAX: Final = 100
+
+ANY_BROKER: Final = ""
+
+
+class Reason(StrEnum):
+    NOT_RECORDED = "not-recorded"
+    BRANCH_AWAY = "branch-away"
+    SIZE_LIMIT = "size-limit"
+    DROPPED = "dropped"
+    EXPIRED = "expired"
+    EARLIER_VERSION = "earlier-version"
+    TURNED_OFF = "turned-off"
+
+
+_DETAILS: Final[dict[str, str]] = {
+    Reason.NOT_RECORDED: "no branch listened, or its machine was lost before it made a copy",
+    Reason.BRANCH_AWAY: "a branch that may have this part does not answer",
+    Reason.SIZE_LIMIT: "the oldest entries were removed to stay within the size limit",
+    Reason.DROPPED: "the entries came faster than the branch could store them",
+    Reason.EXPIRED: "entries are not kept for so long",
+    Reason.EARLIER_VERSION: "a branch runs an earlier Cyme, which cannot report what it lacks",
+    Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
+}
+
+
+class Span(NamedTuple):
+    """A time in which a branch listened to a broker or, with a reason, lost entries."""
+
+    since: float
+    until: float
+    reason: str = ""  # not a ``Reason``, because a later version may know more of them
+    broker: str = ANY_BROKER
+
+    @property
+    def detail(self) -> str:
+        return _DETAILS.get(self.reason, self.reason)
+
+
+class BrokerUse(NamedTuple):
+    """A broker's key, and when a record that uses it was created and last changed."""
+
+    broker: str
+    created_at: float
+    updated_at: float
+
+
+def uncovered(use: BrokerUse, spans: Sequence[Span], now: float) -> Iterator[Span]:
+    """Yield the times at which no volume has listened for a record."""
+    listened = [each for each in spans if not each.reason]
+    # Until then, the record may have named another broker.
+    moved_at = min(
+        (each.since for each in listened if each.broker == use.broker), default=use.updated_at
+    )
+    reached = use.created_at + FIRST_LISTENER_S
+    since = use.created_at
+    for each in (*sorted(listened), Span(now, now)):
+        is_own = each.broker in {use.broker, ANY_BROKER}
+        if not is_own and each.since >= moved_at:
+            continue
+        if each.since > reached:
+            yield Span(since, each.since, Reason.NOT_RECORDED)
+        until = each.until if is_own else min(each.until + FIRST_LISTENER_S, moved_at)
+        if until > reached:
+            reached, since = until, until - IN_FLIGHT_S
+
+
+def explained(gap: Span, causes: Iterable[Span]) -> Span:
+    """Give a gap the reason of the first cause that overlaps it."""
+    fitting = (it for it in causes if it.since < gap.until and gap.since + IN_FLIGHT_S < it.until)
+    return gap._replace(reason=next(fitting, gap).reason)
+
+
+def within(periods: Iterable[Span], since: float, until: float) -> list[Span]:
+    """Cut periods to a time, and join those of one reason that touch. The oldest comes first."""
+    joined: list[Span] = []
+    for each in sorted(periods, key=lambda each: (each.reason, each.since)):
+        cut = Span(max(since, each.since), min(until, each.until), each.reason)
+        if cut.since > cut.until:
+            continue
+        if joined and joined[-1].reason == cut.reason and cut.since <= joined[-1].until:
+            joined[-1] = joined[-1]._replace(until=max(cut.until, joined[-1].until))
+        else:
+            joined.append(cut)
+    joined.sort()
+    if oldest := joined[: 1 - PERIODS_MAX]:
+        joined[: len(oldest)] = [oldest[0]._replace(until=max(each.until for each in oldest))]
+    return joined
