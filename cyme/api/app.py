@@ -27,6 +27,9 @@ from cyme.api.dry_runs import DryRunsResource
 from cyme.api.earlier_workers import EarlierWorkersResource
 from cyme.api.events import EventsResource
 from cyme.api.health import HealthResource
+from cyme.api.history.audit import AuditResource
+from cyme.api.history.auditor import Auditor
+from cyme.api.history.missing_periods import MissingPeriodsResource
 from cyme.api.instances import InstancesResource
 from cyme.api.joining import JoiningResource
 from cyme.api.limits import LimitsResource
@@ -98,6 +101,8 @@ _RESOURCES = (
     TaskChartsResource,
     PerformanceResource,
     TaskFailuresResource,
+    MissingPeriodsResource,
+    AuditResource,
     TasksResource,
     TaskActionsResource,
     WorkflowsResource,
@@ -156,7 +161,7 @@ def create_app(
     guard = _Guard(
         BrowserGuard(allowed_hosts, service.cluster_address.hosts), authenticator, public
     )
-    app = falcon.App(request_type=ApiRequest, middleware=(meter, guard))
+    app = falcon.App(request_type=ApiRequest, middleware=(meter, Auditor(service, served), guard))
     app.add_middleware(AppScopeGuard(service))
     if service.watching.app is not None:
         app.add_middleware(WatchedAppGuard(service.watching))

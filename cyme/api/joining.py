@@ -13,7 +13,7 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.tokens import app_of_token
 from cyme.errors import InvalidRequest
 from cyme.features.joining.use_cases import LIFE_S, Applicant
-from cyme.models.access import Role
+from cyme.models.access import Caller, Role
 from cyme.text.durations import duration_text, seconds_in
 
 LIFE_S_MAX = 366 * 86_400.0
@@ -162,6 +162,7 @@ class JoiningResource(Resource):
     )
     def log_in(self, req: ApiRequest) -> LoginReply:
         made = self._service.joining.log_in(_secret_of(req))
+        req.caller = Caller(made.role, made.name)  # for the audit record
         return LoginReply(name=made.name, role=made.role.label, token=made.token, urls=self._urls())
 
     @operation(

@@ -89,6 +89,7 @@ class LoginResource(Resource):
         caller = self._authenticator.authenticate(token) if len(token) <= _TOKEN_CHARS_MAX else None
         if caller is None:
             self._refuse(req.env)
+        req.caller = caller  # for the audit record
         self._sessions.end(req.env)
         session, cookie = self._sessions.begin(token, secure=is_secure(req.env))
         self._record_event("session.began", caller, f"{caller.name} logged in to the page")
@@ -100,6 +101,7 @@ class LoginResource(Resource):
         login = self._sessions.find(req.env)
         if login is not None:
             session, caller = login
+            req.caller = caller
             check_csrf(session, req.env)
             self._record_event("session.ended", caller, f"{caller.name} logged out of the page")
         req.resp.append_header("Set-Cookie", self._sessions.end(req.env))

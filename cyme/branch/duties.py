@@ -164,6 +164,7 @@ def start_duties(
 ) -> None:
     run = base.lifetimes.run
     _start_tracing(base, service, after_workers)
+    run(service.audit)
     run(namespaces)
     after_workers.run(service.telemetry)
     run(service.lost_tasks)

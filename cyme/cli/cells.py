@@ -140,3 +140,7 @@ def release_changes(release: Row) -> str:
 def event_data(row: Row, name: str) -> str:
     data = row.get("data")
     return text_of(data.get(name)) if isinstance(data, Mapping) else ""
+
+
+def request(row: Row) -> str:
+    return f"{row['method']} {row['path']} {row['parameters']}".strip()

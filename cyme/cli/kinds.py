@@ -292,6 +292,20 @@ LIMITS = ResourceKind("limits", "limit", (), "name", (
     number("waiting_values", wide=True),
     column("trouble", flexible=True, folds=True),
 ))  # fmt: skip
+#: Only ``get`` knows the audit record.
+AUDIT = ResourceKind("audit", "audit", (), "id", (
+    Column("AT", lambda row: figures.date_time(row.get("at"))),
+    column("by", flexible=True),
+    column("role", wide=True),
+    column("address", "FROM"),
+    column("branch", wide=True, flexible=True),
+    column("kind"),
+    column("outcome"),
+    number("status", wide=True),
+    number("requests", "TIMES"),
+    column("action", wide=True, flexible=True),
+    Column("REQUEST", cells.request, flexible=True, folds=True),
+))  # fmt: skip
 
 KINDS = (
     *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),

@@ -14,12 +14,15 @@ from typing import TYPE_CHECKING, Any
 from cyme.cli.exits import BadUsage, did_you_mean
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.text.clean import harmless, json_safe, one_line
+from cyme.cli.text.figures import date_time
 from cyme.cli.text.tables import Column, Row, Table
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
 FORMS = ("table", "wide", "json", "yaml", "name", "jsonpath")
+
+PERIODS_SHOWN_MAX = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +67,7 @@ def print_rows(
     single: bool = False,
     is_part: bool = False,
     nothing: str = "",
+    missing: Sequence[Row] | None = None,
 ) -> None:
     """Print objects of one kind in the chosen format.
 
@@ -71,19 +75,31 @@ def print_rows(
         single: Whether one object was requested by name.
         is_part: Whether a filter may have excluded other objects.
         nothing: The message for an empty table.
+        missing: The periods that an answer from the past lacks.
     """
     form = form_of(session)
     if form.name == "name":
         session.out_lines(one_line(kind.name_of(row)) for row in rows)
     elif not form.is_table:
-        print_data(session, rows[0] if single and rows else {"items": list(rows)}, form)
+        periods = {} if missing is None else {"missing_periods": list(missing)}
+        print_data(session, rows[0] if single and rows else {"items": list(rows), **periods}, form)
     elif rows:
         columns = kind.columns_for(wide=form.name == "wide")
         session.out_lines(table(session, columns, rows, headers=not session.given.no_headers))
     else:
         of_app = f" of the app {session.given.app}" if session.given.app else ""
         usual = f"There are no {'such ' if is_part else ''}{kind.plural}{of_app}."
-        session.info(nothing or usual)
+        session.info("The recorded periods have no match." if missing else nothing or usual)
+    if missing and form.name not in {"json", "yaml"}:
+        _warn_of_periods(session, missing)
+
+
+def _warn_of_periods(session: Session, periods: Sequence[Row]) -> None:
+    for each in periods[-PERIODS_SHOWN_MAX:]:
+        since, until = date_time(each["since"]), date_time(each["until"])
+        session.warn(f"The time from {since} to {until} may be missing: {each['detail']}.")
+    if len(periods) > PERIODS_SHOWN_MAX:
+        session.warn(f"These are the latest of {len(periods)} such periods; -o yaml lists all.")
 
 
 def table(

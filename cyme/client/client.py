@@ -23,6 +23,7 @@ from cyme.client.calls import (
     object_of,
 )
 from cyme.client.events import Event, Row
+from cyme.client.history import HistoryMethods
 from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limit
@@ -46,7 +47,7 @@ CONTINUE_TIMEOUT_S = 110.0
 TASKS_IN_A_PAGE_MAX = 500
 
 
-class Client(Apps):
+class Client(Apps, HistoryMethods):
     """A client for a cluster. Any branch answers for the whole cluster.
 
     The client is also the collection of apps; its ``all`` returns their names.

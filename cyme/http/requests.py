@@ -95,7 +95,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
                 "%s %s %s %s %d bytes %.1f ms",
                 self.origin,
                 self.command,
-                _without_url(self.environ["PATH_INFO"]),
+                path_without_url(self.environ["PATH_INFO"]),
                 self.code,
                 self.response_length,
                 (self.time_finish - self.time_start) * 1e3,
@@ -235,7 +235,7 @@ def _date_field(second: int) -> str:
     return f"Date: {format_date_time(second).decode('ascii')}"
 
 
-def _without_url(path: str) -> str:
+def path_without_url(path: str) -> str:
     """Return a decoded path that is safe to log: printable, and cut where a URL begins."""
     if _QUEUE_SEGMENT in path:
         path = "/".join(path.split("/", _SEGMENTS_BEFORE_URL)[:_SEGMENTS_BEFORE_URL]) + "/..."

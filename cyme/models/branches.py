@@ -103,6 +103,11 @@ class BranchInfo:
         """Whether its version passes its unfinished tasks to the next event leader."""
         return self.knows_doubts
 
+    @property
+    def keeps_audit(self) -> bool:
+        """Whether its version has the audit record."""
+        return self.knows_doubts
+
     def can_use(self, kind: BrokerKind) -> bool:
         """Return whether its version can run and watch the workers on a kind of broker."""
         return self.relays or not kind.needs_local_channel

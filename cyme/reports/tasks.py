@@ -293,9 +293,9 @@ class TaskReports(UseCases):
 
     def without_news(self, since: Mapping[str, float]) -> set[str]:
         """Return the tasks of which every branch confirms that it saw nothing after given times."""
-        parts = list(self._ask_all(self.tasks_without_news_here, since=since))
-        is_complete = len(parts) == len(self._members.ids())
-        return set(since).intersection(*parts) if is_complete else set()
+        needed, call = self._telemetry.copies.needed(), self.tasks_without_news_here
+        parts = self._peers.ask_all(needed, call, timeout_s=TASK_QUERY_TIMEOUT_S, since=since)
+        return set(since).intersection(*parts.values()) if len(parts) == len(needed) else set()
 
     @remote(writes=False)
     def tasks_without_news_here(

@@ -28,6 +28,8 @@ from cyme.events.feed import Feed
 from cyme.features.adoption.twins import Twins
 from cyme.features.adoption.use_cases import Adoptions
 from cyme.features.alerts.use_cases import Alerting
+from cyme.features.audit.file import AUDIT_FILE, AuditFile
+from cyme.features.audit.use_cases import Audit
 from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.facts.backends import BackendFactFinder
@@ -230,6 +232,7 @@ class Service:
     def _build_reports(self, parts: Parts, context: Context) -> None:
         telemetry, statuses, supervisor = self.telemetry, self.statuses, parts.supervisor
         self.events = Events(context, self.feed)
+        self.audit = Audit(context, AuditFile(Path(parts.records.branch_dir, AUDIT_FILE)))
         self.logs = Logs(context, parts.log_files)
         self.task_reports = TaskReports(context, self.feed, telemetry)
         self.missing_periods = MissingPeriods(context, telemetry)
@@ -543,6 +546,7 @@ class Service:
             *(self.joining, self.cluster_tokens, self.parts.cluster_tokens),
             *(self.rotation, self.cluster_address),
             self.adoptions,
+            self.audit,
             self.plans,
             *(self.scaler, self._scaling_steps),
             *(self.releases, self.release_driver, self.release_checks, self._release_facts),

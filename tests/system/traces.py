@@ -19,6 +19,8 @@ _RUNNING = (
     ".log",
     "events.jsonl",
     "tasks.sqlite",
+    "history",
+    "audit.sqlite",
     "errors.msgpack",
     "cyme.sqlite",
     "applications",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -12,12 +13,14 @@ from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage, did_you_mean
 from cyme.cli.moments import since, until
 from cyme.cli.options import LISTED, QUEUE, command, on_branch, option, selector
-from cyme.cli.printing import print_rows
+from cyme.cli.printing import form_of, print_rows
 from cyme.cli.reading import rows_of
+from cyme.cli.reading.history import read_audit, read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.tasks import note_unsearched_arguments
 from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
+from cyme.cli.text.figures import parsed
 from cyme.cli.type_names import split_types
 
 if TYPE_CHECKING:
@@ -39,6 +42,9 @@ _ABOUT_NAMES = frozenset(
 #: Kinds that come from the history of tasks.
 _OF_TASKS = (kinds.TASKS, kinds.FAILURES, kinds.WORKFLOWS)
 
+#: A branch lists this many tasks unless it gets a limit.
+_TASKS_LISTED = 50
+
 #: For each filter: its option, and the kinds that support it.
 _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
     "labels": ("--selector", (kinds.APPS, kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES)),
@@ -56,12 +62,14 @@ _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
     "branch": ("--branch", (kinds.INSTANCES, kinds.CONSUMERS, kinds.EVENTS, kinds.TOKENS)),
     "queue": ("--queue", (kinds.INSTANCES, kinds.CONSUMERS, *_OF_TASKS)),
     "failure": ("--failure", (kinds.TASKS,)),
-    "text": ("--search", _OF_TASKS),
+    "text": ("--search", (*_OF_TASKS, kinds.AUDIT)),
     "name": ("--name", _OF_TASKS),
     "release": ("--release", (kinds.TASKS, kinds.FAILURES)),
-    "since": ("--since", _OF_TASKS),
-    "until": ("--until", _OF_TASKS),
-    "limit": ("--limit", (kinds.TASKS, kinds.EVENTS, kinds.RELEASES, kinds.WORKFLOWS)),
+    "since": ("--since", (*_OF_TASKS, kinds.AUDIT)),
+    "until": ("--until", (*_OF_TASKS, kinds.AUDIT)),
+    "limit": ("--limit", (kinds.TASKS, kinds.EVENTS, kinds.RELEASES, kinds.WORKFLOWS, kinds.AUDIT)),
+    "kind": ("--kind", (kinds.AUDIT,)),
+    "by": ("--by", (kinds.AUDIT,)),
 }
 
 
@@ -72,7 +80,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @command(
     "get",
     "List the objects of a type: apps, instances, queues, schedules, limits, consumers, branches, "
-    "tasks, failures, workflows, events, alerts, mutes, tokens, earlier-workers or "
+    "tasks, failures, workflows, events, audit, alerts, mutes, tokens, earlier-workers or "
     "unmanaged-workers. Give the type as its singular, plural or short name "
     "(a, i, q, s, c, b, t, e).",
     """
@@ -88,13 +96,14 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get failures --since 1d                failed tasks by exception and location
     cyme get workflows --state failed           chains, groups and chords; or running, or done
+    cyme get audit --by anna --since 30d        who changed what, was refused, or read a secret
     cyme get workers                            instances, and workers that Cyme did not start
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
     cyme get instances -w                       and every change from now on
     """,
 )
-@typed_words(kinds.KINDS)
+@typed_words((*kinds.KINDS, kinds.AUDIT))
 @LISTED
 @option("-w, --watch", "Keep showing changes until Ctrl-C.")
 @selector("Show only those with this label.")
@@ -105,11 +114,17 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @option("--name NAME", "Show tasks of this name.")
 @option("--release RELEASE", "Show tasks of workers that run this release of the code.")
 @option("--failure ID", "Show the tasks of this row of 'cyme get failures'.")
-@since("tasks")
-@until("tasks")
+@option("--by NAME", "Show the entries of the audit record for this token.")
+@option(
+    "--kind",
+    "Show those of this kind.",
+    type=click.Choice(["change", "refusal", "secret-read", "sent-task"]),
+)
+@since("tasks or entries")
+@until("tasks or entries")
 @option(
     "--limit N",
-    "Show only this many tasks, workflows, events or releases.",
+    "Show only this many tasks, workflows, events, releases or entries.",
     type=click.IntRange(1, 10000),
 )
 @option("--sort MEMBER", "Sort by this field; -FIELD reverses the order.")
@@ -119,13 +134,15 @@ def get(
     if words[0].lower() in kinds.WORKERS.names:
         kind, names = kinds.WORKERS, list(words[1:])
     else:
-        kind, names = split_types(words, kinds.KINDS)
+        kind, names = split_types(words, (*kinds.KINDS, kinds.AUDIT))
     given = {name for name, value in filters.items() if value not in (None, {})}
     _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
     row_filter = RowFilter(names=names, with_vitals=session.given.output != "name", **filters)
-    if row_filter.text and kind is not kinds.WORKFLOWS:
+    if row_filter.text and kind in {kinds.TASKS, kinds.FAILURES}:
         note_unsearched_arguments(session)
     if watch:
+        if kind is kinds.AUDIT:
+            raise BadUsage("The audit record cannot be watched; 'cyme events -f' shows changes.")
         if sort:
             raise BadUsage(
                 "--watch prints changes in the order in which they happen; leave --sort out."
@@ -134,12 +151,30 @@ def get(
 
         watch_rows(session, kind, row_filter)
         return
-    rows = rows_of(session, kind, row_filter)
+    rows, missing = _read(session, kind, row_filter)
     if sort:
         rows = _sorted(kind, rows, sort.lstrip("-"), reverse=sort.startswith("-"))
     is_one = len(names) == 1 and kind not in _ABOUT_NAMES
     is_one |= kind is kinds.RELEASES and len(names) == 1 and names[0].isdecimal()
-    print_rows(session, kind, rows, single=is_one, is_part=bool(given))
+    nothing = "The audit record has no such entries." if kind is kinds.AUDIT else ""
+    print_rows(
+        session, kind, rows, single=is_one, is_part=bool(given), nothing=nothing, missing=missing
+    )
+
+
+def _read(
+    session: Session, kind: kinds.ResourceKind, row_filter: RowFilter
+) -> tuple[list[Row], list[Row] | None]:
+    """Return the rows and, if they come from the past, the periods that they lack."""
+    if kind is kinds.AUDIT:
+        return read_audit(session, row_filter)
+    rows = rows_of(session, kind, row_filter)
+    if kind not in _OF_TASKS or row_filter.names:
+        return rows, None
+    is_cut = kind is kinds.TASKS and len(rows) >= (row_filter.limit or _TASKS_LISTED)
+    if is_cut and form_of(session).is_table:  # the table does not reach earlier periods
+        row_filter = replace(row_filter, since=parsed(rows[-1]["at"]))
+    return rows, read_missing_periods(session, row_filter)
 
 
 def _refuse(kind: kinds.ResourceKind, given: Set[str]) -> None:

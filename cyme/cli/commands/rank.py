@@ -7,6 +7,8 @@ import click
 from cyme.cli import performance
 from cyme.cli.options import LISTED, command, option
 from cyme.cli.printing import form_of, print_rows
+from cyme.cli.reading.history import read_missing_periods
+from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import Session
 from cyme.client.info import plain
 
@@ -50,7 +52,8 @@ def rank(session: Session, by: str, span: str, limit: int) -> None:
     nothing = f"No task has ended in the last {span}."
     if ranking["missing"]:
         nothing = f"The other branches have no figures of the last {span}."
-    print_rows(session, performance.NAMES, names, nothing=nothing)
+    missing = read_missing_periods(session, RowFilter(since=hours * 3600.0))
+    print_rows(session, performance.NAMES, names, nothing=nothing, missing=missing)
     if not form_of(session).is_table:
         return
     if more := ranking["count"] - len(names):

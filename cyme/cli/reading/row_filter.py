@@ -25,6 +25,8 @@ class RowFilter:
     until: float | datetime | None = None  # tasks whose last event is before this time
     limit: int | None = None  # the most tasks, events or releases
     branch: str | None = None
+    kind: str | None = None  # entries of the audit record of this kind
+    by: str | None = None  # those of this token
     with_vitals: bool = False  # queues come with depths and rates, branches with their load
 
     def fits(self, row: Row) -> bool:

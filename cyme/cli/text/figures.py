@@ -65,6 +65,12 @@ def clock_time(moment: object, zone: tzinfo | None = None) -> str:
     return f"{local:%H:%M:%S}" if local.date() == today else f"{local:%Y-%m-%d %H:%M:%S}"
 
 
+def date_time(moment: object) -> str:
+    """Return the local day and time of a moment in ISO 8601."""
+    at = parsed(moment)
+    return "" if at is None else f"{at.astimezone():%Y-%m-%d %H:%M:%S}"
+
+
 def size(count: float) -> str:
     """Return a number of bytes: ``512B``, ``1.5M``, ``23G``."""
     if count < 0:

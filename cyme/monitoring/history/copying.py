@@ -48,6 +48,8 @@ COPY_PERIOD_S: Final = timer_s(2.0)
 #: Without a change, inventories are exchanged this often, in seconds.
 INVENTORY_PERIOD_S: Final = timer_s(60.0)
 INVENTORY_TIMEOUT_S: Final = 2.0
+#: A volume may reach this many seconds further than its last inventory shows.
+INVENTORY_AGE_S_MAX: Final = 120.0
 
 #: A branch that could not take a copy gets none for this many seconds.
 REFUSED_PAUSE_S: Final = timer_s(20.0)
@@ -131,7 +133,7 @@ class HistoryCopies:
         """Return the times of the volumes whose first branch is not among some that answer."""
         known = {key: it for each in self._inventories.values() for key, it in each.volumes.items()}
         return [
-            Span(volume.began_at, self._clock.wall(), Reason.BRANCH_AWAY)
+            Span(volume.began_at, volume.written_at + INVENTORY_AGE_S_MAX, Reason.BRANCH_AWAY)
             for key, volume in known.items()
             if not any(each in answering for each in volumes.in_order(self._copies(key))[:1])
         ]

@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { eventRow } from "../widgets/event-row.js";
 import { count, millis, percent, plural, shortly } from "../format.js";
 import { link, notice, panel } from "../parts.js";
+import { missingPeriods } from "../tasks/missing-periods.js";
 import { periodQuery } from "../widgets/periods.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
 
@@ -24,10 +25,12 @@ const LATE_ALERTS = ["schedule-late", "schedule-not-sent"];
 export async function pastOverview(/** @type {Context} */ context, /** @type {Period} */ period) {
   const { api, href, signal } = context;
   const query = periodQuery(period);
+  const lacking = missingPeriods(context);
   const [figures, events, releases] = await Promise.all([
     api.get("/cluster/period/", { query, signal }),
     api.get("/events/", { query: { ...query, kind: KINDS.join(), limit: EVENTS_MAX }, signal }),
     releaseAnnotations(context, { since: query.since }),
+    lacking.show(query),
   ]);
   const annotations = releases.filter(
     ({ at }) => at * 1000 >= Number(period.since) && at * 1000 < Number(period.until),
@@ -35,6 +38,7 @@ export async function pastOverview(/** @type {Context} */ context, /** @type {Pe
   const tasks = (filters) => href("tasks", { ...filters, ...query });
   return [
     gaps(figures, events),
+    lacking.node,
     tiles(figures, events, annotations, tasks),
     chart(figures, annotations, "Throughput", "tasks a minute", [
       { name: "Failed", tone: "bad", value: (point) => (point.failed * 60) / figures.step_s },

@@ -7,6 +7,7 @@ import { duration, millis, moment, plural } from "../format.js";
 import { button, empty, failed, link, notice, panel, screenHead, searchBox, select, time } from "../parts.js";
 import { figureColumn } from "../table/columns.js";
 import { createTable } from "../table/table.js";
+import { missingPeriods } from "../tasks/missing-periods.js";
 import { progressText, taskBadge } from "../tasks/task-view.js";
 import { loaded, pause, waiting } from "../widgets/waiting.js";
 import { idColumn } from "./tasks/table.js";
@@ -35,6 +36,7 @@ export async function mount(root, /** @type {Context} */ context) {
 
   const filters = Object.fromEntries(["q", "state", "app"].map((name) => [name, context.query.get(name) ?? ""]));
   const [trouble, total] = [h("div", { class: "trouble" }), h("span", { role: "status" })];
+  const gaps = missingPeriods(context);
   let rows = new Map();
   /** @type {Schema.WorkflowListReply} */
   let page = null;
@@ -46,6 +48,7 @@ export async function mount(root, /** @type {Context} */ context) {
     looking.abort();
     const own = (looking = new AbortController());
     showsOlder = Boolean(cursor);
+    if (!isRefresh) void gaps.show({ app: filters.app });
     const found = new Map(cursor ? rows : []);
     const wanted = found.size + PAGE;
     try {

@@ -11,6 +11,7 @@ import { regressionBadge, regressionPanel } from "../../performance/regressions.
 import { polledReport, spanTabs } from "../../performance/report.js";
 import { figureColumn } from "../../table/columns.js";
 import { createTable } from "../../table/table.js";
+import { missingPeriods } from "../../tasks/missing-periods.js";
 import { appOptions, wordTest } from "../../widgets/filters.js";
 import { styled } from "../../widgets/styles.js";
 import { loaded } from "../../widgets/waiting.js";
@@ -50,6 +51,7 @@ class Ranking {
   constructor(root, /** @type {Context} */ context) {
     const { query, live } = context;
     this.context = context;
+    this.gaps = missingPeriods(context);
     this.state = {
       by: Object.hasOwn(CRITERIA, query.get("by")) ? query.get("by") : "time",
       app: query.get("app") ?? "",
@@ -104,6 +106,7 @@ class Ranking {
       }),
       h("div", { class: "toolbar" }, search, this.apps),
       this.report.node,
+      this.gaps.node,
       this.regressions,
       this.ranking,
       h(
@@ -132,6 +135,7 @@ class Ranking {
     const { api } = this.context;
     const { by, app, q, all } = this.state;
     const limit = all || q ? NAMES_MAX : NAMES_SHOWN;
+    void this.gaps.show({ app, since: String(this.span.hours * 3600) });
     const [ranking, ofReleases] = await Promise.all([
       api.get("/cluster/performance/", { query: { by, app, limit, hours: this.span.hours }, signal }),
       // The ranking lacks a name that is beyond its limit, or that has not run in the span.

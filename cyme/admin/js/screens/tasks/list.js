@@ -10,6 +10,7 @@ import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { button, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
 import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
 import { releaseAnnotations } from "../../apps/release-annotations.js";
+import { missingPeriods } from "../../tasks/missing-periods.js";
 import { sendTask } from "../../tasks/task-actions.js";
 import { retryMany } from "../../tasks/task-retries.js";
 import { queueUrl } from "../../tasks/url-form.js";
@@ -79,6 +80,7 @@ class TaskList {
       retry: (failure) => this.#retry(failure),
     });
     this.table = taskTable(context, () => this.#nothing());
+    this.gaps = missingPeriods(context);
     this.#build();
     void this.#look();
     this.timer = setInterval(() => this.#tick(), LOOK_MS);
@@ -137,6 +139,7 @@ class TaskList {
     this.list = panel(
       { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.pause] },
       this.trouble,
+      this.gaps.node,
       this.table.node,
       h(
         "div",
@@ -362,6 +365,7 @@ class TaskList {
     write(this.chartPeriod, hoursText(hours));
     write(this.namesPeriod, hoursText(hours));
     void this.names.show(query);
+    void this.gaps.show({ app, ...this.#times() });
     try {
       const { points } = await this.context.api.get("/cluster/tasks/series/", { query, signal: this.context.signal });
       this.chart.update(perMinute(points, Number(hours)));

@@ -1,0 +1,53 @@
+"""The periods that the task history lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from msgspec import Struct
+
+from cyme.api.inputs import Since, Texts, moment_meant
+from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.replies import reply
+from cyme.monitoring.missing_periods import Span
+
+
+class MissingPeriodParameters(Struct, kw_only=True):
+    """A time, by default that for which tasks are kept, and the apps whose brokers count."""
+
+    app: Texts | None = None
+    since: Since | None = None
+    until: Since | None = None
+
+
+class MissingPeriodReply(Struct, frozen=True, kw_only=True):
+    """A period whose entries may be missing. ``detail`` has the ``reason`` as a clause."""
+
+    since: datetime
+    until: datetime
+    reason: str
+    detail: str
+
+
+class MissingPeriodsReply(Struct, frozen=True):
+    """The periods that lists, counts, charts, rankings and workflows lack, the oldest first."""
+
+    missing_periods: Sequence[MissingPeriodReply]
+
+
+class MissingPeriodsResource(Resource):
+    @operation(
+        "List the periods that the task history lacks",
+        "GET /cluster/tasks/missing",
+        takes=MissingPeriodParameters,
+    )
+    def list_missing_periods(self, req: ApiRequest) -> MissingPeriodsReply:
+        now = self._service.events.now()
+        since, until = (moment_meant(req.given.get(each), now) for each in ("since", "until"))
+        periods = self._service.missing_periods.of_tasks(since, until, req.given.get("app") or None)
+        return MissingPeriodsReply(period_replies(periods))
+
+
+def period_replies(periods: Sequence[Span]) -> list[MissingPeriodReply]:
+    return [reply(MissingPeriodReply, each, reason=str(each.reason)) for each in periods]

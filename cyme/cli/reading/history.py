@@ -1,0 +1,42 @@
+"""Reads the audit record, and the periods that an answer from the past lacks."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cyme.cli.exits import BadUsage
+from cyme.cli.reading.row_filter import RowFilter
+from cyme.cli.rows import as_rows
+from cyme.cli.text.tables import Row
+from cyme.client.errors import InvalidRequest, NotFound, NotSupported
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+
+_ENTRIES = 100
+
+
+def read_audit(session: Session, row_filter: RowFilter) -> tuple[list[Row], list[Row]]:
+    """Return the entries, and the missing periods."""
+    if row_filter.names or session.given.app:
+        raise BadUsage("Choose entries with --by, --kind, or --search and the name of an object.")
+    record = session.client.audit(
+        kind=row_filter.kind,
+        by=row_filter.by,
+        q=row_filter.text,
+        since=row_filter.since,
+        until=row_filter.until,
+        limit=row_filter.limit or _ENTRIES,
+    )
+    return as_rows(record["entries"]), as_rows(record["missing_periods"])
+
+
+def read_missing_periods(session: Session, row_filter: RowFilter) -> list[Row] | None:
+    """Return the periods that the task history lacks; None if the branch cannot tell."""
+    try:
+        periods = session.patient_client.missing_periods(
+            app=session.app, since=row_filter.since, until=row_filter.until
+        )
+    except (InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
+        return None
+    return as_rows(periods)

@@ -1,0 +1,56 @@
+"""The methods of the client for what a cluster keeps of its past."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from cyme.client.calls import Calls
+from cyme.client.info import Info
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+ENTRIES_IN_A_PAGE_MAX = 500
+
+
+class HistoryMethods:
+    """A part of ``Client``. For ``since`` and ``until``, a number is seconds ago."""
+
+    _calls: Calls
+
+    def missing_periods(
+        self,
+        *,
+        app: str | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
+    ) -> list[Info]:
+        """Return the periods that the task history lacks, each with its ``reason``."""
+        query = {"app": app, "since": since, "until": until}
+        reply = self._calls.value("GET", "/cluster/tasks/missing/", query=query)
+        return [Info(each) for each in reply["missing_periods"]]
+
+    def audit(
+        self,
+        *,
+        kind: str | None = None,
+        by: str | None = None,
+        q: str | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
+        limit: int = 100,
+    ) -> Info:
+        """Return the ``entries`` of the audit record, newest first, and its ``missing_periods``.
+
+        ``kind`` is ``change``, ``refusal``, ``secret-read`` or ``sent-task``, and ``by`` is the
+        name of a token. This needs the role admin.
+        """
+        query = {"kind": kind, "by": by, "q": q, "since": since, "until": until}
+        entries: list[Any] = []
+        while True:
+            query["limit"] = min(limit - len(entries), ENTRIES_IN_A_PAGE_MAX)
+            page = self._calls.value("GET", "/cluster/audit/", query=query)
+            entries += page["entries"]
+            if page["cursor"] is None or len(entries) >= limit:
+                return Info({"entries": entries, "missing_periods": page["missing_periods"]})
+            query["cursor"] = page["cursor"]

@@ -1,0 +1,1 @@
+"""Backups of a whole cluster. ``cyme.branch.setup.restoring`` reads them."""
