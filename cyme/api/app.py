@@ -29,6 +29,7 @@ from cyme.api.events import EventsResource
 from cyme.api.health import HealthResource
 from cyme.api.history.audit import AuditResource
 from cyme.api.history.auditor import Auditor
+from cyme.api.history.backups import BackupsResource
 from cyme.api.history.missing_periods import MissingPeriodsResource
 from cyme.api.instances import InstancesResource
 from cyme.api.joining import JoiningResource
@@ -103,6 +104,7 @@ _RESOURCES = (
     TaskFailuresResource,
     MissingPeriodsResource,
     AuditResource,
+    BackupsResource,
     TasksResource,
     TaskActionsResource,
     WorkflowsResource,

@@ -9,7 +9,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-_COMMANDS = {"init", "join", "leave", "upgrade", "exec", "shutdown", "token", "broker", "secret"}
+_COMMANDS = {
+    "init",
+    "join",
+    "leave",
+    "restore",
+    "upgrade",
+    "exec",
+    "shutdown",
+    "token",
+    "broker",
+    "secret",
+}
 
 
 def main() -> None:

@@ -43,6 +43,7 @@ class Base:
     """The resources that all parts of a branch share."""
 
     settings: Settings  # the settings of all sources
+    loaded: Loaded  # the same, as they were written
     lifetimes: ShutdownStack  # every started part is registered here
     clock: Clock
     branch_id: str
@@ -92,6 +93,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     lifetimes.run(event_writer, "reading past events")
     return Base(
         settings=settings,
+        loaded=loaded,
         lifetimes=lifetimes,
         clock=clock,
         branch_id=branch_id,

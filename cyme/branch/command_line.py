@@ -56,6 +56,7 @@ Examples:
 Other commands (each has a --help of its own):
   cyme-branch init                           start a cluster of several machines on this one
   cyme-branch join TOKEN                     join this machine to a cluster
+  cyme-branch restore FILE                   start a lost cluster again from its backup
   cyme-branch leave                          take this machine out of its cluster
   cyme-branch upgrade                        restart the branch with the installed version
   cyme-branch exec APP -- COMMAND            run a command in an app's code, with this terminal
@@ -80,6 +81,7 @@ _COMMANDS = {
     "secret": "commands:secret",
     "init": "setup.commands:init",
     "join": "setup.commands:join",
+    "restore": "setup.restoring:restore",
     "leave": "setup.leaving:leave",
     "upgrade": "setup.upgrading:upgrade",
     "exec": "terminal:execute",

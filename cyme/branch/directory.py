@@ -36,6 +36,8 @@ ALERT_TARGETS_FILE = "alert-targets.json"
 MUTES_FILE = "mutes.json"
 DATABASE_FILE = "cyme.sqlite"
 TASKS_FILE = "tasks.sqlite"
+RESTORED_FILE = "restored"  # the digest of the backup that the branch began with
+ALERT_SECRET_FILE = "alert.secret"  # noqa: S105 - the name of a file, which a restore writes
 BACKUPS_DIR = "backups"
 WORKERS_DIR = "workers"  # a subdirectory, so instance names cannot clash with these files
 DETACHED_LOG_FILE = "cyme-branch.log"
@@ -97,7 +99,7 @@ class BranchDirectory:
                 raise SettingsError(f"--id: {exc.detail}") from exc
         remembered = self._remembered_id()
         if remembered is None:
-            chosen = requested or _new_id(socket.gethostname())
+            chosen = requested or new_id(socket.gethostname(), secrets.token_hex(_ID_CHANCE_BYTES))
             try:
                 replace_file(self.path / ID_FILE, chosen + "\n")
             except OSError as exc:
@@ -173,9 +175,8 @@ def database_url(directory: Path) -> str:
     return f"sqlite://{quote(os.fsencode(directory / DATABASE_FILE))}"
 
 
-def _new_id(hostname: str) -> str:
+def new_id(hostname: str, chance: str) -> str:
     """Return a new id made of the host's name and a random suffix."""
-    chance = secrets.token_hex(_ID_CHANCE_BYTES)
     host = re.sub(r"[^A-Za-z0-9._-]+", "-", hostname).strip(".-")
     return f"{host[: NAME_CHARS_MAX - len(chance) - 1] or 'branch'}-{chance}"
 

@@ -11,6 +11,7 @@ import psutil
 from cyme.application.known import KnownApplications
 from cyme.branch.access import AnyInspections, AnyLimitReader, AnySurveys
 from cyme.branch.alerting import sender_of
+from cyme.branch.backup_contents import own_members
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
 from cyme.branch.circles import OpenAlerts
@@ -144,6 +145,7 @@ def service_parts(
         alert_targets=_alert_targets(base, cluster, alert_secret),
         mutes=_shared_mutes(base, cluster),
         task_history=_task_history(base),
+        backup_members=partial(own_members, base.loaded, base.directory, alert_secret),
         alerts=open_alerts.firing,
         lasting_findings=open_alerts.lasting_findings,
         on_run_by_hand=unsent_runs.forget_refusal,

@@ -61,6 +61,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "apply": Entry("Show the changes that a fleet file makes, and apply them.", "fleet"),
         "diff": Entry("Show what 'apply' would change.", "fleet"),
         "export": Entry("Write the current state as a file for 'apply'.", "fleet"),
+        "backup": Entry("Save the whole cluster in a file, for 'cyme-branch restore'."),
         "import": Entry("Translate systemd, supervisord, Procfile or compose files.", "importing"),
         "adopt": Entry("Replace a running Celery worker with an instance."),
     },

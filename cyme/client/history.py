@@ -9,6 +9,7 @@ from cyme.client.info import Info
 
 if TYPE_CHECKING:
     from datetime import datetime
+    from pathlib import Path
 
 ENTRIES_IN_A_PAGE_MAX = 500
 
@@ -54,3 +55,13 @@ class HistoryMethods:
             if page["cursor"] is None or len(entries) >= limit:
                 return Info({"entries": entries, "missing_periods": page["missing_periods"]})
             query["cursor"] = page["cursor"]
+
+    def backup(self, file: str | Path, *, history: bool = True) -> Info:
+        """Save the cluster in a private file; return its ``bytes`` and ``warnings``.
+
+        An earlier file stays until the new one is complete. This needs the role admin, and raises
+        ``OSError`` if the file cannot be written.
+        """
+        from cyme.client.backups import download  # noqa: PLC0415 - few callers need tarfile
+
+        return download(self._calls, file, history=history)

@@ -181,6 +181,8 @@ class Collected:
         self.release()
 
     def _was_taken(self, event: TaskEvent | WorkerEvent) -> bool:
+        if isinstance(event, WorkerEvent):
+            return False
         return event.at <= self._skipped.get((event.node, event.kind), float("-inf"))
 
     def unfinished(self) -> list[SeenTask]:

@@ -26,6 +26,7 @@ ANY_BROKER: Final = ""
 class Reason(StrEnum):
     NOT_RECORDED = "not-recorded"
     BRANCH_AWAY = "branch-away"
+    MACHINE_LOST = "machine-lost"
     SIZE_LIMIT = "size-limit"
     DROPPED = "dropped"
     EXPIRED = "expired"
@@ -36,6 +37,7 @@ class Reason(StrEnum):
 _DETAILS: Final[dict[str, str]] = {
     Reason.NOT_RECORDED: "no branch listened, or its machine was lost before it made a copy",
     Reason.BRANCH_AWAY: "a branch that may have this part does not answer",
+    Reason.MACHINE_LOST: "a branch failed, and may have had entries that no copy has",
     Reason.SIZE_LIMIT: "the oldest entries were removed to stay within the size limit",
     Reason.DROPPED: "the entries came faster than the branch could store them",
     Reason.EXPIRED: "entries are not kept for so long",

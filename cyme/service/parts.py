@@ -17,6 +17,7 @@ from cyme.events.log import Journal
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
+from cyme.features.backups.use_cases import OwnMembers
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.diagnosis.rules.findings import Finding
 from cyme.features.joining.cluster_address import ClusterAddress
@@ -115,6 +116,7 @@ class Parts:
     alert_targets: AlertTargets
     mutes: SharedMutes
     task_history: HistoryWriter | None  # None if the settings ask for no history
+    backup_members: OwnMembers | None = None  # None unless the branch runs
     alerts: Callable[[], tuple[Alert, ...]]
     lasting_findings: Callable[[], list[Finding]]
     #: Called on every branch when the task of a schedule was sent by request.

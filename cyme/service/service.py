@@ -30,6 +30,8 @@ from cyme.features.adoption.use_cases import Adoptions
 from cyme.features.alerts.use_cases import Alerting
 from cyme.features.audit.file import AUDIT_FILE, AuditFile
 from cyme.features.audit.use_cases import Audit
+from cyme.features.backups.use_cases import Backups
+from cyme.features.backups.volumes import VolumeReader
 from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.facts.backends import BackendFactFinder
@@ -377,6 +379,10 @@ class Service:
         )
         self._transfers = transfers = Transfers(context, blobs)
         self.bundles = Bundles(context, blobs, transfers, directories)
+        self._volumes = volumes = VolumeReader(context, self.telemetry)
+        self.backups = Backups(
+            context, parts.backup_members, self.audit, volumes, self.joining, blobs, transfers
+        )
         self.builder = Builder(context, blobs, transfers, directories, parts.known_applications)
         self._release_commands = ReleaseCommands(
             context, parts.interpreter, directories, parts.known_applications, root / "commands"
@@ -546,7 +552,7 @@ class Service:
             *(self.joining, self.cluster_tokens, self.parts.cluster_tokens),
             *(self.rotation, self.cluster_address),
             self.adoptions,
-            self.audit,
+            *(self.audit, self._volumes),
             self.plans,
             *(self.scaler, self._scaling_steps),
             *(self.releases, self.release_driver, self.release_checks, self._release_facts),
@@ -567,6 +573,7 @@ class Service:
         self.draining.stop()
         self.plans.stop(timeout_s)
         self.bundles.stop(timeout_s)
+        self._volumes.stop(timeout_s)
         self._release_commands.stop(timeout_s)
         self._command_runner.stop(timeout_s)
         self.own_serializers.stop(timeout_s)

@@ -64,7 +64,8 @@ def role_meant(verb, template):
     is_alert_target = template == "/cluster/alert-targets/{name}"
     if template.startswith(TOKENS) or is_alert_target or template == "/cluster/invitations":
         return "admin"
-    if template == "/cluster/rotation" or (template == "/cluster/address" and verb not in READS):
+    has_secrets = template in {"/cluster/rotation", "/cluster/audit", "/cluster/backup"}
+    if has_secrets or (template == "/cluster/address" and verb not in READS):
         return "admin"
     adopts = "/adoptions" in template and (verb == "POST" or "candidates" in template)
     runs_commands = template.startswith(("/{app}/commands", "/{app}/invocations"))

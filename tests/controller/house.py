@@ -115,6 +115,7 @@ def idle_parts(**given):
         "machine": FakeMachine(),
         "adoption_file": AdoptionFile(),
         "task_history": None,
+        "backup_members": None,
         "alerts": tuple,
         "lasting_findings": list,
         "clock_behind_s": lambda _branch: 0.0,

@@ -32,12 +32,12 @@ from cyme.text.urls import urls_in
 #: A new branch must have met the cluster within this many seconds of its start.
 MEETING_S = 30.0
 
-_HELP = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
+HELP = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 #: A machine's branch runs for good, so these options have no meaning for it.
 _OF_A_RUN = {"address", "detach", "workdir", "uid", "gid"}
 
 
-def _set_up_options(function: Any) -> Any:
+def set_up_options(function: Any) -> Any:
     function = options(row.key for row in TABLE if row.key not in _OF_A_RUN)(function)
     function = click.option(
         "--address",
@@ -56,8 +56,8 @@ def _set_up_options(function: Any) -> Any:
     )(function)
 
 
-@click.command(cls=SectionedCommand, context_settings=_HELP)
-@_set_up_options
+@click.command(cls=SectionedCommand, context_settings=HELP)
+@set_up_options
 def init(foreground: bool, **given: Any) -> None:
     """Start a new cluster on this machine, and print the lines that admit others.
 
@@ -65,7 +65,7 @@ def init(foreground: bool, **given: Any) -> None:
     starts the branch. As root under systemd, it installs a service. A branch that exists keeps its
     data and its secret. The broker's URL comes from CYME_BROKER or from a prompt.
     """
-    machine, foreground = _machine(given, foreground)
+    machine, foreground = machine_of(given, foreground)
     if machine.is_set_up:
         _resume(machine, foreground=foreground)
         return
@@ -75,19 +75,19 @@ def init(foreground: bool, **given: Any) -> None:
             "Then run 'cyme-branch init' with the options of that branch."
         )
     secret = _secret_to_write(machine)
-    planned = machine.planned(_given_host(machine) or _chosen_host(), {})
+    planned = machine.planned(host_of(machine), {})
     settings_of(planned)
     if "broker" not in planned and (broker := _asked_broker()):
         planned["broker"] = broker
     with machine.setting_up(planned, secret):
-        _start(machine, foreground=foreground)
-    _report(machine, "has started a cluster" if not _peers_of(machine) else "is set up")
-    _print_invitations(machine)
+        start_branch(machine, foreground=foreground)
+    report(machine, "has started a cluster" if not _peers_of(machine) else "is set up")
+    print_invitations(machine)
 
 
-@click.command(cls=SectionedCommand, context_settings=_HELP)
+@click.command(cls=SectionedCommand, context_settings=HELP)
 @click.argument("token", required=False)
-@_set_up_options
+@set_up_options
 def join(token: str | None, foreground: bool, **given: Any) -> None:
     """Join this machine to a cluster. 'cyme invite --machine' prints the TOKEN.
 
@@ -97,7 +97,7 @@ def join(token: str | None, foreground: bool, **given: Any) -> None:
     A machine that a change of the secret has shut out joins again, and keeps its data.
     """
     invitation = _invitation(token)
-    machine, foreground = _machine(given, foreground)
+    machine, foreground = machine_of(given, foreground)
     if machine.is_set_up and is_member(machine, invitation):
         if not machine.is_running:
             remember_apis(machine, invitation.addresses)
@@ -105,13 +105,13 @@ def join(token: str | None, foreground: bool, **given: Any) -> None:
         return
     if machine.is_set_up:
         rejoin(machine, invitation)
-        _start(machine, foreground=foreground)
+        start_branch(machine, foreground=foreground)
         if not wait_for(lambda: bool(_peers_of(machine)), MEETING_S):
             raise StartupError(
                 f"The branch has the new secret, but met no other branch within {MEETING_S:g} s. "
                 "It keeps trying."
             )
-        _report(machine, "has joined the cluster again")
+        report(machine, "has joined the cluster again")
         return
     _check_new(machine)
     with pinned(invitation.urls, invitation.fingerprint) as branch:
@@ -121,27 +121,27 @@ def join(token: str | None, foreground: bool, **given: Any) -> None:
         admission = ask_to_join(branch.calls, invitation.secret, settings)
     planned = machine.planned(host, admission.settings)
     with machine.setting_up(planned, admission.secret, admission.branches):
-        _start(machine, foreground=foreground)
+        start_branch(machine, foreground=foreground)
         if not wait_for(lambda: bool(_peers_of(machine)), MEETING_S):
             raise StartupError(
                 f"The branch started, but met no other branch within {MEETING_S:g} s. It is "
                 "removed again. Check the cluster with 'cyme status', and join again."
             )
-    _report(machine, "has joined the cluster")
+    report(machine, "has joined the cluster")
 
 
-def _machine(given: dict[str, Any], foreground: bool) -> tuple[Machine, bool]:
+def machine_of(given: dict[str, Any], foreground: bool) -> tuple[Machine, bool]:
     foreground = foreground or is_container_process()
     as_root = given.pop("as_root", False)
     if as_root and os.geteuid():
         raise SettingsError("Only root can give --as-root. Run the command with sudo.")
     machine = Machine.find(*split(given), may_install=not foreground, as_root=as_root)
     for warning in machine.given.warnings:
-        _warn(warning)
+        warn(warning)
     return machine, foreground
 
 
-def _start(machine: Machine, *, foreground: bool) -> None:
+def start_branch(machine: Machine, *, foreground: bool) -> None:
     if foreground and isinstance(machine.runner, DetachedProcess):
         click.echo("The branch starts. 'cyme invite' on this machine admits others.", err=True)
         machine.runner.become()
@@ -152,7 +152,7 @@ def _resume(machine: Machine, *, foreground: bool) -> None:
     """Start the branch of a machine that is set up, unless it runs."""
     click.echo(f"This machine is set up already. Its settings stay as in {machine.settings_file}.")
     if not machine.is_running:
-        _start(machine, foreground=foreground)
+        start_branch(machine, foreground=foreground)
         click.echo("Its branch did not run, and is started.")
     click.echo("'cyme invite --machine' and 'cyme invite NAME' print lines that admit others.")
 
@@ -177,6 +177,10 @@ def _secret_to_write(machine: Machine) -> bytes | None:
         if path.exists():
             return read_secret(path, owner=runner.directory.stat().st_uid)
     return new_secret()
+
+
+def host_of(machine: Machine) -> str:
+    return _given_host(machine) or _chosen_host()
 
 
 def _chosen_host() -> str:
@@ -218,7 +222,7 @@ def _asked_broker() -> str | None:
     return str(answer) or None
 
 
-def _print_invitations(machine: Machine) -> None:
+def print_invitations(machine: Machine) -> None:
     person = {"name": f"admin-{secrets.token_hex(2)}", "role": "admin"}
     try:
         with machine.own_api() as calls:
@@ -279,7 +283,7 @@ def _peers_of(machine: Machine) -> list[Mapping[str, Any]]:
     return [each for each in others if each["state"] == "alive"]
 
 
-def _report(machine: Machine, what: str) -> None:
+def report(machine: Machine, what: str) -> None:
     settings = machine.settings()
     ports = f"{settings.address.port}, {settings.bind.port} and {settings.bind.port + 1}"
     click.echo(f"This machine {what}, at {settings.advertise} with the TCP ports {ports}.")
@@ -287,16 +291,16 @@ def _report(machine: Machine, what: str) -> None:
     click.echo(machine.runner.described())
     hosts = {urlsplit(url).hostname for url in urls_in(settings.broker or "")}
     if hosts & LOOPBACK and settings.advertise not in LOOPBACK:
-        _warn(
+        warn(
             "the broker's URL names this machine only, so each machine would use its own broker; "
             "write an address that all machines reach into the settings"
         )
     branch = running_branch(machine.runner)
     for warning in branch.warnings if branch else ():
-        _warn(warning)
+        warn(warning)
 
 
-def _warn(warning: str) -> None:
+def warn(warning: str) -> None:
     click.echo(f"cyme-branch: warning: {warning}", err=True)
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from cyme.errors import StorageUnavailable
-from cyme.features.audit.rules import AUDIT_KEPT_S, ENTRIES_MAX, AuditFilter, Entry, entry_id
+from cyme.features.audit.rules import AUDIT_KEPT_S, ENTRIES_MAX, GAPS, AuditFilter, Entry, entry_id
 from cyme.monitoring.history.schema import ASIDE, BUSY_TIMEOUT_S, is_damaged
 
 logger = logging.getLogger(__name__)
@@ -45,7 +45,6 @@ WHERE NOT EXISTS (SELECT 1 FROM entries WHERE id = :id AND requests >= :requests
 _OLDEST_KEPT: Final = "SELECT id, at FROM entries WHERE pool = ? ORDER BY id DESC LIMIT ?, 1"
 
 _CONDITIONS: Final = {
-    "kind": "kind = :kind",
     "caller": "caller = :caller",
     "text": "instr(lower(printf('%s %s %s %s', action, path, parameters, address)), lower(:text))",
     "since": "last_at >= :since",
@@ -95,8 +94,10 @@ class AuditFile:
     def search(self, wanted: AuditFilter) -> list[Entry]:
         """Return the matching entries, the newest first."""
         values = asdict(wanted)
-        where = " AND ".join(sql for name, sql in _CONDITIONS.items() if values[name] is not None)
-        query = f"SELECT {_COLUMNS} FROM entries WHERE {where or 1} ORDER BY id DESC LIMIT :limit"
+        given = (sql for name, sql in _CONDITIONS.items() if values[name] is not None)
+        kinds = {None: f"kind != '{GAPS}'", GAPS: "pool = :kind"}  # the pool has an index
+        where = " AND ".join([kinds.get(wanted.kind, "kind = :kind"), *given])
+        query = f"SELECT {_COLUMNS} FROM entries WHERE {where} ORDER BY id DESC LIMIT :limit"
         with self._opened() as db:
             return [Entry(*row) for row in db.execute(query, values)]
 

@@ -33,12 +33,16 @@ class Kind(StrEnum):
 #: The pool of the refusals of callers without a valid token. Other pools are named by their kind.
 STRANGERS: Final = "strangers"
 
+#: The pool and the kind of entries that are no request, but a time whose entries may be lost.
+GAPS: Final = "gap"
+
 ENTRIES_MAX: Final[dict[str, int]] = {
     Kind.CHANGE: 100_000,
     Kind.SECRET_READ: 30_000,
     Kind.REFUSAL: 10_000,
     Kind.SENT_TASK: 10_000,
     STRANGERS: 10_000,
+    GAPS: 10_000,
 }
 
 #: Between two writes, a pool gets at most its size divided by this.
@@ -53,21 +57,21 @@ class Entry(NamedTuple):
     kind: str
     at: float
     last_at: float
-    requests: int
-    caller: str
-    role: str
-    address: str
-    branch: str
-    method: str
-    path: str
-    action: str
-    parameters: str
-    status: int
+    requests: int = 1
+    caller: str = ""
+    role: str = ""
+    address: str = ""
+    branch: str = ""
+    method: str = ""
+    path: str = ""
+    action: str = ""
+    parameters: str = ""
+    status: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditFilter:
-    """None matches anything. ``before`` is the id of the last entry of the previous page."""
+    """None matches any request. ``before`` is the id of the last entry of the previous page."""
 
     kind: str | None = None
     caller: str | None = None
@@ -81,6 +85,10 @@ class AuditFilter:
 def entry_id(at: float, chance: str) -> str:
     """Return an id. Ids sort by their times."""
     return f"{int(max(0.0, at) * 1e6):014x}{chance}"
+
+
+def gap(since: float, until: float, chance: str) -> Entry:
+    return Entry(entry_id(until, chance), GAPS, GAPS, since, until)
 
 
 class Unwritten:
@@ -101,7 +109,7 @@ class Unwritten:
             entry = earlier._replace(last_at=entry.at, requests=earlier.requests + 1)
         else:
             self._new[entry.pool] += 1
-        if is_full or entry.pool != Kind.CHANGE:
+        if is_full or entry.pool not in {Kind.CHANGE, GAPS}:
             self._folded[_likeness(entry)] = entry
         self.entries[entry.id] = entry
 

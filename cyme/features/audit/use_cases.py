@@ -9,6 +9,7 @@ The receiver remembers how far it has got, so a new or emptied branch receives e
 from __future__ import annotations
 
 import logging
+import secrets
 import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -21,11 +22,20 @@ import msgspec
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, StorageUnavailable, Unavailable
 from cyme.features.audit.file import AuditFile
-from cyme.features.audit.rules import AUDIT_KEPT_S, STRANGERS, AuditFilter, Entry, Kind, Unwritten
+from cyme.features.audit.rules import (
+    AUDIT_KEPT_S,
+    GAPS,
+    STRANGERS,
+    AuditFilter,
+    Entry,
+    Kind,
+    Unwritten,
+    gap,
+)
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
-from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import Reason, Span, within
 from cyme.peers.remote import remote
@@ -38,8 +48,8 @@ AUDIT_CALL_TIMEOUT_S: Final = 3.0
 #: Without news, a branch checks this often that the next ones still have everything, in seconds.
 AUDIT_CHECK_PERIOD_S: Final = timer_s(300.0)
 
-#: A branch may have died this many seconds before the others noticed it.
-FAILURE_UNNOTICED_S: Final = 30.0
+#: A branch that dies may not have shared the entries of this many seconds around its last message.
+UNSHARED_S: Final = 5.0
 
 FOLLOWERS: Final = 2
 PAGE_MAX: Final = 500
@@ -59,6 +69,7 @@ class Audit(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._unwritten = Unwritten()
+        self._others: set[BranchId] = set()
         self._changes = 0  # counts the changes of the file
         self._checked_at = float("-inf")
         #: For the branches that are up to date: their start, and the changes that they have.
@@ -89,6 +100,7 @@ class Audit(UseCases):
             self._unwritten.add(entry)
 
     def write(self) -> None:
+        self._note_failures()
         entries, now = list(self._unwritten.entries.values()), self._clock.monotonic()
         if now - self._checked_at > AUDIT_CHECK_PERIOD_S and self._file.path.exists():
             self._checked_at = now
@@ -102,6 +114,14 @@ class Audit(UseCases):
         self._unwritten.note_written(entries)
         self._note_change()
 
+    def _note_failures(self) -> None:
+        """Record the last seconds of a branch that has failed as a gap."""
+        before, self._others = self._others, set(self._peers.others())
+        for info in map(self._peers.info, before - self._others):
+            if info is not None and info.state is BranchState.FAILED:
+                at = self._clock.wall() - info.heard_s
+                self.note(gap(at - UNSHARED_S, at + UNSHARED_S, secrets.token_hex(4)))
+
     def _note_change(self) -> None:
         self._changes += 1
         self._rounds[1].wake()
@@ -111,7 +131,7 @@ class Audit(UseCases):
     def share(self) -> None:
         if not self._changes:
             return
-        here, sent = self._peers.here, {}
+        here, sent = self._peers.here, dict[BranchId, tuple[int, int]]()
         able = (each for each in self._peers.infos() if each.is_alive and each.keeps_audit)
         for info in sorted(able, key=lambda each: (each.id <= here, each.id)):
             if info.id == here or len(sent) == FOLLOWERS:
@@ -173,11 +193,12 @@ class Audit(UseCases):
 
     def pages(self) -> Iterator[Sequence[Entry]]:
         """Yield the whole record."""
-        page = self.page(AuditFilter(limit=PAGE_MAX))
-        yield page.entries
-        while page.cursor is not None:
-            page = self.page(AuditFilter(limit=PAGE_MAX, before=page.cursor))
+        for kind in (None, GAPS):
+            page = self.page(AuditFilter(kind=kind, limit=PAGE_MAX))
             yield page.entries
+            while page.cursor is not None:
+                page = self.page(AuditFilter(kind=kind, limit=PAGE_MAX, before=page.cursor))
+                yield page.entries
 
     @remote(writes=False)
     def audit_here(self, wanted: AuditFilter) -> bytes:
@@ -194,19 +215,16 @@ class Audit(UseCases):
             for pool, at in full.items()
             if wanted.kind in {None, Kind.REFUSAL if pool == STRANGERS else pool}
         ]
-        periods += filter(None, (_unshared(each, now) for each in self._peers.infos()))
+        gaps = AuditFilter(kind=GAPS, since=wanted.since, until=wanted.until, limit=PAGE_MAX)
+        periods += (
+            Span(each.at, each.last_at, Reason.MACHINE_LOST)
+            for each in entries_in(self.audit_here(gaps))
+        )
+        if any(not each.keeps_audit and not each.is_absent for each in self._peers.infos()):
+            periods.append(Span(kept_since, now, Reason.EARLIER_VERSION))
         if wanted.since is not None and wanted.since < kept_since - 1:
             periods.append(Span(wanted.since, kept_since, Reason.EXPIRED))
         return within(periods, wanted.since or kept_since, wanted.until or now)
-
-
-def _unshared(branch: BranchInfo, now: float) -> Span | None:
-    """Return the time in which a branch may have answered requests that no other knows of."""
-    if not branch.keeps_audit and not branch.is_absent:
-        return Span(branch.since, now, Reason.EARLIER_VERSION)
-    if branch.state is BranchState.FAILED:
-        return Span(branch.since - FAILURE_UNNOTICED_S, branch.since, Reason.BRANCH_AWAY)
-    return None
 
 
 def packed_entries(entries: Sequence[Entry]) -> bytes:

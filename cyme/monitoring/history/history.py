@@ -15,6 +15,7 @@ import sqlite3
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
+from functools import cached_property
 from heapq import nlargest, nsmallest
 from itertools import chain
 from operator import attrgetter, itemgetter
@@ -104,7 +105,6 @@ class TaskHistory:
     answered: Callable[[], Sequence[str]] = tuple
 
     def __post_init__(self) -> None:
-        self.shelf = None if self.writer is None else Shelf(self.writer, self.branch)
         self._spans: Latest[tuple[float, str, str], Span] = Latest(UNWRITTEN_SPANS_MAX)
         self._spans_at = float("-inf")
         self._losses: dict[Reason, Span] = {}  # the latest of each reason
@@ -127,6 +127,10 @@ class TaskHistory:
             what="writing the task history",
             is_due=self.writer is not None and self.writer.path.exists(),
         )
+
+    @cached_property
+    def shelf(self) -> Shelf | None:
+        return None if self.writer is None else Shelf(self.writer, self.branch)
 
     # --- lifecycle ------------------------------------------------------------------------------
 

@@ -120,6 +120,7 @@ export async function mount(root, /** @type {Context} */ context) {
     panel(
       { title: "Workflow list", note: total, flush: true, actions: [newest] },
       trouble,
+      gaps.node,
       table.node,
       h("div", { class: "list-foot" }, older),
     ),
