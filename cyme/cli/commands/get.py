@@ -131,10 +131,10 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 def get(
     session: Session, words: Sequence[str], watch: bool, sort: str | None, **filters: Any
 ) -> None:
-    if words[0].lower() in kinds.WORKERS.names:
-        kind, names = kinds.WORKERS, list(words[1:])
+    if own := [each for each in (kinds.WORKERS, kinds.AUDIT) if words[0].lower() in each.names]:
+        kind, names = own[0], list(words[1:])
     else:
-        kind, names = split_types(words, (*kinds.KINDS, kinds.AUDIT))
+        kind, names = split_types(words, kinds.KINDS)
     given = {name for name, value in filters.items() if value not in (None, {})}
     _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
     row_filter = RowFilter(names=names, with_vitals=session.given.output != "name", **filters)

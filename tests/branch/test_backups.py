@@ -1,0 +1,61 @@
+"""What a backup has, and which backups a restore refuses."""
+
+import gzip
+import re
+
+import pytest
+
+from cyme import backup_format
+from cyme.backup_format import Member, Packer
+from cyme.branch import directory
+from cyme.branch.backup_contents import COPIED, GATHERED, LEFT_OUT, MACHINE_SETTINGS
+from cyme.branch.setup.unpacking import checked_backup
+from cyme.errors import SettingsError
+from cyme.settings import TABLE
+from cyme.version import __version__
+from tests.house.checkout import ROOT
+
+
+def test_each_file_of_a_branch_is_in_the_backup_or_left_out_on_purpose():
+    named = {value for name, value in vars(directory).items() if name.endswith(("_FILE", "_DIR"))}
+    page = (ROOT / "docs/reference/storage.rst").read_text()
+    documented = set(re.findall(r"^``([\w.-]+)[^`]*``  ", page, re.MULTILINE))
+    assert len(documented) > 20
+    assert (named | documented) - {*COPIED, *GATHERED, *LEFT_OUT} == set()
+    assert MACHINE_SETTINGS - {row.key for row in TABLE} == set()
+
+
+def backup_with(*names, version=__version__):
+    packer = Packer(0.0, lambda work: work())
+    pieces = [*packer.first({"version": version})]
+    for name in ("settings.json", "files/cluster.secret", *names):
+        pieces += packer.add(Member.of(name, b'{"values": {"broker": "abc"}, "ports": {}}'))
+    return b"".join([*pieces, *packer.last([])])
+
+
+def test_a_backup_that_is_cut_or_changed_is_refused(tmp_path):
+    path, whole = tmp_path / "backup", backup_with()
+    path.write_bytes(whole)
+    assert checked_backup(path).settings.values == {"broker": "abc"}
+    edited = gzip.compress(gzip.decompress(whole).replace(b'"abc"', b'"abd"'))
+    overwritten = whole[:300] + b"damage" + whole[306:]
+    for content in (edited, overwritten, b"text", *(whole[:end] for end in range(len(whole)))):
+        path.write_bytes(content)
+        with pytest.raises(SettingsError, match=r"damaged.*Nothing was changed"):
+            checked_backup(path)
+
+
+@pytest.mark.parametrize("name", ["files/../x", "/x", "files/history/../../x", "files/cyme.toml"])
+def test_a_backup_cannot_choose_where_it_writes(tmp_path, name):
+    (tmp_path / "backup").write_bytes(backup_with(name))
+    with pytest.raises(SettingsError, match="unknown part"):
+        checked_backup(tmp_path / "backup")
+
+
+@pytest.mark.parametrize("number", [1, 2])
+def test_the_backup_of_a_later_cyme_is_refused(tmp_path, monkeypatch, number):
+    with monkeypatch.context() as patch:
+        patch.setattr(backup_format, "FORMAT", number)
+        (tmp_path / "backup").write_bytes(backup_with(version="99.0.0"))
+    with pytest.raises(SettingsError, match=r"needs Cyme 99\.0\.0"):
+        checked_backup(tmp_path / "backup")

@@ -1,0 +1,62 @@
+"""``cyme get audit``, ``cyme backup``, and the periods that an answer lacks."""
+
+import json
+import os
+
+import pytest
+
+from cyme.backup_format import Member, read_backup
+from cyme.errors import OwnerUnreachable
+
+
+@pytest.fixture(autouse=True)
+def _admin(branch, url, monkeypatch, tmp_path):
+    monkeypatch.setenv("CYME_TOKEN", "cyme_a_admin")
+    branch.service.audit._file.path = tmp_path / "audit.sqlite"
+
+
+@pytest.mark.parametrize("command", ["get tasks", "get failures", "get workflows", "rank"])
+def test_an_empty_answer_names_the_time_that_it_lacks(branch, cli, command):
+    cli("create app shop")
+    branch.clock.advance(600)
+    words = cli(command).err
+    assert "may be missing: the history is turned off" in words
+    assert "There are no" not in words
+    (period,) = json.loads(cli(f"{command} -o json").out)["missing_periods"]
+    assert period["reason"] == "turned-off"
+
+
+def test_the_audit_record_shows_who_did_what(branch, cli):
+    branch.service.audit.start()
+    try:
+        cli("create app shop")
+        row = cli("get audit --by anna --kind change").lines[1].split()
+        assert row[2:9] == ["anna", "127.0.0.1", "change", "done", "1", "PUT", "/shop/"]
+        assert "no such entries" in cli("get audit --by otto").err
+    finally:
+        branch.service.audit.stop(5.0)
+
+
+@pytest.mark.parametrize("error", [OwnerUnreachable("Branch 'b2' has failed."), KeyError()])
+def test_a_backup_that_fails_keeps_the_earlier_file(branch, cli, tmp_path, error):
+    errors, file = [], tmp_path / "backups/shop"
+    file.parent.mkdir()
+
+    def pieces():
+        yield os.urandom(1000)
+        if errors:
+            raise errors.pop()
+        yield os.urandom(1000)
+
+    branch.service.backups._own_members = lambda _records: [Member("files/a", 2000, pieces())]
+    file.with_name(".shop.partial").write_bytes(b"of a killed backup" * 1000)
+    cli(f"backup {file}")
+    first = read_backup(file)
+    errors.append(error)
+    failed = cli(f"backup {file}", code=None)
+    assert failed.code
+    assert str(error) in failed.err
+    assert (read_backup(file), list(file.parent.iterdir())) == (first, [file])
+    cli(f"backup {file}")
+    assert read_backup(file) != first
+    assert file.stat().st_mode & 0o777 == 0o600
