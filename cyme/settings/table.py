@@ -372,7 +372,8 @@ class Settings:
     )
     task_history_bytes: int = setting(
         kinds.size,
-        "The maximum size of the task history file. The oldest tasks are removed first.",
+        "The maximum size of the task history on this branch, with its copies of the histories "
+        "of others. The oldest tasks are removed first.",
         key="task-history-size",
         default=1024 * 1024 * 1024,
         default_text="1G",

@@ -83,6 +83,7 @@ _TABLE: Final = {
         "rank_names list_regressions": Rule(checks.one_app),
         "show_name": Rule(checks.one_app, narrow=replies.performance),
     },
+    "MissingPeriods": {"list_missing_periods": _FILTERED},
     "TaskFailures": {"list_failures": _FILTERED},
     "Tasks": {
         "show_state show_result wait": Rule(checks.no_foreign_task),

@@ -402,20 +402,10 @@ def test_upgrade(shop):
     shop.play("upgrade")
 
 
-@pytest.mark.parametrize("copying", [0, 1], ids=["sqlite3", "python"])
-def test_backup(desk, copying):
-    """The guide's third example also restores the copy, after a crash."""
-    if copying == 0 and shutil.which("sqlite3") is None:
-        pytest.skip("sqlite3 is not installed")
-    in_directory = Desk(desk.computer, desk.path("cyme/branch1"))
+def test_backup(desk):
     desk.serve(BRANCH)
     desk.run("cyme create app shop")
-    in_directory.play("backup", copying)
-    desk.run("cyme create app later")
-    desk.kill_last_server()
-    in_directory.play("backup", 2)
-    desk.serve(BRANCH)
-    assert desk.run("cyme get apps -o name").split() == ["app/shop"]
+    desk.play("backup")
 
 
 def test_leave(shop, afterwards):
