@@ -282,7 +282,7 @@ def test_a_task_that_may_have_run_again_is_not_sent_on_a_guess(remembering, doub
     if doubt == "silent":
         town.slow.add(other.records.branch_id)
     elif doubt == "full":
-        monkeypatch.setattr(other.service.parts.task_history, "_bytes_max", 1)
+        monkeypatch.setattr(other.service.parts.task_history, "bytes_max", 1)
     elif doubt == "unreadable":
         history.stop(5.0)
     ended = retry_unheard(town, ago_s=2 * DAY_S if doubt == "too old" else 60.0)

@@ -41,7 +41,7 @@ _WITH_SECRETS = {
     "/events": "rows",
     **dict.fromkeys((
         "/{app}", "/instances", "/instances/{name}", "/{app}/instances/{name}",
-        "/instances/{name}/stats", "/{app}/instances/{name}/stats",
+        "/{app}/instances/{name}/stats",
         "/instances/{name}/log", "/{app}/instances/{name}/log", "/instances/{name}/log/chunk",
         "/instances/{name}/log/tasks/{task}",
         "/cluster/releases", "/{app}/releases", "/{app}/releases/{number}",

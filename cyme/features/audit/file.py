@@ -1,4 +1,4 @@
-"""The file of the audit record. All methods wait for the disk, and any thread may call them.
+"""The file of the audit record. All methods wait for the disk, and are called one at a time.
 
 A row gets a new, higher serial whenever it is added or its number of requests grows. So "all rows
 after a serial" is everything that another branch has not received from this file.
@@ -10,7 +10,7 @@ import logging
 import os
 import sqlite3
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Final
@@ -110,7 +110,7 @@ class AuditFile:
     @contextmanager
     def _opened(self) -> Iterator[sqlite3.Connection]:
         try:
-            if not self.path.exists():  # closing a file would end the locks of other threads
+            if not self.path.exists():
                 os.close(os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
             with closing(sqlite3.connect(self.path, timeout=BUSY_TIMEOUT_S)) as db, db:
                 if db.execute("PRAGMA user_version").fetchone() == (0,):
@@ -118,8 +118,9 @@ class AuditFile:
                 yield db
         except (sqlite3.Error, OSError) as exc:
             if isinstance(exc, sqlite3.Error) and is_damaged(exc):
-                aside = self.path.replace(f"{self.path}{ASIDE}")
-                logger.warning("the audit record is damaged (%s); it is now %s", exc, aside)
+                with suppress(OSError):
+                    aside = self.path.replace(f"{self.path}{ASIDE}")
+                    logger.warning("the audit record is damaged (%s); it is now %s", exc, aside)
             raise StorageUnavailable(f"{self.path} cannot be used: {exc}.") from exc
 
 

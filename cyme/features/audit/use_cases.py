@@ -11,13 +11,14 @@ from __future__ import annotations
 import logging
 import secrets
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 import gevent
 import msgspec
+from gevent.lock import BoundedSemaphore
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, StorageUnavailable, Unavailable
@@ -54,6 +55,8 @@ UNSHARED_S: Final = 5.0
 FOLLOWERS: Final = 2
 PAGE_MAX: Final = 500
 
+T = TypeVar("T")
+
 
 @dataclass(frozen=True, slots=True)
 class AuditPage:
@@ -70,6 +73,7 @@ class Audit(UseCases):
         super().__post_init__()
         self._unwritten = Unwritten()
         self._others: set[BranchId] = set()
+        self._is_used = BoundedSemaphore()
         self._changes = 0  # counts the changes of the file
         self._checked_at = float("-inf")
         #: For the branches that are up to date: their start, and the changes that they have.
@@ -92,6 +96,10 @@ class Audit(UseCases):
             self.write()
             self.share()
 
+    def _on_disk(self, work: Callable[[], T]) -> T:
+        with self._is_used:
+            return in_thread(work)
+
     # --- writing --------------------------------------------------------------------------------
 
     def note(self, entry: Entry) -> None:
@@ -107,7 +115,7 @@ class Audit(UseCases):
         elif not entries:
             return
         try:
-            in_thread(partial(self._file.add, entries, self._clock.wall()))
+            self._on_disk(partial(self._file.add, entries, self._clock.wall()))
         except StorageUnavailable as exc:
             self._log.warn("cannot write the audit record", exc.detail)
             return
@@ -147,7 +155,7 @@ class Audit(UseCases):
         self._sent = sent
 
     def _send_to(self, branch: BranchId) -> None:
-        file, end = in_thread(self._file.end)
+        file, end = self._on_disk(self._file.end)
 
         def send(entries: Sequence[Entry], after: int, last: int) -> int:
             return self._peers.ask(
@@ -162,13 +170,13 @@ class Audit(UseCases):
 
         reached = send((), end, end)
         while reached < end:
-            entries, last = in_thread(partial(self._file.after, reached, PAGE_MAX))
+            entries, last = self._on_disk(partial(self._file.after, reached, PAGE_MAX))
             reached = send(entries, reached, last if entries else end)
 
     @remote(writes=False)
     def keep_audit_here(self, file: str, after: int, last: int, packed: bytes) -> int:
         entries, now = entries_in(packed), self._clock.wall()
-        reached = in_thread(partial(self._file.receive, file, after, last, entries, now))
+        reached = self._on_disk(partial(self._file.receive, file, after, last, entries, now))
         if entries:
             self._note_change()
         return reached
@@ -204,12 +212,12 @@ class Audit(UseCases):
     def audit_here(self, wanted: AuditFilter) -> bytes:
         self.write()
         exists = self._file.path.exists()
-        return packed_entries(in_thread(partial(self._file.search, wanted)) if exists else ())
+        return packed_entries(self._on_disk(partial(self._file.search, wanted)) if exists else ())
 
     def missing_periods(self, wanted: AuditFilter) -> list[Span]:
         now = self._clock.wall()
         kept_since = now - AUDIT_KEPT_S
-        full = in_thread(self._file.full_since) if self._file.path.exists() else {}
+        full = self._on_disk(self._file.full_since) if self._file.path.exists() else {}
         periods = [
             Span(kept_since, at, Reason.SIZE_LIMIT)
             for pool, at in full.items()
