@@ -10,6 +10,7 @@ from typing import Annotated, Any
 import falcon
 import msgspec
 
+from cyme.api.history.missing_periods import note_missing_periods
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
@@ -240,6 +241,8 @@ class TasksResource(Resource):
         if page.cursor is not None:
             query = falcon.to_query_str({**req.params, "cursor": page.cursor})
             req.resp.append_link(f"/cluster/tasks/{query}", "next")
+        if not page.tasks:
+            note_missing_periods(req, self._service, selection)
         return [reply(SeenTaskReply, each) for each in page.tasks]
 
     @operation("Count the recorded tasks", "GET /cluster/tasks/count", takes=TaskFilterParameters)

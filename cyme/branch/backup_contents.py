@@ -55,6 +55,8 @@ LEFT_OUT = {
     "errors.msgpack": "the branch learns the usual errors again",
     names.MOMENTS_FILE: "an old state would repeat periodic runs",
     names.LOCK_FILE: _OF_MACHINE,
+    "cyme.sqlite.lock": _OF_MACHINE,
+    "tokens.lock": _OF_MACHINE,
     names.ID_FILE: _OF_MACHINE,
     names.RESTORED_FILE: _OF_MACHINE,
     names.ADOPTIONS_FILE: _OF_MACHINE,

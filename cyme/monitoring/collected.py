@@ -128,6 +128,7 @@ class Collected:
         """Record that the connection is lost. This is logged once until it is restored."""
         # A silent connection is noticed late, and workers send heartbeats while it works.
         self.end_span(max(self._heard_at, self.clock.wall() - UNNOTICED_S))
+        self._adopted.clear()
         if not self._is_lost:
             self._is_lost = True
             self.ledger.note_interruption()
@@ -159,6 +160,7 @@ class Collected:
 
     def hold(self) -> None:
         self._held = self._held or []
+        self._adopted.clear()
 
     def release(self) -> None:
         held, self._held = self._held, None
@@ -186,7 +188,10 @@ class Collected:
         return event.at <= self._skipped.get((event.node, event.kind), float("-inf"))
 
     def unfinished(self) -> list[SeenTask]:
-        return [it for it in (*self._adopted.values(), *self.ledger.recents) if not it.is_over]
+        """Return the open tasks, but none from before a gap: another branch may know its end."""
+        missed_at = self.ledger.missed_at
+        heard = (it for it in self.ledger.recents if (it.heard_at or it.at) >= missed_at)
+        return [it for it in (*self._adopted.values(), *heard) if not it.is_over]
 
     def adopt(self, tasks: Sequence[SeenTask]) -> None:
         """Keep unfinished tasks of the former leader. Each enters the ledger at its next event.

@@ -309,7 +309,9 @@ class Collecting(PeriodicTask):
 
     def _hand_over(self, key: str) -> None:
         collected = self._collected[key]
-        branch = self.handover.await_next(key, partial(self._leader, key))
+        branch = None
+        if collected.is_listening:
+            branch = self.handover.await_next(key, partial(self._leader, key))
         if branch is None and self._leader(key) in {None, self.peers.here}:
             return  # the last branch listens until its workers have ended
         # After a lost connection, the next leader must not claim the time since.

@@ -22,7 +22,7 @@ from typing import Final
 import gevent
 import msgspec
 
-from cyme.errors import CymeError, NotFound, NotSupported, TooLarge
+from cyme.errors import Conflict, CymeError, NotFound, NotSupported, TooLarge
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.monitoring.collected import Collected, LastEvents
@@ -93,7 +93,10 @@ class Handover:
     @remote(writes=True)
     def adopt_tasks_here(self, key: str, packed: bytes) -> None:
         tasks = msgspec.msgpack.decode(zlib.decompress(packed), type=list[SeenTask])
-        self._sink(key).adopt(tasks)
+        collected = self._sink(key)
+        if not collected.is_holding:
+            raise Conflict("This branch has gone on, and may know later states of these tasks.")
+        collected.adopt(tasks)
         for task in tasks:
             self._history.note(task)
 
@@ -156,7 +159,7 @@ class Handover:
                 packed=packed,
                 timeout_s=HANDOVER_CALL_TIMEOUT_S,
             )
-        except TooLarge:
+        except (Conflict, TooLarge):
             return  # they stay in this branch's history
         uuids = [each.uuid for each in tasks]
         collected.forget(uuids)

@@ -270,7 +270,8 @@ class TaskReports(UseCases):
         raise NotFound.of(
             "task",
             uuid,
-            "A branch knows a task only from worker events, and only for a limited time. The "
+            "A branch knows a task only from worker events, and only for a limited time. "
+            "'cyme get tasks' names the periods that the history lacks. The "
             "result of a queued URL is at /<app>/query/<uuid>/result/.",
         )
 

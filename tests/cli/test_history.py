@@ -24,6 +24,8 @@ def test_an_empty_answer_names_the_time_that_it_lacks(branch, cli, command):
     assert "There are no" not in words
     (period,) = json.loads(cli(f"{command} -o json").out)["missing_periods"]
     assert period["reason"] == "turned-off"
+    header = branch.client.get("/cluster/tasks/").headers["Cyme-Missing-Periods"]
+    assert header.endswith(";turned-off")
 
 
 def test_the_audit_record_shows_who_did_what(branch, cli):

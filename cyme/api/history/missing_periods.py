@@ -11,6 +11,12 @@ from cyme.api.inputs import Since, Texts, moment_meant
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.service.service import Service
+
+#: The header of a reply that is a plain list. It has the latest periods as ``SINCE/UNTIL;REASON``.
+MISSING_HEADER = "Cyme-Missing-Periods"
+_IN_HEADER_MAX = 10
 
 
 class MissingPeriodParameters(Struct, kw_only=True):
@@ -51,3 +57,10 @@ class MissingPeriodsResource(Resource):
 
 def period_replies(periods: Sequence[Span]) -> list[MissingPeriodReply]:
     return [reply(MissingPeriodReply, each, reason=str(each.reason)) for each in periods]
+
+
+def note_missing_periods(req: ApiRequest, service: Service, wanted: TaskFilter) -> None:
+    periods = service.missing_periods.of_tasks(wanted.since, wanted.until, wanted.apps)
+    if latest := period_replies(periods[-_IN_HEADER_MAX:]):
+        words = (f"{it.since.isoformat()}/{it.until.isoformat()};{it.reason}" for it in latest)
+        req.resp.set_header(MISSING_HEADER, ", ".join(words))

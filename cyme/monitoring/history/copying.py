@@ -114,6 +114,8 @@ class HistoryCopies:
             self._exchanged.clear()
             self._refused_at.clear()
             self.exchange()
+            for branch in self._others().keys() - self._exchanged.keys():
+                self._inventories[branch] = Inventory()  # it may have died unnoticed
             for key, volume in sorted(self._shelf.volumes().items(), key=lambda it: it[1].depth):
                 if not self._is_first(volume) or self._copy(volume):
                     left.discard(key)
