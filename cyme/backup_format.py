@@ -12,8 +12,9 @@ import json
 import tarfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Any, Final
 
 FORMAT: Final = 1
 
@@ -36,7 +37,8 @@ class BadBackup(ValueError):
     """A file cannot be restored. The message completes a sentence about the file."""
 
 
-class Member(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Member:
     name: str
     size: int
     pieces: Iterable[bytes]

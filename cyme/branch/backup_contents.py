@@ -66,7 +66,7 @@ LEFT_OUT = {
     names.DETACHED_LOG_FILE: _OF_MACHINE,
     "events.jsonl": _OF_MACHINE,
     names.ADDRESSES_FILE: _OF_MACHINE,
-    "outlived-branches.json": _OF_MACHINE,
+    names.OUTLIVED_FILE: _OF_MACHINE,
     "cluster.json": "the new branch would wait for the lost ones",
 }
 

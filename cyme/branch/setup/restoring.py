@@ -36,6 +36,10 @@ from cyme.text.words import counted
 #: The most addresses at which the command looks for the earlier cluster.
 PROBED_MAX = 16
 
+#: A restore refuses a directory with a replaced file, unless an interrupted restore has made it.
+_STAYING = {names.LOCK_FILE, names.RESTORED_FILE, names.BACKUPS_DIR, ".gitignore"}
+_REPLACED = {*COPIED, *GATHERED, *LEFT_OUT} - _STAYING
+
 
 @click.command(cls=SectionedCommand, context_settings=commands.HELP)
 @click.argument("file", type=click.Path(path_type=Path))
@@ -73,8 +77,8 @@ def _restored_from(machine: Machine) -> str | None:
 
 def _check_empty(machine: Machine) -> None:
     directory = machine.runner.directory
-    has_files = any(os.path.lexists(directory / each) for each in (*COPIED, *GATHERED))
-    if machine.is_set_up or ((machine.has_data or has_files) and not _restored_from(machine)):
+    has_files = any(os.path.lexists(directory / each) for each in _REPLACED)
+    if machine.is_set_up or (has_files and not _restored_from(machine)):
         raise SettingsError(
             f"{directory} has a branch already, and a restore needs an empty machine. Nothing was "
             "changed. 'cyme-branch leave' takes that branch away, and -D names another directory."
@@ -158,8 +162,7 @@ def _fill(machine: Machine, backup: Backup, planned: Mapping[str, object]) -> No
 
 def _empty(directory: Path) -> None:
     """Remove the files of a branch. Others stay, because the backup itself may be among them."""
-    staying = {names.LOCK_FILE, names.RESTORED_FILE, names.BACKUPS_DIR, ".gitignore"}
-    for name in {*COPIED, *GATHERED, *LEFT_OUT} - staying:
+    for name in _REPLACED:
         if (directory / name).is_dir():
             shutil.rmtree(directory / name)
         for end in ("", "-wal", "-shm", "-journal"):
