@@ -27,6 +27,7 @@ def note(step, name):
 
 @worker_ready.connect
 def ready(sender, **_):
+    sys.stderr.write(f"a careless line with {os.environ['SECRET_KEY']}\n")
     note("ready", sender.hostname.partition("@")[0])
 
 

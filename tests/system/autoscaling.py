@@ -9,6 +9,7 @@ from collections import defaultdict
 
 from tests.house.checkout import ROOT
 from tests.system.computers import token_after
+from tests.system.shipped import SECRET
 from tests.waiting import eventually
 
 NAME = "cyme.test"
@@ -74,6 +75,7 @@ class Group:
             machine.output("cyme-branch", "shutdown", "--instance-dir", machine.directory)
         elif how == "leave":
             machine.output("cyme-branch", "leave", "--yes")
+            assert not [path for path, data in machine.files().items() if SECRET.encode() in data]
         self.company.office.power_off(machine)
         self.company.office.network.unplug(machine.host)
         self._update_name()

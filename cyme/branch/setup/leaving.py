@@ -12,13 +12,15 @@ from typing import Any
 
 import click
 
-from cyme.branch.directory import SECRET_FILE, SETTINGS_FILE
+from cyme.branch.directory import KEYRING_FILE, SECRET_FILE, SETTINGS_FILE
 from cyme.branch.options import options, split
 from cyme.branch.setup.machine import Machine, wait_for
 from cyme.branch.setup.process import stop
+from cyme.branch.setup.wiping import current_secrets, wipe
 from cyme.client.calls import Calls
 from cyme.client.messages import path_of
 from cyme.errors import Conflict, CymeError, SettingsError, StartupError
+from cyme.models.branches import ABSENT
 from cyme.text.words import counted
 
 #: The instances have this long to move, and their tasks to end, in seconds.
@@ -40,13 +42,14 @@ class _Farewell:
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.option("-y", "--yes", is_flag=True, help="Do not ask.")
 @click.option("--force", is_flag=True, help="Leave even if instances cannot move; they stop.")
+@click.option("--keep-data", is_flag=True, help="Keep the database and the code, with secrets.")
 @options(["instance-dir", "state-dir"])
-def leave(yes: bool, force: bool, **given: Any) -> None:
+def leave(yes: bool, force: bool, keep_data: bool, **given: Any) -> None:
     """Take this machine out of its cluster, and remove its service.
 
     The instances move to other machines, and their tasks finish. The cluster then deletes the
-    branch. The command removes the cluster's secret and the settings, and renames the directory
-    with the logs and the database.
+    branch. The command removes all secrets, with the database, the task history and the shipped
+    code, and renames the directory with the logs. The last machine of a cluster keeps its data.
     """
     machine = Machine.find(*split(given), may_install=True)
     if not machine.is_set_up:
@@ -63,12 +66,33 @@ def leave(yes: bool, force: bool, **given: Any) -> None:
     with machine.own_api() as calls:
         branch = calls.value("GET", "/cluster/")["branch"]
         _drain(calls, branch, force=force)
-        farewell = _farewell(calls, branch)
+        farewell, known = _farewell(calls, branch), current_secrets(calls)
     stop(machine.runner, signal.SIGQUIT)
     machine.runner.remove()
     if farewell is not None:
         _delete_branch(machine, farewell)
-    click.echo(f"This machine has left. Its logs and its database are in {_set_aside(machine)}.")
+    if farewell is None or keep_data:
+        why = "" if keep_data else " No other branch runs, so that may be the only copy."
+        click.echo(
+            f"This machine has left. Its logs and its database are in {_set_aside(machine)}, with "
+            f"the secrets of the apps.{why} Remove that directory when you no longer need it."
+        )
+    else:
+        _wipe(machine, known)
+
+
+def _wipe(machine: Machine, known: set[str]) -> None:
+    has_other_database = machine.settings().database is not None
+    try:
+        wipe(machine.runner.directory.resolve(), known)
+    except OSError as exc:
+        raise StartupError(
+            f"This machine has left, but still has secrets ({exc}). Remove {_set_aside(machine)}."
+        ) from exc
+    click.echo(f"This machine has left. Its logs are in {_set_aside(machine)}.")
+    click.echo("The secrets, the database and the code are removed from that directory.")
+    if has_other_database:
+        click.echo("The database of --db still has the secrets of the apps. Remove it yourself.")
 
 
 def _drain(calls: Calls, branch: str, *, force: bool) -> None:
@@ -98,8 +122,8 @@ def _drain(calls: Calls, branch: str, *, force: bool) -> None:
 
 
 def _farewell(calls: Calls, branch: str) -> _Farewell | None:
-    """Create a short-lived token for the other branches; None if there is no other branch."""
-    if len(calls.value("GET", "/branches/")) == 1:
+    """Create a short-lived token for the other branches; None if no other branch runs."""
+    if sum(it["state"] not in ABSENT for it in calls.value("GET", "/cluster/")["branches"]) == 1:
         return None
     name = f"leave-{secrets.token_hex(3)}"
     members = {"role": "operator", "expires": "10m"}
@@ -129,7 +153,7 @@ def _delete_branch(machine: Machine, farewell: _Farewell) -> None:
 def _set_aside(machine: Machine) -> Path:
     """Remove the membership from the directory, and free its name for a later join."""
     directory = machine.runner.directory
-    for name in (SETTINGS_FILE, SECRET_FILE):
+    for name in (SETTINGS_FILE, SECRET_FILE, KEYRING_FILE):
         (directory / name).unlink(missing_ok=True)
     kept = directory.with_name(f"{directory.name}.left-{datetime.now(UTC):%Y%m%d-%H%M%S}")
     try:

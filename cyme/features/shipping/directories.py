@@ -204,6 +204,16 @@ class BundleDirectories:
         _keep_only(kept, set(_written(kept)))
         return kept if kept.exists() else None
 
+    def clear(self) -> None:
+        """Remove everything but the files that tasks have written."""
+        for bundle in self.names():
+            self.remove(bundle)
+        for each in self.root.glob("*"):
+            if each.name != "written" or not any(each.iterdir()):
+                disk.remove(each, self.home)
+        with suppress(OSError):
+            self.root.rmdir()
+
     def bound_cache(self) -> None:
         if not self._is_busy() and in_thread(self._unshared_bytes) > CACHE_BYTES_MAX:
             disk.remove(self._cache, self.home)

@@ -110,6 +110,7 @@ def test_a_machine_leaves_after_its_task_has_ended(office, tmp_path):
     second.output("cyme-branch", "join", token, "-i", "m2")
     (tmp_path / "shop.py").write_text(SHOP)
     first.output("cyme", "create", "app", "shop", "celery_app=shop", f"workdir={tmp_path}")
+    first.output("cyme", "set", "app", "shop", "env.API_KEY=hush-api-key")
     first.output("cyme", "create", "instance", "w1", "-a", "shop", "branch=m2", "--wait")
 
     pinned = second.run("cyme-branch", "leave", "--yes")
@@ -125,7 +126,8 @@ def test_a_machine_leaves_after_its_task_has_ended(office, tmp_path):
     assert [(it["branch"], it["state"]) for it in first.items("instances")] == [("m1", "running")]
     eventually(lambda: not second.pids())
     secret = (first.directory / "cluster.secret").read_bytes()
-    assert not any(secret in content for content in second.files().values())
+    files = second.files().items()
+    assert not [path for path, data in files if secret in data or b"hush-api-key" in data]
 
     second.output("cyme-branch", "join", token, "-i", "m2")
     eventually(lambda: first.alive() == 2)

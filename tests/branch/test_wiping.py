@@ -1,0 +1,24 @@
+"""What stays on a machine that has left."""
+
+from cyme.branch.setup.wiping import wipe
+from cyme.supervisor.celery_multi.worker_files import remember_secrets
+from tests.features.shipping.test_dependencies import write
+
+BUNDLE = "a" * 16
+
+
+def test_only_masked_logs_and_the_files_of_users_stay(tmp_path):
+    gone = "cyme.sqlite-wal", "backups/1", "applications/a.said", "bundles/archives/a"
+    write(tmp_path, dict.fromkeys((*gone, "workers/w1/worker.tasks"), "hush-today"))
+    write(tmp_path, {"notes.txt": "mine", f"bundles/{BUNDLE}/invoice": "of a task"})
+    write(tmp_path, {"workers/w1/worker.log.1": "hush-today, hush-earlier\n"})
+    remember_secrets(tmp_path / "workers/w1", ["hush-earlier"])
+
+    wipe(tmp_path, ["hush-today"])
+
+    files = (each for each in tmp_path.rglob("*") if each.is_file())
+    assert {str(each.relative_to(tmp_path)): each.read_text() for each in files} == {
+        "notes.txt": "mine",
+        f"bundles/written/{BUNDLE}/invoice": "of a task",
+        "workers/w1/worker.log.1": "********, ********\n",
+    }
