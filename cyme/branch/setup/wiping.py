@@ -30,7 +30,7 @@ _WITH_SECRETS = (
 
 def current_secrets(calls: Calls) -> set[str]:
     """Return the secrets in the records. A worker that Cyme 0.4 has started has no list of them."""
-    rows = calls.value("GET", "/instances/")
+    rows = calls.value("GET", "/instances/", query={"details": True})
     rows += calls.value("GET", "/", query={"details": True})
     urls = [row["broker"]["url"] for row in rows if row["broker"]]
     return set(secrets_of({}, urls)).union(*(secrets_of(row["env"] or {}) for row in rows))
