@@ -14,7 +14,7 @@ from gevent.threadpool import ThreadPool
 from cyme.branch.base import Base
 from cyme.branch.binding import url_of
 from cyme.branch.certificates import Subject
-from cyme.branch.directory import CLUSTER_ADDRESS_FILE
+from cyme.branch.directory import CLUSTER_ADDRESS_FILE, RESTORED_FILE
 from cyme.branch.membership.keys import KeyFollower, open_keyring
 from cyme.branch.membership.lookout import Lookout
 from cyme.build import build_version
@@ -284,8 +284,7 @@ def node_settings(
         known=remembered.branches,
         gone=remembered.gone,
         is_stale=not settings.alone and 0 < remembered.ran_at < base.clock.wall() - STALE_AFTER_S,
-        # Only a restore gives the records of other branches to one that has never met any.
-        is_restored=remembered.boot == 1 and not (remembered.branches or settings.join),
+        is_restored=remembered.boot == 1 and (base.directory / RESTORED_FILE).exists(),
         policy=OwnershipPolicy(takeover_s=settings.takeover_s),
         size_of=wire.size_of,
         is_old=lambda record: is_old(record, base.clock.wall()),

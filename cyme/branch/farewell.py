@@ -46,10 +46,11 @@ def say_farewell(directory: Path) -> None:
     farewell = Farewell(sender=Sender(BranchId(life.branch), saved.boot, 0), nonce=life.nonce)
     frames = wire.pack(farewell, cluster=wire.cluster_tag(life.cluster))
     with zmq.Context() as context, closing(context.socket(zmq.DEALER)) as socket:
-        socket.linger, socket.immediate = 0, True
+        socket.setsockopt(zmq.LINGER, 0)
+        socket.setsockopt(zmq.IMMEDIATE, 1)
         keys.secure_client(socket)
         for endpoint in endpoints[:ASKED_MAX]:
-            socket.ipv6 = "[" in endpoint
+            socket.setsockopt(zmq.IPV6, "[" in endpoint)
             with suppress(zmq.ZMQError):
                 socket.connect(endpoint)
         deadline = time.monotonic() + FAREWELL_TIMEOUT_S

@@ -65,7 +65,7 @@ def install(computer, source):
     return prefix / "bin"
 
 
-def test_each_machine_needs_the_installation_and_one_command(earlier, tmp_path):
+def test_each_machine_needs_the_installation_and_one_command(earlier, tmp_path, record_property):
     with open_office(tmp_path) as office:
         laptop, *machines = map(office.computer, ("laptop", "m1", "m2", "m3"))
         cyme, ledger = install(laptop, earlier) / "cyme", tmp_path / "ledger"
@@ -109,5 +109,5 @@ def test_each_machine_needs_the_installation_and_one_command(earlier, tmp_path):
         runs = [line.split() for line in ledger.read_text().splitlines()]
         assert sorted(int(number) for number, _ in runs) == list(range(len(runs)))
         pause_s = max(b - a for a, b in pairwise(sorted(float(at) for _, at in runs)))
-        print(f"{len(runs)} tasks, longest pause {pause_s:.2f} s")
+        record_property("tasks and longest pause", (len(runs), pause_s))
         assert pause_s < 3
