@@ -180,7 +180,7 @@ class JoiningResource(Resource):
         "Admit a machine to the cluster", "POST /cluster/join", is_public=True, takes=JoinParameters
     )
     def admit(self, req: ApiRequest) -> AdmissionReply:
-        credentials = self._service.joining.admit(_secret_of(req), _applicant_of(req))
+        credentials, req.caller = self._service.joining.admit(_secret_of(req), _applicant_of(req))
         return AdmissionReply(credentials.secret, credentials.settings)
 
     def _urls(self) -> list[str]:

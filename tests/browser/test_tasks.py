@@ -177,3 +177,15 @@ def test_why_a_task_failed_is_told_where_its_result_is_kept_elsewhere(workshop, 
     page.evaluate(GO, f"/admin/tasks/sold/{uuid}")
     expect(page.get_by_text("ValueError('no stock of <b>tea</b>')")).to_be_visible()
     expect(page.locator(".task-state")).to_have_text("failed")
+
+
+@pytest.mark.rare
+def test_the_screens_of_the_history_name_a_missing_period(workshop, open_page):
+    page = open_page(workshop, "/admin/about")
+    period = {"since": "2030-01-31T09:00:00Z", "until": "2030-01-31T09:41:00Z"}
+    reply = {"missing_periods": [{**period, "reason": "dropped", "detail": "too many came"}]}
+    page.route("**/cluster/tasks/missing/*", lambda route: route.fulfill(json=reply))
+    for screen in ("tasks", "workflows", "performance"):
+        page.evaluate(GO, f"/admin/{screen}")
+        expect(page.get_by_role("heading", level=1)).to_have_text(screen.title())
+        expect(page.locator(".missing-periods")).to_contain_text("too many came")

@@ -1,4 +1,4 @@
-"""The periods that the task history lacks."""
+"""The periods that the task history lacks, or would lack without this branch."""
 
 from __future__ import annotations
 
@@ -42,7 +42,19 @@ class MissingPeriodsReply(Struct, frozen=True):
     missing_periods: Sequence[MissingPeriodReply]
 
 
+class UncopiedReply(Struct, frozen=True):
+    """How many ``volumes`` of the history only this branch has, and how many it is ``sending``."""
+
+    volumes: int
+    sending: int
+
+
 class MissingPeriodsResource(Resource):
+    @operation("Count the parts of the history without a copy", "GET /cluster/tasks/uncopied")
+    def count_uncopied(self, req: ApiRequest) -> UncopiedReply:
+        uncopied = self._service.telemetry.copies.uncopied()
+        return UncopiedReply(len(uncopied), sum(uncopied.values()))
+
     @operation(
         "List the periods that the task history lacks",
         "GET /cluster/tasks/missing",

@@ -125,11 +125,13 @@ class Machine:
         planned: Mapping[str, object],
         secret: bytes | None,
         branches: Mapping[str, str] | None = None,
+        fill: Callable[[], None] = lambda: None,
     ) -> Iterator[None]:
         """Write the secret and the settings; remove all that is new if the block fails.
 
         ``secret`` is None if the settings name the user's own file. The new branch remembers
         ``branches``, ids by endpoint. Unlike those of ``--join``, it forgets one that is deleted.
+        ``fill`` writes further files before the settings.
         """
         directory = self.runner.directory
         new = [each for each in (directory, *directory.parents) if not os.path.lexists(each)]
@@ -137,6 +139,7 @@ class Machine:
         had_data = self.has_data
         try:
             self.runner.prepare()
+            fill()
             if secret is not None:
                 _write(directory / SECRET_FILE, secret)
             if branches:

@@ -10,9 +10,10 @@ from __future__ import annotations
 import os
 import shutil
 import socket
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -62,7 +63,7 @@ def restore(file: Path, force: bool, foreground: bool, **given: Any) -> None:
         planned = _planned(machine, backup)
         if not force:
             _check_gone(backup)
-        with _unpacked(machine, backup, planned), machine.setting_up(planned, None):
+        with machine.setting_up(planned, None, fill=partial(_fill, machine, backup, planned)):
             commands.start_branch(machine, foreground=foreground)
         _describe(backup)
     commands.report(machine, "has restored the cluster")
@@ -115,28 +116,6 @@ def _check_gone(backup: Backup) -> None:
         )
 
 
-@contextmanager
-def _unpacked(machine: Machine, backup: Backup, planned: Mapping[str, object]) -> Iterator[None]:
-    """Fill the directory; empty it again if that or the block fails."""
-    directory = machine.runner.directory
-    machine.runner.prepare()
-    try:
-        lock = lock_file(directory / names.LOCK_FILE)
-    except BlockingIOError as exc:
-        raise DirectoryLocked(f"A branch or another restore runs on {directory}.") from exc
-    try:
-        try:
-            _fill(machine, backup, planned)
-        finally:
-            os.close(lock)
-        yield
-    except BaseException:
-        with suppress(OSError):
-            _empty(directory)
-            (directory / names.RESTORED_FILE).unlink()
-        raise
-
-
 def _fill(machine: Machine, backup: Backup, planned: Mapping[str, object]) -> None:
     directory, given = machine.runner.directory, machine.given.settings
     digest = backup.description["digest"]
@@ -144,6 +123,10 @@ def _fill(machine: Machine, backup: Backup, planned: Mapping[str, object]) -> No
     branch = given.branch_id or names.new_id(socket.gethostname(), digest[:4])
     flags = {"takeover": str(planned["takeover"])} if "takeover" in planned else {}
     takes_over = load(flags, {}, file=os.devnull, here=Path()).settings.takeover_s is not None
+    try:
+        lock = lock_file(directory / names.LOCK_FILE)
+    except BlockingIOError as exc:
+        raise DirectoryLocked(f"A branch or another restore runs on {directory}.") from exc
     try:
         replace_file(directory / names.RESTORED_FILE, digest + "\n")
         _empty(directory)
@@ -158,6 +141,8 @@ def _fill(machine: Machine, backup: Backup, planned: Mapping[str, object]) -> No
         raise SettingsError(f"{backup.path} {exc}. Run the command again.") from exc
     except OSError as exc:
         raise StorageUnavailable(f"{directory} cannot be written: {exc.strerror}.") from exc
+    finally:
+        os.close(lock)
 
 
 def _empty(directory: Path) -> None:

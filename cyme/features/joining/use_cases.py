@@ -198,8 +198,8 @@ class Joining(UseCases):
             raise Conflict(fault)
         return {branch: result.endpoints for branch, result in results.items()}
 
-    def admit(self, secret: str, applicant: Applicant) -> Credentials:
-        """Return the cluster's secret to a machine that this branch reaches."""
+    def admit(self, secret: str, applicant: Applicant) -> tuple[Credentials, Caller]:
+        """Return the cluster's secret to a machine that this branch reaches, and its token."""
         credentials, token = self.credentials(), self._checked(secret)
         result = {self._peers.here: self.call_back_here(applicant)}
         if fault := port_fault(applicant.host, result):
@@ -207,7 +207,7 @@ class Joining(UseCases):
         action = f"the machine at {applicant.host} admitted to the cluster"
         caller = Caller(token.role, token.name)
         self._writes.record("branch.admitted", caller, action, host=applicant.host)
-        return credentials
+        return credentials, caller
 
     @remote(writes=False)
     def call_back_here(self, applicant: Applicant) -> CallBack:

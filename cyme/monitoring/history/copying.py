@@ -108,19 +108,22 @@ class HistoryCopies:
             return
         for each in self._rounds:
             each.stop(timeout_s)
-        left = set(self._shelf.volumes())
-        with gevent.Timeout(LAST_COPY_TIMEOUT_S, False):
+        with gevent.Timeout(LAST_COPY_TIMEOUT_S, False), self._logged():
             self._history.finish()
-            self._exchanged.clear()
-            self._refused_at.clear()
-            self.exchange()
-            for branch in self._others().keys() - self._exchanged.keys():
-                self._inventories[branch] = Inventory()  # it may have died unnoticed
-            for key, volume in sorted(self._shelf.volumes().items(), key=lambda it: it[1].depth):
-                if not self._is_first(volume) or self._copy(volume):
-                    left.discard(key)
-        if left and any(self._inventories.get(it, Inventory()).version for it in self._others()):
+            if self._others() and self._copy_all() and self._history.is_well:
+                self._on_disk(self._shelf.note_all_copied)
+                return
+        if any(self._inventories.get(it, Inventory()).version for it in self._others()):
             logger.warning("no other branch has all of this branch's task history")
+
+    def _copy_all(self) -> bool:
+        self._exchanged.clear()
+        self._refused_at.clear()
+        self.exchange()
+        for branch in self._others().keys() - self._exchanged.keys():
+            self._inventories[branch] = Inventory()  # it may have died unnoticed
+        own_first = sorted(self._shelf.volumes().values(), key=lambda each: each.depth)
+        return not [each for each in own_first if self._is_first(each) and not self._copy(each)]
 
     # --- who has what ---------------------------------------------------------------------------
 
@@ -152,6 +155,14 @@ class HistoryCopies:
             return is_away and inventory.version > 0 and all(map(self._copies, inventory.volumes))
 
         return [each.id for each in self._peers.counted() if not is_replaced(each.id)]
+
+    def uncopied(self) -> dict[str, bool]:
+        """Return the volumes that only this branch has, and whether another can take each."""
+        return {
+            key: any(self._can_keep(each, volume) for each in self._others())
+            for key, volume in self._inventory().volumes.items()
+            if len(self._copies(key)) == 1
+        }
 
     def has_several_volumes(self) -> bool:
         inventories = (self._inventory(), *self._inventories.values())

@@ -30,6 +30,9 @@ logger = logging.getLogger(__name__)
 #: The directory of the copies, beside the branch's own file.
 COPIES_DIR: Final = "history"
 
+#: Exists while a stopped branch has no task that the others lack, so that its files may be removed.
+ALL_COPIED_FILE: Final = f"{COPIES_DIR}/all-copied"
+
 #: The most bytes of batches that wait for a copy. One that is further behind gets the whole file.
 LOG_BYTES_MAX: Final = 16 * 1024 * 1024
 
@@ -75,6 +78,7 @@ class Shelf:
 
     def load(self, now: float) -> None:
         """Find the volumes of an earlier start, or of a restore."""
+        (self.directory.parent / ALL_COPIED_FILE).unlink(missing_ok=True)
         for pattern in (f"*{PARTIAL}*", f"*{schema.ASIDE}"):
             for path in self.directory.glob(pattern):
                 path.unlink()
@@ -88,6 +92,10 @@ class Shelf:
                 self.own = volume_file.label_in(db)
             if self.own is None:
                 self.write(Batch(now=now))
+
+    def note_all_copied(self) -> None:
+        self.directory.mkdir(mode=0o700, exist_ok=True)
+        (self.directory.parent / ALL_COPIED_FILE).touch(0o600)
 
     def close(self) -> None:
         for writer in (self._writer, *self._writers.values()):

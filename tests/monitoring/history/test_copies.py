@@ -287,3 +287,17 @@ def test_a_damaged_copy_is_sent_again(open_town):
     town.settle()
     town.lose(town.leader)
     assert town.counts() == {2}
+
+
+@pytest.mark.parametrize("is_heard", [True, False])
+def test_a_stop_marks_the_history_as_copied_only_if_it_is(open_town, is_heard):
+    town = open_town()
+    first = town.leader
+    telemetry, shelf = first.service.telemetry, shelf_of(first)
+    (keeper,) = set(town.keepers(shelf.own)) - {first}
+    town.lose(keeper)
+    assert telemetry.copies.uncopied() == {shelf.own.id: True}
+    town.run()
+    town.cut.update(() if is_heard else town.houses)
+    telemetry.stop(5.0)
+    assert (shelf.directory / "all-copied").exists() == is_heard

@@ -19,7 +19,9 @@ export function missingPeriods(/** @type {Context} */ { api, signal }) {
 }
 
 function draw(node, /** @type {Schema.MissingPeriodsReply} */ { missing_periods: periods }) {
-  const lines = periods.slice(-SHOWN_MAX).map((each) => `${moment(each.since)} to ${moment(each.until)}: ${each.detail}.`);
+  const lines = periods
+    .slice(-SHOWN_MAX)
+    .map((each) => `${moment(each.since)} to ${moment(each.until)}: ${each.detail}.`);
   const latest = periods.length > SHOWN_MAX ? "; these are the latest" : "";
   const title = `The history may lack the tasks of ${plural(periods.length, "period")}${latest}`;
   refill(node, [title, lines], () => [
