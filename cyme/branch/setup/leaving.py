@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import signal
 import sys
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,15 +17,17 @@ from cyme.branch.directory import KEYRING_FILE, SECRET_FILE, SETTINGS_FILE
 from cyme.branch.options import options, split
 from cyme.branch.setup.machine import Machine, wait_for
 from cyme.branch.setup.process import stop
-from cyme.branch.setup.wiping import current_secrets, wipe
+from cyme.branch.setup.wiping import current_secrets, has_uncopied_history, wipe
 from cyme.client.calls import Calls
 from cyme.client.messages import path_of
-from cyme.errors import Conflict, CymeError, SettingsError, StartupError
+from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, SettingsError, StartupError
 from cyme.models.branches import ABSENT
 from cyme.text.words import counted
 
 #: The instances have this long to move, and their tasks to end, in seconds.
 DRAIN_TIMEOUT_S = 3600.0
+#: The transfers of the task history have this long.
+HISTORY_COPY_TIMEOUT_S = 900.0
 #: The other branches have this long to notice that the branch has stopped.
 NOTICE_S = 20.0
 
@@ -66,6 +69,7 @@ def leave(yes: bool, force: bool, keep_data: bool, **given: Any) -> None:
     with machine.own_api() as calls:
         branch = calls.value("GET", "/cluster/")["branch"]
         _drain(calls, branch, force=force)
+        _await_copies(calls)
         farewell, known = _farewell(calls, branch), current_secrets(calls)
     stop(machine.runner, signal.SIGQUIT)
     machine.runner.remove()
@@ -82,6 +86,7 @@ def leave(yes: bool, force: bool, keep_data: bool, **given: Any) -> None:
 
 
 def _wipe(machine: Machine, known: set[str]) -> None:
+    keeps_history = has_uncopied_history(machine.runner.directory)
     has_other_database = machine.settings().database is not None
     try:
         wipe(machine.runner.directory.resolve(), known)
@@ -91,6 +96,11 @@ def _wipe(machine: Machine, known: set[str]) -> None:
         ) from exc
     click.echo(f"This machine has left. Its logs are in {_set_aside(machine)}.")
     click.echo("The secrets, the database and the code are removed from that directory.")
+    if keeps_history:
+        click.echo(
+            "The task history stays there, because no other branch has all of it. Its tracebacks "
+            "may have secrets."
+        )
     if has_other_database:
         click.echo("The database of --db still has the secrets of the apps. Remove it yourself.")
 
@@ -119,6 +129,16 @@ def _drain(calls: Calls, branch: str, *, force: bool) -> None:
             f"The branch still has workers. It stays drained; 'cyme describe branch {branch}' "
             "names them."
         )
+
+
+def _await_copies(calls: Calls) -> None:
+    def is_copied() -> bool:
+        return not calls.value("GET", "/cluster/tasks/uncopied/")["sending"]
+
+    with suppress(InvalidRequest, NotFound):  # the running branch is an earlier Cyme
+        if not is_copied():
+            click.echo("Copying the task history to other machines.")
+            wait_for(is_copied, HISTORY_COPY_TIMEOUT_S)
 
 
 def _farewell(calls: Calls, branch: str) -> _Farewell | None:

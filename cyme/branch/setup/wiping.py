@@ -17,13 +17,17 @@ from cyme.client.calls import Calls
 from cyme.features.shipping.directories import BundleDirectories
 from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
+from cyme.monitoring.history.shelf import ALL_COPIED_FILE, COPIES_DIR
 from cyme.supervisor.celery_multi.worker_files import given_secrets
 from cyme.text.masking import masked_text, secrets_of
 
-#: The history has tracebacks, and archives have the settings of projects.
+#: The history has tracebacks.
+_HISTORY = (f"{names.TASKS_FILE}*", COPIES_DIR)
+
+#: Archives have the settings of projects.
 _WITH_SECRETS = (
     *(f"{names.DATABASE_FILE}*", names.BACKUPS_DIR, names.APPLICATIONS_DIR, names.CHANNELS_DIR),
-    *(f"{names.TASKS_FILE}*", "history", "errors.msgpack", names.ADOPTIONS_FILE),
+    *(names.ALERT_SECRET_FILE, "errors.msgpack", names.ADOPTIONS_FILE),
     *(names.ALERT_TARGETS_FILE, names.TOKENS_FILE, names.CLUSTER_TOKENS_FILE, "admin.token"),
 )
 
@@ -34,6 +38,12 @@ def current_secrets(calls: Calls) -> set[str]:
     rows += calls.value("GET", "/", query={"details": True})
     urls = [row["broker"]["url"] for row in rows if row["broker"]]
     return set(secrets_of({}, urls)).union(*(secrets_of(row["env"] or {}) for row in rows))
+
+
+def has_uncopied_history(directory: Path) -> bool:
+    """Return whether a stopped branch may have tasks that no other has. They stay."""
+    has_history = any(path for pattern in _HISTORY for path in directory.glob(pattern))
+    return has_history and not (directory / ALL_COPIED_FILE).exists()
 
 
 def wipe(directory: Path, secrets: Collection[str]) -> None:
@@ -48,7 +58,7 @@ def wipe(directory: Path, secrets: Collection[str]) -> None:
 
 
 def _wipe_files(directory: Path, secrets: Collection[str]) -> None:
-    for pattern in _WITH_SECRETS:
+    for pattern in (*_WITH_SECRETS, *(() if has_uncopied_history(directory) else _HISTORY)):
         for path in directory.glob(pattern):
             _remove(path)
     for worker in directory.glob(f"{names.WORKERS_DIR}/*"):

@@ -119,7 +119,7 @@ def open_town(tmp_path, monkeypatch):
         town.close()
 
 
-@pytest.mark.parametrize("machines", [5, pytest.param(20, marks=pytest.mark.rare)])
+@pytest.mark.parametrize("machines", [5, pytest.param(20, marks=pytest.mark.soak)])
 def test_the_first_tasks_outlive_their_machines_and_count_once(open_town, machines):
     town = open_town(3 + machines)
     for turn in range(machines):

@@ -135,7 +135,7 @@ class Ranking {
     const { api } = this.context;
     const { by, app, q, all } = this.state;
     const limit = all || q ? NAMES_MAX : NAMES_SHOWN;
-    void this.gaps.show({ app, since: String(this.span.hours * 3600) });
+    void this.gaps.show({ app, since: String(Number(this.span.hours) * 3600) });
     const [ranking, ofReleases] = await Promise.all([
       api.get("/cluster/performance/", { query: { by, app, limit, hours: this.span.hours }, signal }),
       // The ranking lacks a name that is beyond its limit, or that has not run in the span.
