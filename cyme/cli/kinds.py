@@ -292,7 +292,6 @@ LIMITS = ResourceKind("limits", "limit", (), "name", (
     number("waiting_values", wide=True),
     column("trouble", flexible=True, folds=True),
 ))  # fmt: skip
-#: Only ``get`` knows the audit record.
 AUDIT = ResourceKind("audit", "audit", (), "id", (
     Column("AT", lambda row: figures.date_time(row.get("at"))),
     column("by", flexible=True),
@@ -317,4 +316,5 @@ KINDS = (
     UNMANAGED_WORKERS,
     ADOPTIONS,
     WORKFLOWS,
+    AUDIT,
 )

@@ -22,3 +22,12 @@ def test_only_masked_logs_and_the_files_of_users_stay(tmp_path):
         f"bundles/written/{BUNDLE}/invoice": "of a task",
         "workers/w1/worker.log.1": "********, ********\n",
     }
+
+
+def test_the_history_goes_only_if_other_branches_have_it(tmp_path):
+    write(tmp_path, {"tasks.sqlite": "own", "history/a.sqlite": "of a lost machine"})
+    wipe(tmp_path, [])
+    assert len(list(tmp_path.rglob("*.sqlite"))) == 2
+    write(tmp_path, {"history/all-copied": ""})
+    wipe(tmp_path, [])
+    assert list(tmp_path.rglob("*.sqlite")) == []

@@ -103,7 +103,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get instances -w                       and every change from now on
     """,
 )
-@typed_words((*kinds.KINDS, kinds.AUDIT))
+@typed_words(kinds.KINDS)
 @LISTED
 @option("-w, --watch", "Keep showing changes until Ctrl-C.")
 @selector("Show only those with this label.")
@@ -131,8 +131,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 def get(
     session: Session, words: Sequence[str], watch: bool, sort: str | None, **filters: Any
 ) -> None:
-    if own := [each for each in (kinds.WORKERS, kinds.AUDIT) if words[0].lower() in each.names]:
-        kind, names = own[0], list(words[1:])
+    if words[0].lower() in kinds.WORKERS.names:
+        kind, names = kinds.WORKERS, list(words[1:])
     else:
         kind, names = split_types(words, kinds.KINDS)
     given = {name for name, value in filters.items() if value not in (None, {})}

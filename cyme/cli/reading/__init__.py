@@ -18,6 +18,7 @@ from cyme.cli.reading.cluster import (
     read_mutes,
     read_tokens,
 )
+from cyme.cli.reading.history import read_audit
 from cyme.cli.reading.queues import read_limits, read_queues
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.tasks import read_failures, read_tasks, read_workflows
@@ -47,6 +48,7 @@ def row_of(session: Session, kind: ResourceKind, name: str) -> Row:
 
 
 _READERS: Mapping[ResourceKind, Callable[[Session, RowFilter], list[Row]]] = {
+    kinds.AUDIT: lambda session, row_filter: read_audit(session, row_filter)[0],
     kinds.APPS: read_apps,
     kinds.INSTANCES: read_instances,
     kinds.QUEUES: read_queues,
