@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -31,11 +32,17 @@ def read_commands(root: Path, application: Found, env: Mapping[str, str]) -> Pro
     """Return what the commands state, as if they were a Procfile. ``env`` is that of the app."""
     above = (application.workdir, *application.workdir.parents)
     files = (it / name for it in above if it.is_relative_to(root) for name in COMPOSE_FILES)
+    faults = []
     for path in filter(Path.is_file, files):
-        with suppress(Unreadable):
+        try:
             if (stated := _of_compose(path, root, application, env)).workers:
-                return stated
-    return _of_mentions(root, application)
+                break
+        except Unreadable as exc:
+            detail = exc.detail.replace(f"{root}/", "")
+            faults.append(f"the services of {path.relative_to(root)}: {detail}")
+    else:
+        stated = _of_mentions(root, application)
+    return replace(stated, unused=[*faults, *stated.unused])
 
 
 def _of_compose(path: Path, root: Path, application: Found, env: Mapping[str, str]) -> Procfile:

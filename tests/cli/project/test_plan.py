@@ -177,3 +177,10 @@ def test_a_readme_gives_its_options_if_all_commands_agree(cli, tmp_path, options
     plan = cli("deploy shop --from . --dry-run").err
     assert ("queues=celery pool=solo (from README.md)" in plan) is is_taken
     assert ("a process for each core" in plan) is ("which differ" in plan) is not is_taken
+
+
+@pytest.mark.usefixtures("house")
+def test_the_plan_names_a_compose_file_that_cannot_be_read(cli, tmp_path):
+    (tmp_path / "compose.yml").write_text(COMPOSE.replace("  ", "\t"))
+    unused = cli("deploy shop --from . --dry-run").err.partition("not used")[2]
+    assert "not valid YAML" in unused
