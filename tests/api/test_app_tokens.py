@@ -211,9 +211,14 @@ def test_the_token_cannot_roll_back_to_before_the_user(branch):
     ok(client.put("/shop/instances/w1/", headers=ADMIN))
     ok(client.post("/shop/releases/", json={"arguments": "--uid shop"}, headers=ADMIN))
     assert "--uid" in client.post("/shop/rollback/", headers=CI).json["detail"]
+    assert (
+        client.put("/shop/instances/w1/", json={"arguments": "-E"}, headers=CI).status_code == 403
+    )
 
 
-def test_the_creation_warns_unless_the_app_has_its_own_user(separated):
+def test_the_creation_warns_unless_the_app_has_its_own_user(separated, monkeypatch):
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+
     def made(name, app):
         return separated.put(f"/cluster/tokens/{name}/?app={app}", headers=ADMIN)
 

@@ -244,4 +244,9 @@ def test_the_first_code_of_an_app_with_its_own_user_must_be_shipped():
         with pytest.raises(Forbidden):
             separation.check_change(empty, refused)
     specs = (shipped, in_place, replace(shipped, arguments="--uid 0"))
-    assert [bool(separation.warning_about("shop", it, ())) for it in specs] == [False, True, True]
+    assert [bool(separation.warning_about("shop", it, (), is_root=True)) for it in specs] == [
+        False,
+        True,
+        True,
+    ]
+    assert separation.warning_about("shop", shipped, (), is_root=False)

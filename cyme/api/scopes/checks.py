@@ -17,6 +17,7 @@ from cyme.models.bundles import with_one_place
 from cyme.models.changes import instance_spec_with, spec_with
 from cyme.models.parameters import check_changes
 from cyme.models.records import ReleaseState
+from cyme.models.releases import OPEN
 from cyme.models.worker_spec import WORKER_PARAMETERS, WorkerSpec
 from cyme.service.service import Service
 
@@ -144,7 +145,11 @@ def instance_change(it: Scoped) -> None:
     record = it.service.parts.records.instance(name or "")
     own = record.spec if record else WorkerSpec()
     changes = _of_workers(instance_changes(it.service, it.app, name, it.req.given))
-    check_change(own.over(it.spec), instance_spec_with(own, changes).over(it.spec))
+    specs, release = [it.spec], it.service.parts.records.release(it.app)
+    if release is not None and release.state in OPEN:  # the app may end up with either
+        specs += release.before.spec, release.after.spec
+    for spec in specs:
+        check_change(own.over(spec), instance_spec_with(own, changes).over(spec))
 
 
 def rollback(it: Scoped) -> None:

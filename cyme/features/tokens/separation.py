@@ -44,9 +44,14 @@ def check_change(before: WorkerSpec, after: WorkerSpec) -> None:
         )
 
 
-def warning_about(app: str, spec: WorkerSpec | None, instances: Iterable[WorkerSpec]) -> str:
-    """Return what the maker of an app's token must know. ``spec`` is None without such an app."""
-    if spec is not None and all(is_separated(it.over(spec)) for it in (spec, *instances)):
+def warning_about(
+    app: str, spec: WorkerSpec | None, instances: Iterable[WorkerSpec], *, is_root: bool
+) -> str:
+    """Return what the maker of an app's token must know. ``spec`` is None without such an app.
+
+    Only a branch of root can run code as another user.
+    """
+    if is_root and spec and all(is_separated(it.over(spec)) for it in (spec, *instances)):
         return ""
     subject = f"The code of {app} runs" if spec else f"There is no app {app} yet. It will run"
     return (

@@ -6,6 +6,7 @@ branches remove that copy when the token is revoked or expires.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
@@ -113,7 +114,12 @@ class ClusterTokens(UseCases):
         if app is None:
             return ""
         record, instances = self._records.app(app), self._records.instances_of(app)
-        return warning_about(app, record.spec if record else None, (it.spec for it in instances))
+        return warning_about(
+            app,
+            record.spec if record else None,
+            (it.spec for it in instances),
+            is_root=os.geteuid() == 0,
+        )
 
     def issue(
         self,
