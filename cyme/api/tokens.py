@@ -8,7 +8,8 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from cyme.api.inputs import DeletionParameters, Flag, Name, Text
+from cyme.api import inputs
+from cyme.api.inputs import Flag, Name, Text
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, created, path_of, reply
 from cyme.errors import InvalidRequest
@@ -62,7 +63,8 @@ class ClusterTokenParameters(msgspec.Struct, kw_only=True):
     app: Name | None = None
 
 
-class RevocationParameters(DeletionParameters, kw_only=True):
+# The released OpenAPI document refers to ``force`` by this name.
+class DeletionParameters(inputs.DeletionParameters, kw_only=True):
     """With ``cascade``, the tokens that the name has made end too, except the caller's."""
 
     cascade: Flag = False
@@ -173,7 +175,7 @@ class TokensResource(Resource):
         "Revoke a token on all branches",
         f"DELETE {_OF_CLUSTER}/{{name}}",
         role=Role.ADMIN,
-        takes=RevocationParameters,
+        takes=DeletionParameters,
     )
     def revoke_cluster_token(self, req: ApiRequest, name: str) -> RevocationReply:
         """Revoke all tokens of a name, also those of single branches."""
@@ -216,7 +218,7 @@ class TokensResource(Resource):
         "Revoke a token of a branch",
         f"DELETE {_ALL}/{{name}}",
         role=Role.ADMIN,
-        takes=DeletionParameters,
+        takes=inputs.DeletionParameters,
     )
     def revoke_token(self, req: ApiRequest, branch: str, name: str) -> Ok:
         """Revoke a token. Revoking the request's own token needs ``force``."""

@@ -119,6 +119,8 @@ class Judge:
             owns = (WorkerSpec(), *(each.spec for each in self._instances_of(app.name)))
             before, affected = app.spec, [(own.over(app.spec), own.over(spec)) for own in owns]
         for old, new in affected:
+            if old.bundle and new.user != old.user:  # without --uid, it has the branch's user
+                require(caller, Role.ADMIN, "change the user that shipped code runs as,")
             names = " and ".join(changed_connections(old, new))
             # An application has not loaded with the new URL, and only an administrator changes it.
             accepts = bool(names) and self._accepts_pickle(

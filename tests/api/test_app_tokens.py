@@ -9,7 +9,7 @@ from cyme.api.scopes.table import RULES
 from cyme.api.streaming import rows
 from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from tests.api.branch import ADMIN, TOKENS, client_of
+from tests.api.branch import ADMIN, OPERATOR, TOKENS, client_of
 from tests.api.routing import quick_app
 from tests.api.streams import serving
 from tests.api.test_roles import NAMES, PUBLIC, served
@@ -227,3 +227,12 @@ def test_the_creation_warns_unless_the_app_has_its_own_user(separated, monkeypat
     assert "can read the cluster's secret" in made("b", "shop").json["warning"]
     assert "no app shpo" in made("c", "shpo").json["warning"]
     assert [made("d", app).status_code for app in ("", "a:b")] == [400, 400]
+
+
+def test_an_operator_of_all_apps_cannot_remove_the_user_either(separated):
+    for path in ("/shop/", "/shop/releases/"):
+        assert separated.post(path, json={"arguments": "-E"}, headers=OPERATOR).status_code == 403
+    ok(separated.put("/shop/instances/w1/", json={"max_concurrency": 2}, headers=OPERATOR))
+    ok(separated.put("/blog/", json=SHIPPED | {"arguments": None}, headers=ADMIN))
+    ok(separated.post("/blog/releases/", json={"arguments": "--uid blog"}, headers=ADMIN))
+    assert "the user" in separated.post("/blog/rollback/", headers=OPERATOR).json["detail"]

@@ -7,6 +7,8 @@ from itertools import permutations
 import pytest
 
 from cyme.errors import Forbidden, TooLarge
+from cyme.features.diagnosis.rules.cluster import ClusterFacts, refuses_tokens, with_cluster
+from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.tokens import rules, separation
 from cyme.features.tokens.rules import (
     REMEMBERED_S,
@@ -250,3 +252,8 @@ def test_the_first_code_of_an_app_with_its_own_user_must_be_shipped():
         True,
     ]
     assert separation.warning_about("shop", shipped, (), is_root=False)
+
+
+def test_a_branch_that_refuses_tokens_is_a_finding_on_the_others_too():
+    facts = ClusterFacts(now=0.0, here="b1", observed=(refuses_tokens("b2", "it was away"),))
+    assert with_cluster(Diagnosis(), facts).summary.startswith("The branch b2 refuses the tokens")
