@@ -8,8 +8,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from cyme.api import inputs
-from cyme.api.inputs import Flag, Name, Text
+from cyme.api.inputs import DeletionParameters, Name, Text
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, created, path_of, reply
 from cyme.errors import InvalidRequest
@@ -61,13 +60,6 @@ class ClusterTokenParameters(msgspec.Struct, kw_only=True):
     role: Literal["viewer", "operator", "admin"] = "viewer"
     expires: _Life | None = None
     app: Name | None = None
-
-
-# The released OpenAPI document refers to ``force`` by this name.
-class DeletionParameters(inputs.DeletionParameters, kw_only=True):
-    """With ``cascade``, the tokens that the name has made end too, except the caller's."""
-
-    cascade: Flag = False
 
 
 class ClusterTokenReply(TokenReply, frozen=True):
@@ -180,10 +172,19 @@ class TokensResource(Resource):
     def revoke_cluster_token(self, req: ApiRequest, name: str) -> RevocationReply:
         """Revoke all tokens of a name, also those of single branches."""
         tokens, force = self._service.cluster_tokens, req.given["force"]
-        if req.given["cascade"]:
-            ended, unconfirmed = tokens.revoke_with_made(name, force=force, caller=req.caller)
-        else:
-            ended, unconfirmed = [], tokens.revoke(name, force=force, caller=req.caller)
+        unconfirmed = tokens.revoke(name, force=force, caller=req.caller)
+        return RevocationReply(unconfirmed, still_valid=tokens.made_by(name))
+
+    @operation(
+        "Revoke a token and those that it has made",
+        f"DELETE {_OF_CLUSTER}/{{name}}/cascade",
+        role=Role.ADMIN,
+        takes=DeletionParameters,
+    )
+    def revoke_with_made(self, req: ApiRequest, name: str) -> RevocationReply:
+        """Revoke a name and all that it has made, except the caller's token and what that made."""
+        tokens, force = self._service.cluster_tokens, req.given["force"]
+        ended, unconfirmed = tokens.revoke_with_made(name, force=force, caller=req.caller)
         return RevocationReply(unconfirmed, ended, tokens.made_by(name))
 
     @operation("List the tokens of a branch", f"GET {_ALL}", role=Role.ADMIN)
@@ -218,7 +219,7 @@ class TokensResource(Resource):
         "Revoke a token of a branch",
         f"DELETE {_ALL}/{{name}}",
         role=Role.ADMIN,
-        takes=inputs.DeletionParameters,
+        takes=DeletionParameters,
     )
     def revoke_token(self, req: ApiRequest, branch: str, name: str) -> Ok:
         """Revoke a token. Revoking the request's own token needs ``force``."""

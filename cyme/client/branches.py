@@ -156,8 +156,8 @@ class ClusterTokens:
         With ``cascade``, the tokens that the name has made end too. The answer names those in
         ``also_revoked``, and the others in ``still_valid``, if there are any.
         """
-        query = {"force": force or None, "cascade": cascade or None}
-        return self._calls.info("DELETE", path_of(*self._path, name), query=query)
+        path = path_of(*self._path, name, *(["cascade"] if cascade else []))
+        return self._calls.info("DELETE", path, query={"force": force or None})
 
     def invite(
         self,

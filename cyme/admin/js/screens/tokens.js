@@ -256,10 +256,8 @@ class TokensScreen {
     if (!sure) return;
     const query = { force: isMine };
     if (row.branch) await api.delete(api.path("branches", row.branch, "tokens", row.name), { query });
-    else
-      await api.delete(api.path("cluster", "tokens", row.name), {
-        query: { ...query, cascade: cascade.value() === "end" },
-      });
+    else if (cascade.value() === "end") await api.delete(api.path("cluster", "tokens", row.name, "cascade"), { query });
+    else await api.delete(api.path("cluster", "tokens", row.name), { query });
     toast(`${row.name} is revoked`);
     if (!isMine) await this.#load();
   }
