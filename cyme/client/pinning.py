@@ -14,8 +14,9 @@ import queue
 import ssl
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
+from typing import TypeVar
 
 from cyme.client.addresses import BranchAddress, address_of
 from cyme.client.calls import Calls
@@ -36,6 +37,8 @@ ATTEMPTS_BY_NAME = 3
 #: OpenSSL's codes for a certificate that is not valid yet, and for one that has expired.
 _OUT_OF_DATE = frozenset({9, 10})
 
+T = TypeVar("T")
+
 
 @dataclass(frozen=True, slots=True)
 class Pinned:
@@ -51,10 +54,6 @@ class Pinned:
         return self.calls.info("POST", "/cluster/login/", members={"secret": secret})
 
 
-#: An address, and the certificates of its cluster's authorities with the current one first.
-_Proof = tuple[BranchAddress, Sequence[str]]
-
-
 def fingerprint_of(certificate: str) -> str:
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(certificate)).hexdigest()
 
@@ -63,36 +62,55 @@ def fingerprint_of(certificate: str) -> str:
 def pinned(urls: Sequence[str], fingerprint: str) -> Iterator[Pinned]:
     """Yield the first branch that proves its identity, or raise the reason of the first URL."""
 
-    def prove(url: str) -> _Proof:
+    def fetch(address: BranchAddress) -> str:
+        with _explaining(address), closing(_connections(address, None)) as connections:
+            shown = {fingerprint_of(each): each for each in _shown(connections)}
+            # Encoding it anew drops any further certificate in the text.
+            return ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(shown[fingerprint]))
+
+    def verify(address: BranchAddress) -> Pinned:
+        # The connection stays open, because a load balancer may send the next one elsewhere.
+        connections = opened.enter_context(closing(_connections(address, known)))
+        with _explaining(address):
+            authority, *earlier = _shown(connections)
+        return Pinned(address, authority, Calls(connections), tuple(earlier))
+
+    known = _at_any(urls, fetch)
+    with ExitStack() as opened:
+        yield _at_any(urls, verify)
+
+
+def _at_any(urls: Sequence[str], ask: Callable[[BranchAddress], T]) -> T:
+    """Return the first answer from any address of some URLs."""
+
+    def ask_records(url: str) -> T:
         address = address_of(url)
         try:
             hosts = hosts_of(address)[:RECORDS_MAX]
         except (OSError, UnicodeError) as exc:
             raise _unreachable(address, "the name has no address") from exc
         hosts *= 1 if is_address(address.host) else ATTEMPTS_BY_NAME
-        return _first(lambda host: _proved(replace(address, via=host), fingerprint), hosts)
+        return _first(lambda host: ask(replace(address, via=host)), hosts)
 
     try:
-        address, (authority, *earlier) = _first(prove, urls)
+        return _first(ask_records, urls)
     except ConnectionFailed as exc:
         if len(urls) == 1:
             raise
         others = ", ".join(urls[1:])
         raise ConnectionFailed(f"{exc.detail} No branch answers at {others} either.") from exc
-    with closing(_connections(address, authority)) as connections:
-        yield Pinned(address, authority, Calls(connections), tuple(earlier))
 
 
-def _first(prove: Callable[[str], _Proof], places: Sequence[str]) -> _Proof:
-    """Return the first proof that succeeds, or raise the error of the first place."""
-    outcomes: queue.Queue[_Proof | None] = queue.Queue(len(places))
+def _first(ask: Callable[[str], T], places: Sequence[str]) -> T:
+    """Return the first answer, or raise the error of the first place."""
+    outcomes: queue.Queue[T | None] = queue.Queue(len(places))
     errors: dict[int, Exception] = {}
     done = threading.Event()
 
     def attempt(index: int) -> None:
         try:
             if not done.wait(index * STAGGER_S):
-                outcomes.put(prove(places[index]))
+                outcomes.put(ask(places[index]))
         except Exception as exc:  # noqa: BLE001 - top of a thread; the caller raises it
             errors[index] = exc
             outcomes.put(None)
@@ -101,19 +119,16 @@ def _first(prove: Callable[[str], _Proof], places: Sequence[str]) -> _Proof:
         # Each ends by its own timeout, and the command must not wait for a dead address.
         threading.Thread(target=attempt, args=(index,), daemon=True).start()
     for _ in places:
-        if proof := outcomes.get():
+        if (answer := outcomes.get()) is not None:
             done.set()
-            return proof
+            return answer
     raise errors[0]
 
 
-def _proved(address: BranchAddress, fingerprint: str) -> _Proof:
-    """Check that a server's certificate leads to the authority that has the fingerprint."""
+@contextmanager
+def _explaining(address: BranchAddress) -> Iterator[None]:
     try:
-        by_fingerprint = {fingerprint_of(each): each for each in _shown(address, None)}
-        # Encoding it anew drops any further certificate in the text.
-        known = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(by_fingerprint[fingerprint]))
-        return address, _shown(address, known)
+        yield
     except ConnectionFailed as exc:
         raise _explained(address, exc) from exc
     except Timeout as exc:
@@ -122,10 +137,9 @@ def _proved(address: BranchAddress, fingerprint: str) -> _Proof:
         raise _stranger(address) from exc
 
 
-def _shown(address: BranchAddress, authority: str | None) -> list[str]:
-    with closing(_connections(address, authority)) as connections:
-        calls = Calls(connections, timeout_s=PROOF_S, retries=0)
-        shown = calls.value("GET", "/cluster/authority/")
+def _shown(connections: Connections) -> list[str]:
+    """Return the certificates of a server's authorities, the current one first."""
+    shown = Calls(connections, timeout_s=PROOF_S, retries=0).value("GET", "/cluster/authority/")
     return [str(each) for each in (shown["certificate"], *shown.get("earlier", ()))]
 
 

@@ -27,7 +27,7 @@ def rotate(keyring):
     return keyring.secret
 
 
-@pytest.mark.parametrize("turns_of_a", combinations(range(6), 3))
+@pytest.mark.parametrize("turns_of_a", list(combinations(range(6), 3)))
 def test_two_proposers_never_switch_to_different_secrets(tmp_path, turns_of_a):
     """Each step opens the keyrings anew, as after a crash."""
 

@@ -23,6 +23,8 @@ SAMPLES = {
     "result-backend": ("redis://one/1", "redis://two/1"),
     "allowed-host": ("one.example", "two.example"),
     "webhook-allow": ("private", "10.0.0.0/8"),
+    "usual-address": ("10.0.0.1", "10.0.0.2"),
+    "cluster-address": ("one", "two:443"),
     "loglevel": ("debug", "error"),
     "uid": ("1", "2"),
     "gid": ("1", "2"),

@@ -57,6 +57,7 @@ def _rotated(session: Session, *, dry_run: bool) -> Info:
             if (action := _described(plan)) != accepted:
                 session.confirm(action[0].upper() + action[1:], MANY)
                 accepted, began = action, time.monotonic()
+            session.learn_branches()  # a repetition needs another branch if this one dies
             return membership.rotate_secret(shut_out=plan["shut_out"])
         except Unavailable as exc:
             time.sleep(_SETTLING_POLL_S)

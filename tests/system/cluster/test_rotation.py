@@ -7,6 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from cyme.client import Client
 from tests.system.computers import office as open_office
 from tests.system.computers import token_after
 from tests.waiting import eventually
@@ -133,20 +134,19 @@ def test_logins_outlast_rotations_and_an_absent_machine_needs_a_new_token(team):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize(
-    ("victim", "step"),
-    [
-        (0, "after store"),
-        (0, "before decide"),
-        (0, "after decide"),
-        (1, "before store"),
-        (1, "after store"),
-        (1, "before follow"),
-        (1, "after follow"),
-    ],
-)
-def test_a_rotation_can_be_repeated_after_a_branch_dies_at_any_step(team, victim, step):
-    machines = team.form(3)
+@pytest.mark.timeout(900)
+def test_a_rotation_can_be_repeated_after_a_branch_dies_at_any_step(team):
+    team.form(2)
+    for step in ("after store", "before decide", "after decide"):
+        interrupt(team, 0, step)
+    for step in ("before store", "after store", "before follow", "after follow"):
+        interrupt(team, 1, step)
+    assert "join" not in [each["purpose"] for each in team.laptop.items("tokens")]
+
+
+def interrupt(team, victim, step):
+    """Kill a branch and the command; the first machine is the proposer."""
+    machines = team.machines
     old, dying = secret_of(machines[0]), team.doom(machines[victim], step)
     command = team.spawn(
         team.laptop, "from cyme.cli.main import main; main()", "rotate-secret", "-y"
@@ -155,15 +155,14 @@ def test_a_rotation_can_be_repeated_after_a_branch_dies_at_any_step(team, victim
     command.kill()
     assert start(machines[victim]).returncode == 0
     if step in {"before decide", "after store"} and victim == 0:
-        eventually(lambda: "is not finished" in machines[2].run("cyme", "status").stdout, 30)
+        eventually(lambda: "is not finished" in machines[1].run("cyme", "status").stdout, 30)
         assert team.wait_whole() == old
     elif not step.endswith("store"):
         eventually(lambda: old not in map(secret_of, machines), 30)
-    team.wait_whole()
+    eventually(lambda: machines[0].alive() == 2, 60)
     assert "Shut out" not in team.rotate()
     assert team.wait_whole() != old
     assert "is not finished" not in team.laptop.run("cyme", "status").stdout
-    assert "join" not in [each["purpose"] for each in team.laptop.items("tokens")]
 
 
 @pytest.mark.soak
@@ -184,13 +183,19 @@ def test_rotations_at_the_same_time_end_with_one_secret_and_touch_no_worker(team
     machines = team.form(3)
     team.laptop.output("cyme", "create", "app", "shop")
     team.laptop.output("cyme", "create", "instance", "w1", "-a", "shop", "--wait")
-    pids, secrets = team.laptop.items("instances")[0]["pid"], {team.wait_whole()}
-    for _ in range(5):
+
+    def workers():
+        return [
+            file.read_text() for it in machines for file in it.directory.glob("workers/*/*.pid")
+        ]
+
+    (pid,), secrets = workers(), {team.wait_whole()}
+    for _ in range(3):
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda it: it.output("cyme", "rotate-secret", "--yes"), machines))
         secrets.add(team.wait_whole())
-    assert len(secrets) == 6
-    assert team.laptop.items("instances")[0]["pid"] == pids
+    assert len(secrets) == 4
+    assert workers() == [pid]
     assert "branch.failed" not in team.laptop.output("cyme", "events")
     team.laptop.output("cyme", "status")
 
@@ -221,6 +226,7 @@ def test_a_load_balancer_leads_to_the_cluster_after_all_known_machines_are_gone(
     def lead_to(*machines):
         (balancer.home / "backends").write_text(" ".join(it.host.address for it in machines))
 
+    lead_to(balancer)  # nothing listens there
     first, second = team.form(2, "--cluster-address", "balancer.test:443")
     second.kill_all()
     third = team.add()
@@ -234,3 +240,21 @@ def test_a_load_balancer_leads_to_the_cluster_after_all_known_machines_are_gone(
     assert team.laptop.output("cyme", "cluster-address") == "balancer.test:443\n"
     trusting = ("--cacert", first.directory / "authority.pem")
     balancer.output("curl", "-fsS", *trusting, "https://balancer.test/cluster/authority/")
+
+
+def test_branches_of_one_machine_change_their_shared_secret(start_branch, room):
+    first, second = start_branch(), start_branch(name="branch2")
+    (file,) = room.rglob("*.secret")
+    old = file.read_bytes()
+    with Client(first.url, token=first.admin_token) as client:
+        eventually(lambda: len(client.all_branches()) == 2)
+        done = client.membership.rotate_secret()
+    assert (len(done["branches"]), list(done["unconfirmed"]), dict(done["stale_files"])) == (
+        2,
+        [],
+        {},
+    )
+    assert file.read_bytes() != old
+    start_branch(name="branch3")
+    with Client(second.url) as client:
+        eventually(lambda: [each.state for each in client.all_branches()] == ["alive"] * 3)

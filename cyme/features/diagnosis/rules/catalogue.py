@@ -110,7 +110,7 @@ CATALOGUE: Final = {
     # These stop no task, so they wake nobody.
     Cause.ADDITION_MISSING: Entry(older=Cause.SENT_ELSEWHERE),
     Cause.BRANCH_FENCED: Entry(),
-    Cause.ROTATION_UNFINISHED: Entry(older=Cause.BRANCH_FENCED),
+    Cause.ROTATION_UNFINISHED: Entry(),
     Cause.TOKENS_REFUSED: Entry(),
     Cause.CLOCK_DIFFERS: Entry(observed=(AlertKind.CLOCK_DIFFERS,)),
     Cause.ALERT_UNDELIVERED: Entry(observed=(AlertKind.ALERT_UNDELIVERED,)),

@@ -140,6 +140,11 @@ def _refusing(facts: ClusterFacts) -> Iterator[Finding]:
     return (each for each in facts.observed if each.cause is Cause.TOKENS_REFUSED)
 
 
+def _unfinished_rotation(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield it once, although all branches report it after its proposer has gone."""
+    yield from [each for each in facts.observed if each.cause is Cause.ROTATION_UNFINISHED][:1]
+
+
 def _is_well(worker: WorkerFacts) -> bool:
     if worker.state in STARTING:
         return not worker.failures and worker.state_s <= USUAL_START_S_MAX + worker.loading_s
@@ -185,6 +190,7 @@ CLUSTER_RULES: Final[tuple[Rule[ClusterFacts], ...]] = (
     silent_branches,
     _fenced,
     _refusing,
+    _unfinished_rotation,
     _instances_down,
     _observed,
 )
