@@ -53,6 +53,8 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     go(page, key="b")
     line = page.get_by_role("row", name=re.compile("branch2"))
     expect(line).to_contain_text("just now")
+    # Without an instance, the failure would soon be only a note.
+    first.put("/shop/instances/spare/", branch="branch2", is_enabled=False)
     second.kill()
     expect(line).to_contain_text("failed", timeout=FAILED_MS)
     expect(line.get_by_role("link", name=re.compile("Open page"))).to_have_count(0)
@@ -70,6 +72,8 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     expect(page.get_by_text(re.compile("^Memory of its workers\u2013$"))).to_be_visible()
     expect(page.get_by_role("link", name=re.compile("Open its page"))).to_have_count(0)
     found["a branch that failed"] = barriers(page, axe)
+    assert first.ask("DELETE", "/shop/instances/spare/?force=true").status < 300
+    expect(page.get_by_text("This branch is gone")).to_be_visible(timeout=FAILED_MS)
     press(page, "Delete")
     press(page.get_by_role("dialog", name="Delete branch2?"), "Delete")
     told(page, "branch2 is deleted")

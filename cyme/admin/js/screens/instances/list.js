@@ -212,7 +212,7 @@ class InstanceList {
     this.tally.update(this.table);
   }
 
-  #take({ changed, gone }) {
+  #take(/** @type {{changed: Set<string>, gone: Set<string>}} */ { changed, gone }) {
     if (this.table.rows().length === 0 || this.context.live.failures.instances) {
       this.#all();
       return;
