@@ -202,7 +202,7 @@ async function mountOne(root, /** @type {Context} */ { api, live, href, session,
     } else if (row) for (const part of parts) part.update();
     const signature = row ? [row.state, row.drained, row.accused_by, row.url] : [live.failures.branches];
     refill(buttons, signature, () => row && actions(row, { api, session, live }));
-    refill(news, signature, () => (row ? story(row) : absent(id, { href, live })));
+    refill(news, [...signature, row?.gone, !row?.instances], () => (row ? story(row) : absent(id, { href, live })));
   };
   fill(container, news, details);
   show();
