@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from cyme.cli.exits import BadUsage, did_you_mean
-from cyme.cli.kinds import CONSUMERS, KINDS, QUEUES, ResourceKind
+from cyme.cli.kinds import AUDIT, CONSUMERS, KINDS, QUEUES, ResourceKind
 
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}
 #: The types that may prefix a queue's name. ``a/b`` is a queue's name, not the app ``b``.
 _BEFORE_QUEUES = {*QUEUES.names, *(each for kind in KINDS for each in (kind.plural, kind.singular))}
+_BEFORE_QUEUES -= set(AUDIT.names)  # ``audit/logins`` was a queue's name before that type came
 
 
 def kind_named(word: str) -> ResourceKind:
