@@ -131,7 +131,7 @@ class Joining(UseCases):
 
     def end_join_tokens(self, names: Iterable[str], *, caller: Caller) -> None:
         """Take join tokens off the list. A new secret has made them useless already."""
-        revoked = set(names).intersection(self.join_tokens(caller=caller))
+        revoked = set(self.join_tokens(caller=caller)).intersection(names)
         for_all(
             revoked,
             lambda name: self._tokens.revoke(name, caller=caller),

@@ -58,7 +58,6 @@ class Rotation(UseCases):
         self._proposing = Semaphore()
         self._without_chain: set[BranchId] = set()
 
-    @property
     def _secrets(self) -> Secrets:
         if self._given is None:
             raise Conflict("Only a running branch can change the cluster's secret.")
@@ -118,7 +117,7 @@ class Rotation(UseCases):
 
     def _switch(self, branches: Collection[BranchId]) -> bool:
         """Offer a secret and switch to it; return False if a concurrent offer has won."""
-        secrets, here = self._secrets, self._peers.here
+        secrets, here = self._secrets(), self._peers.here
         infos = map(self._peers.info, sorted(branches, key=lambda each: each != here))
         offer = secrets.propose(here, [it.address for it in infos if it and it.address])
         stored = self._peers.ask_all(
@@ -148,7 +147,7 @@ class Rotation(UseCases):
         def ask(branch: BranchId) -> SecretStanding:
             while True:
                 standing = self._peers.ask(branch, self.secret_standing_here, timeout_s=timeout_s)
-                if standing.fingerprint == self._secrets.fingerprint:
+                if standing.fingerprint == self._secrets().fingerprint:
                     return standing
                 gevent.sleep(_SWITCH_POLL_S)
 
@@ -156,12 +155,12 @@ class Rotation(UseCases):
 
     def learn_chain(self) -> None:
         """Fetch the earlier authorities, without which a new branch would refuse old logins."""
-        if self._secrets.lacks_chain:
+        if self._secrets().lacks_chain:
             others = set(self._peers.others())
             chains = self._peers.ask_all(
                 others - self._without_chain, self.authority_chain_here, timeout_s=SHARE_TIMEOUT_S
             )
-            self._secrets.learn_chain(max(chains.values(), key=len, default=()))
+            self._secrets().learn_chain(max(chains.values(), key=len, default=()))
             self._without_chain = others & {*self._without_chain, *chains}
 
     def findings(self) -> list[Finding]:
@@ -183,17 +182,17 @@ class Rotation(UseCases):
     @remote(writes=False)
     def secret_standing_here(self) -> SecretStanding:
         return SecretStanding(
-            fingerprint=self._secrets.fingerprint,
+            fingerprint=self._secrets().fingerprint,
             present=tuple(self._peers.present()),
             parted=tuple(each for each in self._parted() if self._peers.info(each)),
-            has_offer=bool(self._secrets.offers),
-            stale_file=self._secrets.stale_file,
+            has_offer=bool(self._secrets().offers),
+            stale_file=self._secrets().stale_file,
         )
 
     @remote(writes=True, is_idempotent=True)
     def store_secret_here(self, offer: SecretOffer) -> None:
-        self._secrets.store(offer)
+        self._secrets().store(offer)
 
     @remote(writes=False)
     def authority_chain_here(self) -> tuple[Succession, ...]:
-        return self._secrets.chain
+        return self._secrets().chain
