@@ -75,7 +75,8 @@ class Rotation(UseCases):
                 f"Cyme 0.4 or earlier runs on {listed(old)}, and cannot change its secret. Nothing "
                 "was changed. Upgrade all branches first."
             )
-        if parted := sorted({it for each in standings.values() for it in each.parted}):
+        # The evidence outlasts a restart for some seconds, and a present branch gets the offer.
+        if parted := sorted({it for each in standings.values() for it in each.parted} - {*present}):
             raise Conflict(
                 f"A partition separates {listed(parted)} from other branches. Nothing was changed. "
                 "Repair the network first. To shut a branch out, run 'cyme delete branch' first."

@@ -135,12 +135,18 @@ def test_logins_outlast_rotations_and_an_absent_machine_needs_a_new_token(team):
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-def test_a_rotation_can_be_repeated_after_a_branch_dies_at_any_step(team):
+@pytest.mark.parametrize(
+    ("victim", "steps"),
+    [
+        (0, ("after store", "before decide", "after decide")),
+        (1, ("before store", "after store", "before follow", "after follow")),
+    ],
+    ids=["proposer", "follower"],
+)
+def test_a_rotation_can_be_repeated_after_a_branch_dies_at_any_step(team, victim, steps):
     team.form(2)
-    for step in ("after store", "before decide", "after decide"):
-        interrupt(team, 0, step)
-    for step in ("before store", "after store", "before follow", "after follow"):
-        interrupt(team, 1, step)
+    for step in steps:
+        interrupt(team, victim, step)
     assert "join" not in [each["purpose"] for each in team.laptop.items("tokens")]
 
 
