@@ -218,7 +218,7 @@ class InstanceList {
       return;
     }
     const { instances } = this.context.live;
-    this.table.change([...changed].map((key) => instances.get(key)).filter(Boolean), gone);
+    this.table.change([...changed].map((key) => instances.get(key)).filter(Boolean), [...gone]);
     fill(this.trouble);
     this.#options();
     this.tally.update(this.table);
