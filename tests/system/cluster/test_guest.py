@@ -286,8 +286,15 @@ def test_a_service_of_root_keeps_shipped_code_from_its_secrets(guest):
     assert guest.run("stat -c %U /srv/marks/* | sort -u") == "shop"
     assert "denied" in guest.attempt("cyme exec shop -- ls /var/lib/cyme/branch").stderr
     earlier = worker(guest)
-    guest.run("systemctl restart cyme-branch")
+    guest.run("cyme-branch upgrade --timeout 600")
     begin_task(guest, "second")
     assert worker(guest) == earlier
     guest.cycle("systemctl reboot")
     assert has_ended(guest, "second")
+
+
+def test_a_backup_is_restored_as_a_service(guest):
+    guest.run(f"CYME_BROKER={BROKER} {INIT}; cyme create app shop; cyme backup /root/backup")
+    reset(guest)
+    assert "under the user cyme" in guest.run("cyme-branch restore /root/backup")
+    assert "shop" in guest.run("cyme get apps")
