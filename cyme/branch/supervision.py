@@ -42,6 +42,7 @@ from cyme.supervisor.predecessors import Predecessors
 from cyme.supervisor.recovery import TaskRecovery
 from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
+from cyme.supervisor.substitutes import Substitutes
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
 from cyme.text.words import listed
@@ -112,6 +113,8 @@ def start_supervisor(
     lifetimes.run(turns)
     predecessors = Predecessors(cluster.peers)
     lifetimes.run(predecessors)
+    substitutes = Substitutes(brokers, cluster.members.unmet)
+    lifetimes.run(substitutes)
     embedded = EmbeddedApps(records, applications, base.default.broker, cluster.peers)
     instances = ManagedInstances(
         records=records,
@@ -125,6 +128,7 @@ def start_supervisor(
         keeps=cluster.driver.keeps,
         on_standby=cluster.driver.on_standby,
         predecessors=predecessors,
+        substitutes=substitutes,
         why_misplaced=embedded.why_misplaced,
         spec_in_use=applications.spec_in_use,
     )

@@ -148,6 +148,10 @@ class ClusterMembers:
     def remembered(self) -> Sequence[BranchId]:
         return self._node.remembered()
 
+    def unmet(self) -> Sequence[BranchId]:
+        """Return the branches of the last life of which this one has heard nothing since."""
+        return [each for each in self.remembered() if self._cluster.members.get(each) is None]
+
     def _info(self, statement: Statement) -> BranchInfo:
         now, wall = self.clock.monotonic(), self.clock.wall()
         me = statement.branch == self._cluster.me

@@ -275,6 +275,7 @@ class ActionRunner:
 
         A standby worker's start ends here, so all other checks come first.
         """
+        self._instances.look_for_substitute(managed)
         branch = self._instances.predecessor_on(managed)
         if why := decide.predecessor_wait(managed.desired, managed.memory, branch):
             if managed.launch is not None and (obstacle := self._workers.obstacle(managed.launch)):

@@ -43,6 +43,7 @@ from cyme.supervisor.managed_instance import ManagedAs, ManagedInstance
 from cyme.supervisor.predecessors import Predecessors
 from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.state import Decision, Leaving, Memory, Stop
+from cyme.supervisor.substitutes import Substitutes
 
 #: A worker that survived the branch's absence is held this long without a decision, in seconds.
 #: That is longer than the branches need to agree on its owner.
@@ -60,6 +61,7 @@ class ManagedInstances:
             this branch is about to own it again.
         on_standby: Called once for every preparation: the instance, whether its worker runs, why.
         predecessors: Asks other branches for workers; None where there are no others.
+        substitutes: Pings the workers of branches that cannot be asked; None likewise.
         why_misplaced: Returns why the worker of an instance must not run on this machine.
     """
 
@@ -78,6 +80,7 @@ class ManagedInstances:
         on_standby: Callable[[Instance, bool, str], None],
         spec_in_use: SpecInUse = explicit_spec,
         predecessors: Predecessors | None = None,
+        substitutes: Substitutes | None = None,
         why_misplaced: Callable[[Instance], str],
     ) -> None:
         self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
@@ -85,6 +88,7 @@ class ManagedInstances:
         self.is_unfenced, self.spec_in_use = is_unfenced, spec_in_use
         self._defaults, self._default_broker = defaults, default_broker
         self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors
+        self._substitutes = substitutes
         self.by_name: dict[str, ManagedInstance] = {}
         self._is_emptied = False  # whether all workers must stop
         #: The instances whose workers are prepared here; None once the result is reported.
@@ -195,9 +199,12 @@ class ManagedInstances:
     def predecessor_on(self, managed: ManagedInstance) -> str:
         """Return the branch whose worker has to end before one may start here; or nothing."""
         desired = managed.desired
+        is_ours = managed.managed_as is ManagedAs.OURS
+        if is_ours and self._substitutes and (branch := self._substitutes.branch_of(managed.name)):
+            return branch
         if not (desired.is_exclusive and desired.runs) or managed.memory.process is not None:
             return ""
-        if managed.managed_as is not ManagedAs.OURS:
+        if not is_ours:
             return managed.record.owner
         if not managed.may_run_elsewhere or self._predecessors is None or not self.is_unfenced():
             return ""
@@ -206,6 +213,11 @@ class ManagedInstances:
         self._forget_predecessor(managed)
         managed.may_run_elsewhere = False
         return ""
+
+    def look_for_substitute(self, managed: ManagedInstance) -> None:
+        """Find out whether another branch has taken an instance over unnoticed. This may wait."""
+        if self._substitutes and not (managed.memory.starts or managed.record.pinned):
+            self._substitutes.look_for(managed.name, managed.broker)
 
     def _forget_predecessor(self, managed: ManagedInstance) -> None:
         if self._predecessors is not None:

@@ -72,6 +72,13 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     expect(page.get_by_text(re.compile("^Memory of its workers\u2013$"))).to_be_visible()
     expect(page.get_by_role("link", name=re.compile("Open its page"))).to_have_count(0)
     found["a branch that failed"] = barriers(page, axe)
+    _delete_the_failed_branch(first, page)
+
+    assert page.evaluate("window.isTheSame")
+    assert {place: words for place, words in found.items() if words} == {}
+
+
+def _delete_the_failed_branch(first, page):
     assert first.ask("DELETE", "/shop/instances/spare/?force=true").status < 300
     expect(page.get_by_text("This branch is gone")).to_be_visible(timeout=FAILED_MS)
     press(page, "Delete")
@@ -81,6 +88,3 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     page.get_by_role("link", name="All branches").click()
     expect(page.get_by_role("row")).to_have_count(2)
     assert first.get("/branches/") == ["branch1"]
-
-    assert page.evaluate("window.isTheSame")
-    assert {place: words for place, words in found.items() if words} == {}

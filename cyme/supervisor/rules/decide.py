@@ -317,7 +317,8 @@ def _absent(case: Situation, memory: Memory) -> Decision:
 def predecessor_wait(desired: DesiredState, memory: Memory, branch: str) -> str:
     """Return which earlier worker has to end before the next one starts, in words; or nothing."""
     if branch:
-        return f"waiting for its worker on branch {branch!r} to end (stop-first)"
+        cause = "stop-first" if desired.is_exclusive else "that branch cannot be reached"
+        return f"waiting for its worker on branch {branch!r} to end ({cause})"
     # The ban on overlap may have become known only after the old worker handed over.
     if memory.leaving and memory.is_replacing and not desired.may_overlap:
         pid = memory.leaving[-1].process.pid

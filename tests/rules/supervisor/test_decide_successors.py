@@ -77,7 +77,10 @@ def test_a_hung_worker_from_an_earlier_restart_keeps_no_later_one_from_starting(
 def test_a_worker_waits_for_the_one_on_another_branch():
     walk = Walk()
     assert walk.see(sees(None, predecessor_on="b2")) == ()
-    assert walk.reason == "waiting for its worker on branch 'b2' to end (stop-first)"
+    assert (
+        walk.reason
+        == "waiting for its worker on branch 'b2' to end (that branch cannot be reached)"
+    )
     assert walk.see() == (Start(),)
 
 

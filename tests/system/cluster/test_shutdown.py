@@ -76,3 +76,16 @@ def test_an_upgrade_fails_until_the_branch_reaches_another(pair):
     for _ in range(2):
         done = second.run("cyme-branch", "upgrade", "--timeout", 8)
         assert (done.returncode, "compare its records with m1" in done.stderr) == (1, True)
+
+
+@pytest.mark.soak
+def test_a_machine_that_boots_into_a_partition_starts_no_second_worker(pair):
+    office, first, second, token = pair
+    second.output("cyme-branch", "shutdown", "-D", second.directory)
+    eventually(lambda: runs_on(first, "m1"), 60)
+    office.network.cut(first.host, second.host)
+    second.output("cyme-branch", "join", token)
+    eventually(lambda: "on branch 'm1'" in second.items("instances")[0]["reason"], 45)
+    assert not list(second.directory.glob("workers/w1/*.pid"))
+    office.network.heal()
+    eventually(lambda: runs_on(first, "m2"), 120)
