@@ -329,6 +329,10 @@ class Applications(UseCases):
         named = next((spec for spec in every if spec.application_name is not None), WorkerSpec())
         return source_of(named, OWN_PYTHON)
 
+    def awaits_build(self, app: App) -> bool:
+        """Return whether this branch still builds an app's code, as after its join."""
+        return self._known.builds.is_pending(self.source_of(app))
+
     def sender_of(self, app: App, timeout_s: float) -> ApplicationSource:
         """Return how to run an app's application on this machine to send tasks.
 

@@ -99,3 +99,12 @@ def test_another_machine_is_asked_about_its_own_embedded_broker(house, monkeypat
     own, foreign = (diagnoses.diagnosis_here(each, None, timeout_s=3) for each in keys)
     assert own.basis == foreign.basis
     assert foreign != diagnoses.diagnosis_here("redis://other:1/0", None, timeout_s=3)
+
+
+@pytest.mark.parametrize("other", ["b2", "b3"])
+def test_each_machine_reads_the_events_of_its_own_broker(house, monkeypatch, other):
+    monkeypatch.setattr("cyme.peers.ranking._weight", lambda _key, branch: branch.encode())
+    house.put()
+    house.admin.instances.put("shop", "w2", {})
+    house.give_away("w2", other)
+    assert house.service.telemetry.collecting.leaders() == {"b1"}

@@ -123,7 +123,7 @@ class BeatSchedules(UseCases):
             self._applications.at(app, self.follow_beat_here, timeout_s=READ_TIMEOUT_S)
         except CymeError as exc:
             logger.info("cannot compare the schedules of %s now: %s", app.name, exc.detail)
-            if exc.suggests(AWAIT_LOAD):
+            if exc.suggests(AWAIT_LOAD) or self._applications.awaits_build(app):
                 return
             if isinstance(exc, WorkerStartFailed | Conflict):
                 self._retry_at[app.name] = self._clock.monotonic() + RETRY_S

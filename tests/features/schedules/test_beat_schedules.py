@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.application.builds import Builds
 from cyme.errors import BrokerUnavailable, Conflict, NotSupported, WorkerStartFailed
 from cyme.features.schedules.beat import FOLLOW_S, RETRY_S
 from cyme.features.schedules.rules.beat_entries import missed_run
@@ -245,3 +246,15 @@ def test_it_takes_an_application(house):
     house.admin.apps.put("plain", {})
     with pytest.raises(NotSupported, match="no application"):
         house.operator.beat_schedules.take_over("plain", dry_run=True)
+
+
+def test_a_branch_that_still_builds_the_code_reports_no_fault(house, monkeypatch):
+    house.tasks.beat = beat_with(entry(), source="django", version="1")
+    take_over(house)
+    house.tasks.failure = WorkerStartFailed("This branch has not built the bundle yet.")
+    monkeypatch.setattr(Builds, "is_pending", lambda *_: True)
+    house.service.beat_schedules.follow()
+    assert "schedule.refused" not in house.kinds()
+    monkeypatch.undo()
+    house.service.beat_schedules.follow()
+    assert "schedule.refused" in house.kinds()
