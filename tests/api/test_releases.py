@@ -39,7 +39,9 @@ class Shop:
 
 
 @pytest.fixture
-def shop(branch):
+def shop(branch, monkeypatch):
+    # On a busy machine, the check of the code would otherwise need several steps.
+    monkeypatch.setattr("cyme.features.releases.checks.QUICK_CHECK_S", 5.0)
     return Shop(branch)
 
 

@@ -7,11 +7,12 @@ from dataclasses import replace
 import pytest
 
 from cyme.cli.exits import Exit
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
+from cyme.features.diagnosis.rules.cluster import ClusterFacts, refuses_tokens, with_cluster
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
 from cyme.features.diagnosis.rules.observations import WORDS, observed
 from cyme.features.diagnosis.rules.workflows import due_steps
+from cyme.features.rotation.use_cases import unfinished
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.limits import TaskLimit
@@ -71,6 +72,7 @@ def of_deviations():
 
 
 def of_cluster():
+    yield from (refuses_tokens(BRANCH_ID, "it was away"), unfinished(BRANCH_ID))
     for cause, words in WORDS.items():
         yield observed(cause, SUBJECTS.get(words.about, BRANCH_ID), "so", "shop")
     failed = BranchInfo(id="b1", state=BranchState.FAILED)

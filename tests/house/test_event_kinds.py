@@ -22,7 +22,7 @@ _CHOSEN = re.compile(
 #: records, of schedules, of alerts and of tasks.
 _MADE = {
     *(f"branch.{word}" for word in ("joined", "returned", "suspect", "failed", "leaving")),
-    *(f"branch.{word}" for word in ("left", "deleted")),
+    *(f"branch.{word}" for word in ("left", "deleted", "gone")),
     *(f"instance.{word}" for word in ("moved", "not-moved", "taken-back", "not-taken-back")),
     *(f"instance.{word}" for word in ("pending", "unknown", "unresponsive")),
     *(f"schedule.{word}" for word in ("created", "changed", "refused", "skipped")),
@@ -59,5 +59,5 @@ def _subjects(kinds):
     return {kind.partition(".")[0] for kind in kinds} & {
         *("instance", "app", "queue", "branch", "cluster", "broker", "token", "session"),
         *("schedule", "schedules", "scaling", "release", "limit", "command"),
-        *("alert", "task", "tasks", "worker"),
+        *("alert", "task", "tasks", "worker", "secret", "address"),
     }

@@ -169,16 +169,7 @@ class Rotation(UseCases):
         if self._given is None or not self._given.offers or self._proposing.locked():
             return []
         proposer = self._given.offers[-1].proposer
-        if proposer in self._peers.others():
-            return []
-        return [
-            Finding(
-                cause=Cause.ROTATION_UNFINISHED,
-                reason=f"The change of the secret that {proposer} has begun is not finished.",
-                advice="The old secret and the join tokens still work. Run 'cyme rotate-secret'.",
-                observation="the old secret is still in use",
-            )
-        ]
+        return [] if proposer in self._peers.others() else [unfinished(proposer)]
 
     @remote(writes=False)
     def secret_standing_here(self) -> SecretStanding:
@@ -197,3 +188,12 @@ class Rotation(UseCases):
     @remote(writes=False)
     def authority_chain_here(self) -> tuple[Succession, ...]:
         return self._secrets().chain
+
+
+def unfinished(proposer: str) -> Finding:
+    return Finding(
+        cause=Cause.ROTATION_UNFINISHED,
+        reason=f"The change of the secret that {proposer} has begun is not finished.",
+        advice="The old secret and the join tokens still work. Run 'cyme rotate-secret'.",
+        observation="the old secret is still in use",
+    )

@@ -385,6 +385,12 @@ def test_access(desk, office):
     desk.play("access")
 
 
+def test_rotate_secret(desk, office):
+    desk.run(f"CYME_BROKER={office.broker} cyme-branch init --id m1")
+    desk.run("cyme invite --machine autoscaling")
+    desk.play("rotate-secret")
+
+
 def test_proxy(desk):
     desk.play("proxy")
 
