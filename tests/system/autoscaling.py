@@ -70,15 +70,19 @@ class Group:
         )
 
     def remove(self, name, how):
+        """Return the moment at which the machine fell silent."""
         machine = self.machines.pop(name)
         if how == "power-off":
             machine.output("cyme-branch", "shutdown", "--instance-dir", machine.directory)
         elif how == "leave":
             machine.output("cyme-branch", "leave", "--yes")
             assert not [path for path, data in machine.files().items() if SECRET.encode() in data]
-        self.company.office.power_off(machine)
+        gone_at = time.time()
+        self.company.office.network.silence(machine.host)
+        machine.kill_all()
         self.company.office.network.unplug(machine.host)
         self._update_name()
+        return gone_at
 
     def _update_name(self):
         self.company.office.network.name(NAME, *(each.host for each in self.machines.values()))

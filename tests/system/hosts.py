@@ -164,6 +164,11 @@ class Network:
         self._names[name] = hosts
         self._tell_names()
 
+    def silence(self, host):
+        """Let nothing through to or from a host, from one moment on."""
+        ends = (f'{side}ifname "{host.name}"' for side in "io")
+        self._filter("".join(f"add rule bridge cuts forward {each} drop\n" for each in ends))
+
     def unplug(self, host):
         """Take a host away with its connections, so that no peer learns of their end."""
         _run("ip", "-n", self._bridge, "link", "delete", host.name)

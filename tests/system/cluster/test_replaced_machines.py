@@ -49,8 +49,7 @@ def replace_machine(group, how):
     """Replace the oldest machine with a worker; return the seconds until its workers were back."""
     instances, began = group.laptop.items("instances"), time.time()
     name = next(it for it in group.machines if any(each["branch"] == it for each in instances))
-    group.remove(name, how)
-    gone_at, own = time.time(), [each for each in instances if each["branch"] == name]
+    gone_at, own = group.remove(name, how), [each for each in instances if each["branch"] == name]
     group.fill()
     back_s = await_workers(group, own, began) - gone_at
     print(
