@@ -35,7 +35,7 @@ from look import look
 @app.task(name="look")
 def look_around():
     import late
-    print("the key is", os.environ["SECRET_KEY"])
+    print("the key is " + os.environ["SECRET_KEY"])
     look("task")
 """
 
