@@ -12,7 +12,7 @@ import pytest
 import redis
 
 #: Running branches and workers change these by themselves: remote control, events and the lease.
-_TRAFFIC = ("pidbox", "celeryev", "cyme.schedules.", "cyme.events", "unacked_mutex")
+_TRAFFIC = ("pidbox", "celeryev", "cyme.schedules.", "cyme.events", "unacked_mutex", ".turn")
 
 #: The same for the files of a branch; its records are compared by their content.
 _RUNNING = (

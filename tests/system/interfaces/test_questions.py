@@ -31,6 +31,7 @@ DRY_RUNS = {
     "rebalance": ("", "branch2"),
     "retry": ("-a shop --name shop.fail", "1"),
     "rollback": ("shop", "RELEASED"),
+    "rotate-secret": ("", "branch2"),
     "take-over": ("idle", "water"),
 }
 
