@@ -88,7 +88,13 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     found = with_cluster(Diagnosis(), facts)
     findings = [reply(FindingReply, each, subjects=(), mutes=()) for each in found.findings]
     diagnosis = reply(
-        DiagnosisReply, found, findings=findings, muted=(), as_of=0.0, verdict=found.summary
+        DiagnosisReply,
+        found,
+        findings=findings,
+        muted=(),
+        as_of=0.0,
+        verdict=found.summary,
+        warnings=(),
     )
     page = open_page(cluster[0], "/admin/about")
     page.route("**/cluster/why/*", lambda route: route.fulfill(json=json.loads(encode(diagnosis))))

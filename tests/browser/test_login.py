@@ -101,12 +101,17 @@ def test_the_local_operator_may_log_in_for_more_and_all_tabs_know_it(workshop, o
     own = page.get_by_role("rowheader", name=re.compile("^admin(?!-)"))  # others have made some
     expect(own).to_contain_text("yours")
 
-    page.watch.allow("reply: GET .*/branches/gone/tokens/: 404")  # type: ignore[attr-defined]
-    page.evaluate(GO, "/admin/tokens?branch=gone")
+    page.watch.allow("reply: GET .*/cluster/access/: 404")  # type: ignore[attr-defined]
+    page.route("**/cluster/access/", lambda route: route.fulfill(status=404, json={"nok": "no"}))
+    page.evaluate(GO, "/admin/apps")
+    expect(page.get_by_role("heading", name="Apps", exact=True)).to_be_visible()
+    page.evaluate(GO, "/admin/tokens")
     expect(page.locator(".failed")).to_be_visible()
-    page.route("**/branches/branch1/tokens/", lambda route: route.fulfill(json=[]))
-    page.get_by_label("Tokens of the branch").select_option("branch1")
-    expect(page.get_by_text("This branch has no tokens")).to_be_visible()
+    partial = {"tokens": [], "missing": ["branch2"]}
+    page.route("**/cluster/access/", lambda route: route.fulfill(json=partial))
+    page.locator(".failed").get_by_role("button").click()
+    expect(page.get_by_text("There are no tokens")).to_be_visible()
+    expect(page.get_by_text("Without the own tokens of branch2")).to_be_visible()
 
     page.get_by_label("admin, admin").click()
     page.get_by_role("button", name="Log out").click()
