@@ -13,7 +13,7 @@ from cyme.latest import Latest
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, WorkerEvent
-from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
 from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.text.masking import masked_text
@@ -44,7 +44,7 @@ class Collected:
     """The ``EventSink`` of a broker. It keeps one ledger for all listeners of the broker.
 
     Attributes:
-        note_span: Records a time in which it has listened.
+        note_span: Records a time in which it has listened, and ``note_loss`` one with a drop.
         left_at: When this branch stopped listening (monotonic seconds); None while it listens.
     """
 
@@ -55,6 +55,7 @@ class Collected:
     shows_arguments: Callable[[str], bool]
     secrets_of: Callable[[str], Collection[str]]
     note_span: Callable[[Span], None]
+    note_loss: Callable[[Span], None]
 
     def __post_init__(self) -> None:
         self.ledger = TaskLedger()
@@ -111,7 +112,9 @@ class Collected:
         return structs.replace(event, exception=exception)
 
     def on_shed(self, events: int) -> None:
-        self.ledger.note_shed(events, self.clock.wall())
+        now = self.clock.wall()
+        self.ledger.note_shed(events, now)
+        self.note_loss(Span(now - IN_FLIGHT_S, now, Reason.EVENTS_DROPPED.value, self.key))
 
     def on_unreadable(self, messages: int) -> None:
         self.ledger.note_unreadable(messages)

@@ -359,6 +359,7 @@ class Collecting(PeriodicTask):
                 self.shows_arguments,
                 self.secrets_of,
                 self.history.note_span,
+                self.history.note_loss,
             ),
         )
         collected.use(broker)

@@ -20,6 +20,9 @@ FIRST_LISTENER_S: Final = 5.0
 #: An answer has at most this many periods. The oldest are joined into one.
 PERIODS_MAX: Final = 100
 
+#: Drops of one reason and broker form one period if they are at most this many seconds apart.
+DROPS_APART_S: Final = 20.0
+
 ANY_BROKER: Final = ""
 
 
@@ -29,6 +32,8 @@ class Reason(StrEnum):
     MACHINE_LOST = "machine-lost"
     SIZE_LIMIT = "size-limit"
     DROPPED = "dropped"
+    ROWS_DROPPED = "rows-dropped"
+    EVENTS_DROPPED = "events-dropped"
     EXPIRED = "expired"
     EARLIER_VERSION = "earlier-version"
     TURNED_OFF = "turned-off"
@@ -40,6 +45,8 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.MACHINE_LOST: "a branch failed, and may have had entries that no copy has",
     Reason.SIZE_LIMIT: "the oldest entries were removed to stay within the size limit",
     Reason.DROPPED: "the entries came faster than the branch could store them",
+    Reason.ROWS_DROPPED: "tasks came too fast, so some successful ones are counted but not listed",
+    Reason.EVENTS_DROPPED: "task events came faster than the branch read them; counts are too low",
     Reason.EXPIRED: "entries are not kept for so long",
     Reason.EARLIER_VERSION: "a branch runs an earlier Cyme, which cannot report what it lacks",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
@@ -57,6 +64,32 @@ class Span(NamedTuple):
     @property
     def detail(self) -> str:
         return _DETAILS.get(self.reason, self.reason)
+
+    @property
+    def lacks_counts(self) -> bool:
+        """Whether counts and failures may be missing, and not only rows of successful tasks."""
+        return self.reason not in {"", Reason.ROWS_DROPPED}
+
+
+class Drops:
+    """The latest periods in which a branch has dropped something because of overload."""
+
+    def __init__(self) -> None:
+        self._spans: list[Span] = []
+
+    def add(self, drop: Span) -> Span:
+        """Record a drop and return its period, which is ``drop`` itself if it begins a new one."""
+        for index, each in enumerate(self._spans):
+            is_alike = (each.reason, each.broker) == (drop.reason, drop.broker)
+            if is_alike and each.since <= drop.since <= each.until + DROPS_APART_S:
+                self._spans[index] = each._replace(until=max(each.until, drop.until))
+                return self._spans[index]
+        self._spans = [drop, *self._spans[: PERIODS_MAX - 1]]
+        return drop
+
+    def since(self, moment: float) -> list[Span]:
+        """Return the periods that have ended after a moment, the oldest first."""
+        return sorted(each for each in self._spans if each.until >= moment)
 
 
 class BrokerUse(NamedTuple):

@@ -7,6 +7,7 @@ from cyme.monitoring.history.volumes import Mark, Volume, in_order, is_spare
 from cyme.monitoring.missing_periods import (
     PERIODS_MAX,
     BrokerUse,
+    Drops,
     Reason,
     Span,
     explained,
@@ -92,3 +93,13 @@ def test_a_flood_of_different_requests_is_counted_in_few_entries():
     unwritten.add(entry(audit.STRANGERS, 1000, path="/0"))
     unwritten.note_written(written)
     assert [(each.path, each.requests) for each in unwritten.entries.values()] == [("/0", 2)]
+
+
+def test_close_drops_of_one_kind_form_one_period():
+    drops = Drops()
+    for since in (0, 10, 100):
+        drops.add(Span(since, since + 2, Reason.EVENTS_DROPPED, "b"))
+    drops.add(Span(11, 13, Reason.ROWS_DROPPED))
+    periods = [(each.since, each.until, each.lacks_counts) for each in drops.since(0)]
+    assert periods == [(0, 12, True), (11, 13, False), (100, 102, True)]
+    assert len(drops.since(50)) == 1

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 import sqlite3
+import time
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
@@ -38,7 +39,7 @@ from cyme.monitoring.history import charts, performance, schema, search, volume_
 from cyme.monitoring.history.shelf import Shelf
 from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
+from cyme.monitoring.missing_periods import IN_FLIGHT_S, Drops, Reason, Span
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.performance.spans import Selection
 from cyme.monitoring.performance.summaries import Summary, Totals
@@ -93,6 +94,7 @@ class TaskHistory:
         listening: Returns a span until now for each broker that this branch listens to.
         answered: Returns the ids of the copies for which this branch answers.
         is_well: Whether all tasks are in the file except those that are ``unwritten``.
+        drops: What this branch has dropped lately. It knows that even without a file.
     """
 
     writer: HistoryWriter | None
@@ -107,7 +109,7 @@ class TaskHistory:
     def __post_init__(self) -> None:
         self._spans: Latest[tuple[float, str, str], Span] = Latest(UNWRITTEN_SPANS_MAX)
         self._spans_at = float("-inf")
-        self._losses: dict[Reason, Span] = {}  # the latest of each reason
+        self.drops = Drops()
         self._handed_over: deque[str] = deque(maxlen=UNWRITTEN_MAX)
         self._is_written = BoundedSemaphore()
         self._queues_at = float("-inf")
@@ -182,15 +184,16 @@ class TaskHistory:
         )
         if len(self._unwritten) > UNWRITTEN_MAX:
             dropped = self._unwritten.pop(next(iter(self._unwritten))).task
-            self.note_loss(dropped.heard_at or self.clock.wall(), Reason.DROPPED)
+            at = dropped.heard_at or self.clock.wall()
+            self.note_loss(Span(at - IN_FLIGHT_S, at, Reason.DROPPED.value))
 
-    def note_loss(self, at: float, reason: Reason) -> None:
-        """Record that tasks of a moment are lost. Close losses of one reason form one period."""
-        last = self._losses.get(reason)
-        if last is None or not last.since <= at <= last.until + LISTENING_PERIOD_S:
-            last = Span(at - IN_FLIGHT_S, at, reason.value)
-        self._losses[reason] = last._replace(until=max(at, last.until))
-        self.note_span(self._losses[reason])
+    def note_loss(self, loss: Span) -> None:
+        """Record that something of a time was dropped, and log the beginning of each period."""
+        period = self.drops.add(loss)
+        self.note_span(period)
+        if period is loss:
+            since = time.strftime("%H:%M:%S", time.localtime(loss.since))
+            logger.warning("the record of tasks is incomplete since %s: %s", since, loss.detail)
 
     def note_span(self, span: Span) -> None:
         """Queue a span for writing. It replaces the one with the same beginning."""
