@@ -36,6 +36,7 @@ from cyme.models.clock import Clock
 from cyme.models.task_events import TaskEvent
 from cyme.models.tasks import TaskState
 from cyme.monitoring.history import charts, performance, schema, search, volume_file, workflows
+from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.shelf import Shelf
 from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.writer import HistoryWriter
@@ -375,7 +376,7 @@ class TaskHistory:
         unwritten = self._unwritten_spans()
         parts, is_whole = self._read(volume_file.spans, timeout_s=timeout_s)
         latest = {(it.since, it.reason, it.broker): it for it in chain(*parts, unwritten)}
-        return nlargest(volume_file.SPANS_MAX, latest.values(), attrgetter("until")), is_whole
+        return nlargest(SPANS_MAX, latest.values(), attrgetter("until")), is_whole
 
     def chart(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
         parts, _ = self._read(charts.chart, wanted, self.clock.wall(), timeout_s=timeout_s)

@@ -6,7 +6,6 @@ of names by itself. Its histograms and extremes are in a second table, which a r
 Laws:
 
 * A run is in exactly one row. An old row is added to that of a wider step, and then removed.
-* The rows take at most a quarter of the history's size. Beyond that, the oldest go first.
 * A write does a bounded part of the upkeep, so that it delays no task.
 """
 
@@ -36,10 +35,6 @@ from cyme.monitoring.performance.summaries import (
     added_totals,
     summary_of,
 )
-
-#: A generous size of one row in both tables, and the part of the file that all rows may take.
-ROW_BYTES: Final = 1000
-FILE_PART: Final = 0.25
 
 #: One write moves at most this many rows to wider steps, and counts this many earlier tasks.
 MOVED_MAX: Final = 1_000
@@ -80,8 +75,7 @@ class PerformanceWriter:
         is_behind: Whether the next write has upkeep to do, even without a run.
     """
 
-    def __init__(self, bytes_max: int) -> None:
-        self._rows_max = int(FILE_PART * bytes_max / ROW_BYTES)
+    def __init__(self) -> None:
         self._tidied_in: int | None = None  # the step in which the last upkeep was completed
         self.is_behind = False
 
@@ -90,20 +84,16 @@ class PerformanceWriter:
         _add_runs(db, runs, now)
         present = spans.rounded_down(now, min(spans.STEPS_S.values()))
         if self._tidied_in != present and _widen_steps(db, now):
-            self._remove_oldest(db, now)
+            _remove_expired(db, now)
             self._tidied_in = present
         self.is_behind = has_earlier or self._tidied_in != present
 
-    def _remove_oldest(self, db: sqlite3.Connection, now: float) -> None:
-        before = spans.kept_since(now)
-        (count,) = db.execute("SELECT count(*) FROM totals").fetchone()
-        if count > self._rows_max:
-            query = "SELECT at FROM totals ORDER BY at DESC LIMIT 1 OFFSET ?"
-            (first_too_many,) = db.execute(query, (self._rows_max,)).fetchone()
-            before = max(before, first_too_many + 1)
-        old = f"SELECT {_KEY} FROM totals WHERE at < ?"
-        db.execute(f"DELETE FROM details WHERE ({_KEY}) IN ({old})", (before,))
-        db.execute("DELETE FROM totals WHERE at < ?", (before,))
+
+def _remove_expired(db: sqlite3.Connection, now: float) -> None:
+    before = spans.kept_since(now)
+    old = f"SELECT {_KEY} FROM totals WHERE at < ?"
+    db.execute(f"DELETE FROM details WHERE ({_KEY}) IN ({old})", (before,))
+    db.execute("DELETE FROM totals WHERE at < ?", (before,))
 
 
 def _add_runs(db: sqlite3.Connection, runs: Iterable[Run], now: float) -> None:

@@ -145,9 +145,10 @@ CREATE TABLE depths (
 ) WITHOUT ROWID;
 """
 
-#: The label of the volume and its spans (``volume_file``). They raise no version, because an
-#: earlier Cyme can ignore them.
-_OF_VOLUME: Final = """
+#: The label of the volume and its spans (``volume_file``), and later indexes. They raise no
+#: version, because an earlier Cyme can ignore them.
+_ADDITIONS: Final = """
+CREATE INDEX IF NOT EXISTS tasks_by_traceback ON tasks (traceback) WHERE traceback IS NOT NULL;
 CREATE TABLE IF NOT EXISTS volume (label BLOB);
 CREATE TABLE IF NOT EXISTS spans (
     since REAL, until REAL, reason TEXT, broker TEXT, PRIMARY KEY (reason, broker, since)
@@ -227,7 +228,7 @@ def _prepare(db: sqlite3.Connection) -> None:
         error = sqlite3.DatabaseError("it is not a task history of this version")
         error.sqlite_errorcode = sqlite3.SQLITE_NOTADB
         raise error
-    db.executescript(_OF_VOLUME)
+    db.executescript(_ADDITIONS)
 
 
 # --- how a task is written and read -------------------------------------------------------------

@@ -19,9 +19,10 @@ from typing import Final
 import msgspec
 
 from cyme.monitoring.history import schema, volume_file
+from cyme.monitoring.history.bounds import SWEEP_S
 from cyme.monitoring.history.volume_file import PARTIAL, Batch
 from cyme.monitoring.history.volumes import Mark, Volume
-from cyme.monitoring.history.writer import SWEEP_S, HistoryWriter, check_room
+from cyme.monitoring.history.writer import HistoryWriter, check_room
 from cyme.monitoring.performance.spans import kept_since
 from cyme.store.files import flush
 
@@ -227,6 +228,6 @@ class Shelf:
             ages = {each: at for each in writers if (at := each.oldest_at()) is not None}
             if not ages:
                 return
-            min(ages, key=ages.__getitem__).shrink(excess)
+            min(ages, key=ages.__getitem__).shrink(excess, self._writer.bytes_max // len(ages))
             if time.monotonic() > deadline:
                 return

@@ -19,15 +19,13 @@ from typing import BinaryIO, Final
 import msgspec
 
 from cyme.monitoring.history import schema
+from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.history.volumes import Mark, Volume
 from cyme.monitoring.history.writer import HistoryWriter, check_room
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
-
-#: A branch reports at most this many spans, the latest. The time before them counts as missing.
-SPANS_MAX: Final = 5_000
 
 #: The suffix of files that are not complete yet. A start removes them.
 PARTIAL: Final = ".partial"

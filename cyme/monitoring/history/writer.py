@@ -1,10 +1,9 @@
-"""Writes tasks into the history and keeps it within its bounds.
+"""Writes tasks into the history and applies its ``bounds``.
 
 Laws:
 
 * a task has one row, and later data replaces earlier data;
 * each end of a task is added once to the figures of its minute, so a retry does not change them;
-* expired rows are removed in small steps, so that the removal delays nothing;
 * a failure loses only the data that was being written.
 """
 
@@ -20,12 +19,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cyme.monitoring import periods
-from cyme.monitoring.history import schema
+from cyme.monitoring.history import bounds, schema
 from cyme.monitoring.history.charts import MINUTE_S, MINUTES
 from cyme.monitoring.history.performance import PerformanceWriter
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
-from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.performance.runs import RUN_S_MAX, Run
 from cyme.monitoring.positions import first_position, moment_at, position_of
 from cyme.monitoring.task_lists import completed
@@ -35,23 +32,6 @@ DAY_S: Final = 86_400
 
 #: Version 0.1.0 counts tasks once a minute, so its file may lack those of this many last minutes.
 MINUTES_OPEN: Final = 4
-
-#: Minimum number of old tasks to remove per write. A write removes up to twice as many tasks as it
-#: adds, if that is more.
-PRUNED_MIN: Final = 500
-
-#: One step of upkeep without a write removes at most this many tasks.
-PRUNED_IN_UPKEEP: Final = 5_000
-
-#: The minimum bytes that a task takes in the file, including its indexes.
-TASK_BYTES: Final = 100
-
-#: Number of pages that are returned to the file system at a time.
-PAGES_FREED: Final = 256
-PAGE_BYTES: Final = 4096
-
-#: Seconds between two sweeps for rows that no task refers to.
-SWEEP_S: Final = 3600.0
 
 #: A file that has reached this fraction of its maximum size may have lost tasks to make room.
 FULL_PART: Final = 0.5
@@ -108,8 +88,8 @@ class HistoryWriter:
         self.kept_s = kept_s
         self.bytes_max = bytes_max
         self._db: sqlite3.Connection | None = None
-        self._swept_at = float("-inf")
-        self._performance = PerformanceWriter(bytes_max)
+        self._bounds = bounds.Bounds()
+        self._performance = PerformanceWriter()
 
     @property
     def is_behind(self) -> bool:
@@ -138,47 +118,46 @@ class HistoryWriter:
         """
         check_room(self.path.parent)
         with self._transaction() as db:
+            target = max(self.bytes_max, bounds.used_bytes(db) - bounds.STEP_BYTES)
             first(db)
             self._performance.write(db, runs, now)
             self._write_tasks(db, tasks)
             if queues is not None:
                 self._write_depths(db, now, queues)
-            self._remove_old(db, now, max(PRUNED_MIN, 2 * len(tasks)))
+            self._bounds.expire(db, now, self.kept_s, max(bounds.PRUNED_MIN, 2 * len(tasks)))
+            self._bounds.make_room(db, target=target, room=self.bytes_max)
 
     def expire(self, now: float) -> bool:
         """Do a step of the upkeep of a file that gets no tasks; return whether it was the last."""
         with self._transaction() as db:
             self._performance.write(db, (), now)
-            removed = self._remove_old(db, now, PRUNED_IN_UPKEEP)
-        _free_pages(db)
-        return removed < PRUNED_IN_UPKEEP and not self.is_behind
+            removed = self._bounds.expire(db, now, self.kept_s, bounds.PRUNED_IN_UPKEEP)
+        bounds.free_pages(db)
+        return not (
+            removed == bounds.PRUNED_IN_UPKEEP or self.is_behind or self._bounds.is_sweeping
+        )
 
-    def shrink(self, excess: int) -> None:
-        """Do a step towards a file with fewer bytes. Its figures go after its last task."""
+    def shrink(self, excess: int, room: int) -> None:
+        """Do a step towards a file with fewer bytes.
+
+        Its figures keep their shares of ``room`` bytes until its last task has gone.
+        """
         with self._transaction() as db:
-            size, used = _sizes(db)
-            count = min(PRUNED_IN_UPKEEP, 1 + excess // TASK_BYTES)
-            if size == used and not _remove_for_room(db, count):
-                for table in ("totals", "details", "minutes", "depths", "texts", "labels"):
-                    db.execute(f"DELETE FROM {table}")
-        _free_pages(db)
+            size, used = bounds.sizes(db)
+            if size == used:
+                bounds.clear_if_without_tasks(db)
+                target = used - min(excess, bounds.STEP_BYTES)
+                self._bounds.make_room(db, target=target, room=room)
+        bounds.free_pages(db)
 
     def size(self) -> int:
         """Return the bytes of the file, once its log has been applied."""
-        return self.path.stat().st_size if self._db is None else _sizes(self._db)[0]
+        return self.path.stat().st_size if self._db is None else bounds.sizes(self._db)[0]
 
     def oldest_at(self) -> float | None:
         """Return the time of what ``shrink`` would remove next; None if nothing is left."""
         with self._transaction() as db:
-            size, used = _sizes(db)
-            (position,) = db.execute("SELECT min(position) FROM tasks").fetchone()
-            if size - used > PAGES_FREED * PAGE_BYTES:
-                return 0.0
-            if position is not None:
-                return moment_at(position)
-            (minute,) = db.execute("SELECT max(minute) FROM minutes").fetchone()
-            (at,) = db.execute("SELECT max(at) FROM totals").fetchone()
-        return max(at or 0, (minute or 0) * MINUTE_S) or None
+            return bounds.oldest_at(db)
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -192,7 +171,8 @@ class HistoryWriter:
                 if is_first:
                     _catch_up(db)
                 yield db
-            self._give_back(db)
+            if bounds.sizes(db)[0] > self.bytes_max:
+                bounds.free_pages(db)
         except sqlite3.Error as exc:
             if schema.is_damaged(exc):
                 self.close()
@@ -247,40 +227,6 @@ class HistoryWriter:
         ]
         db.executemany("INSERT OR REPLACE INTO depths VALUES (?, ?, ?, ?, ?, ?)", rows)
 
-    # --- bounds ---------------------------------------------------------------------------------
-
-    def _remove_old(self, db: sqlite3.Connection, now: float, count: int) -> int:
-        if (excess := _sizes(db)[1] - self.bytes_max) > 0:
-            removed = _remove_for_room(db, min(count, 1 + excess // TASK_BYTES))
-        else:
-            removed = db.execute(
-                "DELETE FROM tasks WHERE position IN "
-                "(SELECT position FROM tasks WHERE position < ? ORDER BY position LIMIT ?)",
-                (first_position(now - self.kept_s), count),
-            ).rowcount
-        if not 0 <= now - self._swept_at < SWEEP_S:
-            self._swept_at = now
-            self._sweep(db, now)
-        return removed
-
-    def _sweep(self, db: sqlite3.Connection, now: float) -> None:
-        """Remove expired figures, and the texts and labels that no task uses."""
-        minute = int((now - periods.MINUTES_RETENTION_S) // MINUTE_S)
-        db.execute("DELETE FROM minutes WHERE minute < ?", (minute,))
-        db.execute("DELETE FROM depths WHERE minute < ?", (minute,))
-        db.execute("DELETE FROM spans WHERE until < ?", (now - self.kept_s,))
-        (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
-        day = int((now if oldest is None else moment_at(oldest)) // DAY_S)
-        db.execute("DELETE FROM texts WHERE day < ?", (day,))
-        db.execute(
-            "DELETE FROM labels WHERE NOT EXISTS (SELECT 1 FROM tasks WHERE labels = labels.id)"
-        )
-
-    def _give_back(self, db: sqlite3.Connection) -> None:
-        """Shrink a file that exceeds its maximum size by releasing free pages."""
-        if _sizes(db)[0] > self.bytes_max:
-            _free_pages(db)
-
 
 def check_room(directory: Path, needed: int = 0) -> None:
     """Raise ``OSError`` unless the history may write so many more bytes."""
@@ -289,39 +235,12 @@ def check_room(directory: Path, needed: int = 0) -> None:
         raise OSError(errno.ENOSPC, why, str(directory))
 
 
-def _free_pages(db: sqlite3.Connection) -> None:
-    # ``execute`` may stop after the first page.
-    db.executescript(f"PRAGMA incremental_vacuum({PAGES_FREED})")
-
-
-def _remove_for_room(db: sqlite3.Connection, count: int) -> int:
-    """Remove the oldest tasks, record their period as missing, and return their number."""
-    oldest = "SELECT position FROM tasks ORDER BY position LIMIT ?"
-    first, last = db.execute(
-        f"SELECT min(position), max(position) FROM ({oldest})", (count,)
-    ).fetchone()
-    if first is None:
-        return 0
-    span = {"since": moment_at(first), "until": moment_at(last), "reason": Reason.SIZE_LIMIT.value}
-    extend = "UPDATE spans SET until = max(until, :until) WHERE reason = :reason"
-    if not db.execute(extend, span).rowcount:
-        db.execute("INSERT INTO spans VALUES (:since, :until, :reason, '')", span)
-    return db.execute("DELETE FROM tasks WHERE position <= ?", (last,)).rowcount
-
-
 def _catch_up(db: sqlite3.Connection) -> None:
     """Count the last tasks of a file again, in case an earlier version wrote it."""
     (latest,) = db.execute("SELECT max(position) FROM tasks").fetchone()
     if latest is not None:
         first = int(moment_at(latest) // MINUTE_S) - MINUTES_OPEN
         db.execute(_CATCH_UP, (first_position(first * MINUTE_S),))
-
-
-def _sizes(db: sqlite3.Connection) -> tuple[int, int]:
-    """Return how many bytes a file has, and how many of them are in use."""
-    pragmas = ("page_size", "page_count", "freelist_count")
-    size, pages, free = (db.execute(f"PRAGMA {each}").fetchone()[0] for each in pragmas)
-    return size * pages, size * (pages - free)
 
 
 def _labels(task: TaskSighting) -> tuple[str, ...]:

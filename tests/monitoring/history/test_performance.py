@@ -19,7 +19,7 @@ def run(at, name="export", app="shop", release=1, run_s=1.0):
 
 
 def totals(path, wanted=EVERYTHING):
-    rows = performance.totals_by_name(path / "tasks.sqlite", wanted, 1000, 5.0)
+    rows = performance.totals_by_name(path / "tasks.sqlite", wanted, 5000, 5.0)
     return {(app, name): each for app, name, each in rows}
 
 
@@ -61,12 +61,15 @@ def test_a_selection_takes_each_app_with_its_own_release(tmp_path):
 
 
 def test_endless_new_names_push_the_oldest_out(tmp_path):
-    history = writer(tmp_path, bytes_max=400 * performance.ROW_BYTES)
-    for step in range(10):
+    history = writer(tmp_path, bytes_max=400_000)
+    for step in range(100):
         at = NOW + 120 * step
-        history.write([], at, runs=[run(at, f"n{step}-{number}") for number in range(40)])
-    assert rows(tmp_path) == 80
-    assert {name[:2] for _, name in totals(tmp_path)} == {"n8", "n9"}
+        runs = [run(at, f"n{step}-{number}") for number in range(40)]
+        history.write([task(step, at=at)], at, runs=runs)
+    assert history.size() <= 400_000
+    assert rows(tmp_path) > 200
+    assert {"n0-0", "n99-0"} & {name for _, name in totals(tmp_path)} == {"n99-0"}
+    assert search.find(history.path, [task(99).uuid], 5.0)
 
 
 def test_the_tasks_of_an_earlier_history_count_once_with_unknown_usage(tmp_path):
