@@ -12,7 +12,7 @@ from cyme.brokers.keys import Access, broker_key, queues_at
 from cyme.models.application import FindApplication, no_application
 from cyme.models.records import App, AppName, Broker, Instance, Queue
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.task_stats import TaskCount
+from cyme.monitoring.task_counts import TaskCount
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

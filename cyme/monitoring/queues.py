@@ -297,5 +297,5 @@ class QueueMonitor(PeriodicTask):
         """Return which workers consume from each queue, and what they took from it."""
         by_node, ledger = self._by_node(key, queues), self._ledger(key)
         heard = {each.node for each in ledger.workers(self.clock.wall()) if each.is_heard}
-        counts, unplaced = ledger.counts(), ledger.unplaced()
+        counts, unplaced = ledger.counters.received_by(by_node), ledger.unplaced()
         return consumption_of(queues.queues, by_node, counts, unplaced, heard)

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from cyme.latest import Latest
 from cyme.models.unmanaged_workers import Presence, WorkerProfile
-from cyme.monitoring.task_stats import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
+from cyme.monitoring.heard_workers import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
 
 #: Two uptimes are those of one process if its starts differ by at most this many seconds.
 _SAME_START_S: Final = 4.0

@@ -12,10 +12,10 @@ Laws:
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Set
+from dataclasses import replace
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import Final
 
 from cyme.latest import Latest
 from cyme.models.task_events import (
@@ -25,11 +25,19 @@ from cyme.models.task_events import (
     WorkerEvent,
     exception_class,
 )
+from cyme.monitoring.heard_workers import (
+    WORKER_KEPT_S,
+    WORKERS_MAX,
+    HeardWorker,
+    WorkerRecord,
+    least_needed,
+)
 from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask
+from cyme.monitoring.task_counts import OTHER, TaskCount, TaskCounts
 from cyme.monitoring.throughput import TaskSeries
 from cyme.monitoring.vitals import TaskTotals
 from cyme.monitoring.worker_clocks import WorkerClocks
@@ -37,17 +45,14 @@ from cyme.monitoring.worker_clocks import WorkerClocks
 NAMES_MAX: Final = 200
 QUEUES_MAX: Final = 200
 EXCEPTIONS_MAX: Final = 50
-WORKERS_MAX: Final = 2_000
 
-#: Maximum number of counters. Further events are counted with ``other`` for every label.
-ROWS_MAX: Final = 20_000
+#: Maximum number of histograms of one kind.
 RUNTIME_ROWS_MAX: Final = 1_000
 
 #: Seconds to wait for a task's sender to report its queue, and the maximum number of such tasks.
 QUEUE_NAME_WAIT_S: Final = 1.0
 UNPLACED_MAX: Final = 5_000
 
-OTHER: Final = "other"
 UNKNOWN: Final = "unknown"
 
 #: The histogram buckets for run times, in seconds. They are those of celery-exporter, which are the
@@ -57,116 +62,8 @@ RUNTIME_BUCKETS_S: Final = (
     *(1.0, 2.5, 5.0, 7.5, 10.0),
 )
 
-#: A worker is down once it has been silent for this many of its heartbeat periods.
-PERIODS_MISSED_MAX: Final = 3.5
-PERIOD_S_DEFAULT: Final = 60.0
-
-#: Number of earlier processes of a worker that are remembered.
-PIDS_MAX: Final = 8
-
-#: A worker's counters are dropped this many seconds after its last event.
-WORKER_KEPT_S: Final = 3600.0
-
-
-@dataclass(frozen=True, slots=True)
-class TaskCount:
-    """The number of events of one kind, for one task name on one worker.
-
-    Attributes:
-        name: The tasks' name; ``unknown`` if no event reported it, ``other`` beyond the limit.
-        worker: Celery's node name of the worker. For ``sent`` events it is the sender, or only the
-            host if the sender is not a worker, because its name contains its pid.
-        queue: The queue; empty if no event reports it.
-        count: The number since the ledger began. It never decreases.
-    """
-
-    name: str
-    worker: str
-    queue: str
-    kind: TaskEventKind
-    exception: str
-    count: int
-
-
-class Break(NamedTuple):
-    """A worker came online at ``back_at`` without a shutdown: it had died, or had reconnected."""
-
-    began_at: float
-    seen_at: float
-    back_at: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HeardWorker:
-    """A worker as its events show it.
-
-    Attributes:
-        is_heard: Whether it is up and, as far as is known, sends task events.
-        seen_at: The time of its last event, in seconds since 1970 UTC.
-        beats: Whether it sends heartbeats. The next one is late at ``overdue_at``.
-        began_at: When it last came online, or was first heard.
-        left_at: When it announced its shutdown; it may finish tasks after that.
-    """
-
-    node: str
-    is_up: bool
-    is_heard: bool
-    active: int
-    seen_at: float
-    load: tuple[float, ...] = ()
-    beats: bool = False
-    overdue_at: float = 0.0
-    began_at: float = 0.0
-    left_at: float | None = None
-    breaks: tuple[Break, ...] = ()
-
-    def changed_at(self, now: float) -> float:
-        """Return when it last came, left or fell silent."""
-        is_late = self.beats and self.left_at is None and self.overdue_at <= now
-        return max(self.began_at, self.left_at or 0.0, self.overdue_at if is_late else 0.0)
-
-
-@dataclass(slots=True)
-class _Worker:
-    seen_at: float
-    began_at: float
-    left_at: float | None = None
-    breaks: tuple[Break, ...] = ()
-    online: bool = True
-    active: int = 0
-    period_s: float = PERIOD_S_DEFAULT
-    heartbeat_at: float = 0.0
-    load: tuple[float, ...] = ()
-    release: str = ""
-    #: Whether it sends task events; None until it has had a task.
-    sends_events: bool | None = None
-    #: The latest process with this node name, when it was first seen, and the earlier processes.
-    pid: int | None = None
-    pid_since: float = 0.0
-    pids_before: tuple[int, ...] = ()
-
-    def is_silent(self, now: float) -> bool:
-        return now - self.seen_at > self.period_s * PERIODS_MISSED_MAX
-
-    def record_start(self, now: float) -> None:
-        if self.left_at is None:
-            self.breaks = (*self.breaks, Break(self.began_at, self.seen_at, now))[-PIDS_MAX:]
-        self.began_at = now
-
-    def record_process(self, pid: int, now: float) -> None:
-        if pid == self.pid:
-            return
-        if self.pid is not None:
-            self.pids_before = (*self.pids_before, self.pid)[-PIDS_MAX:]
-            self.pid_since = now
-        self.pid, self.sends_events = pid, None
-
-
 #: A broker counts as busy for this many seconds after a retry.
 _RETRIED_S: Final = 60.0
-
-#: The fields of a ``TaskCount`` before the count.
-_RowKey = tuple[str, str, str, TaskEventKind, str]
 
 #: Histograms of durations, by task name and queue.
 Durations = dict[tuple[str, str], Histogram]
@@ -191,6 +88,7 @@ class TaskLedger:
         self.missed_at = float("-inf")
         self.recents = RecentTasks()
         self.outcomes = Outcomes()
+        self.counters = TaskCounts()
         self.runtimes: Durations = {}
         self.waits: Durations = {}
         self.usage: dict[str, UsageCounters] = {}  # by name
@@ -200,8 +98,7 @@ class TaskLedger:
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
-        self._rows: dict[_RowKey, int] = {}
-        self._workers: dict[str, _Worker] = {}
+        self._workers: dict[str, WorkerRecord] = {}
         self._labels: dict[str, dict[str, str]] = {}
 
     # --- recording ------------------------------------------------------------------------------
@@ -265,11 +162,7 @@ class TaskLedger:
                 exception = self._label(
                     "exception", exception_class(event.exception), EXCEPTIONS_MAX
                 )
-            worker = self._label("worker", _who(event), WORKERS_MAX)
-            key = (name, worker, queue, event.kind, exception)
-            if key not in self._rows and len(self._rows) >= ROWS_MAX:
-                key = (OTHER, OTHER, OTHER, event.kind, OTHER if exception else "")
-            self._rows[key] = self._rows.get(key, 0) + 1
+            self.counters.add((name, _who(event), queue, event.kind, exception), task.queue)
             if event.usage is not None:
                 self._usage_of(name).add(event.usage)
             if event.kind is TaskEventKind.SUCCEEDED and event.runtime_s is not None:
@@ -291,13 +184,18 @@ class TaskLedger:
             return values.setdefault(value, value)
         return OTHER
 
-    def _worker(self, node: str, now: float) -> _Worker:
-        worker = self._workers.pop(node, None) or _Worker(now, now)
-        worker.seen_at = now
-        self._workers[node] = worker  # keep the most recently seen worker last
-        if len(self._workers) > WORKERS_MAX:
-            del self._workers[next(iter(self._workers))]
+    def _worker(self, node: str, now: float) -> WorkerRecord:
+        if (worker := self._workers.get(node)) is None:
+            worker = self._workers[node] = WorkerRecord(now, now)
+            if len(self._workers) > WORKERS_MAX:
+                self._forget_workers(set(least_needed(self._workers, now)))
+        worker.seen_at, worker.described = now, None
         return worker
+
+    def _forget_workers(self, nodes: Set[str]) -> None:
+        for node in nodes:
+            del self._workers[node]
+        self.counters.forget(nodes, known=self._workers)
 
     def _take_worker(self, event: WorkerEvent, now: float) -> None:
         if queue := event.sends_to:
@@ -313,18 +211,7 @@ class TaskLedger:
         if event.is_start and event.node in self._workers:
             self._workers[event.node].record_start(now)
         worker = self._worker(event.node, now)
-        worker.online, worker.left_at = event.online, None if event.online else now
-        worker.period_s = event.period_s or worker.period_s
-        worker.heartbeat_at, worker.load = now, event.load
-        worker.release = event.release or worker.release
-        if event.pid is not None:
-            worker.record_process(event.pid, now)
-        if not event.online:
-            worker.active = 0
-        elif event.active is not None:
-            worker.active = max(0, event.active)
-            if worker.active and worker.sends_events is None:
-                worker.sends_events = False
+        worker.record_event(event, now)
 
     def _record_active(self, task: SeenTask, event: TaskEvent, now: float) -> None:
         """Update a worker's count of active tasks, until its next heartbeat reports the count."""
@@ -348,14 +235,12 @@ class TaskLedger:
         old = {node for node, each in self._workers.items() if now - each.seen_at > WORKER_KEPT_S}
         if not old:
             return
-        for node in old:
-            del self._workers[node]
-        self._rows = {key: count for key, count in self._rows.items() if key[1] not in old}
+        self._forget_workers(old)
         self._labels = {}
-        timed = ((name, OTHER, queue, None, "") for name, queue in (*self.runtimes, *self.waits))
-        for name, worker, queue, _, exception in (*self._rows, *timed):
-            labels = {"name": name, "worker": worker, "queue": queue, "exception": exception}
-            for kind, value in labels.items():
+        counted = ((each.name, each.queue, each.exception) for each in self.counts())
+        timed = ((name, queue, "") for name, queue in (*self.runtimes, *self.waits))
+        for labels in {*counted, *timed}:
+            for kind, value in zip(("name", "queue", "exception"), labels, strict=True):
                 self._labels.setdefault(kind, {})[value] = value
 
     def has_left(self, task: SeenTask, now: float) -> bool:
@@ -396,7 +281,7 @@ class TaskLedger:
         return any(running) or self._series.totals(now).rate > 0 or any(retried)
 
     def counts(self) -> list[TaskCount]:
-        return [TaskCount(*key, count) for key, count in self._rows.items()]
+        return self.counters.by_name()
 
     def unplaced(self) -> Mapping[str, int]:
         """Return how many recently received tasks of each worker have no reported queue yet.
@@ -409,22 +294,7 @@ class TaskLedger:
 
     def workers(self, now: float) -> list[HeardWorker]:
         """Return the workers that sent an event within the last hour."""
-        return [
-            HeardWorker(
-                node=node,
-                is_up=(is_up := each.online and not each.is_silent(now)),
-                is_heard=is_up and each.sends_events is not False,
-                active=each.active,
-                seen_at=each.seen_at,
-                load=each.load,
-                beats=bool(each.heartbeat_at),
-                overdue_at=each.seen_at + each.period_s * PERIODS_MISSED_MAX,
-                began_at=each.began_at,
-                left_at=each.left_at,
-                breaks=each.breaks,
-            )
-            for node, each in self._workers.items()
-        ]
+        return [each.heard(node, now) for node, each in self._workers.items()]
 
 
 def _who(event: TaskEvent) -> str:

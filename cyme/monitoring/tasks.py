@@ -28,6 +28,7 @@ from cyme.monitoring.collector import Collecting
 from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
 from cyme.monitoring.errors.record import ErrorRecord
 from cyme.monitoring.errors.storage import ERRORS_FILE, ErrorFile
+from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.monitoring.history.copying import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
@@ -37,7 +38,6 @@ from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
-from cyme.monitoring.task_stats import WORKERS_MAX
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, key_of, workflow_task
 from cyme.peers.peers import Peers

@@ -26,8 +26,9 @@ from cyme.models.records import Broker
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
+from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.roster import Roster, WorkerPast
-from cyme.monitoring.task_stats import HeardWorker, TaskLedger
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
@@ -246,9 +247,7 @@ class UnmanagedWorkers(UseCases):
         """A plain worker drops a message that it cannot read, and sends no event for it."""
         roster, ledger = self._roster(plan), self._ledger(plan)
         events = Counter(ledger.unplaced())
-        for row in ledger.counts():
-            if row.kind is not TaskEventKind.SENT:
-                events[row.worker] += row.count
+        events.update({node: each.events for node, each in ledger.counters.by_worker.items()})
         idle = roster.note_work(self._heard(plan), events)
         with suppress(CymeError):  # the next survey asks again
             roster.note_passed(self._surveys.passed(plan.broker, idle), self._clock.wall())
@@ -258,7 +257,7 @@ class UnmanagedWorkers(UseCases):
         with suppress(CymeError):  # the next survey asks again
             if (delivered := self._surveys.deliveries(plan.broker)) is not None:
                 ledger = self._ledger(plan)
-                reported = sum(row.count for row in ledger.counts() if row.kind in _FIRST_REPORTS)
+                reported = ledger.counters.total(*_FIRST_REPORTS)
                 reported += sum(ledger.unplaced().values())
                 self._roster(plan).note_deliveries(delivered - reported, self._clock.wall())
 
@@ -274,12 +273,7 @@ class UnmanagedWorkers(UseCases):
     def known_on(self, plan: BrokerPlan) -> Sequence[UnmanagedWorker]:
         if not (pasts := self._pasts(plan)):
             return ()
-        failures: dict[str, Counter[str]] = {}
-        for row in self._ledger(plan).counts():
-            if row.kind is not TaskEventKind.SENT:
-                counts = failures.setdefault(row.worker, Counter())
-                if row.kind is TaskEventKind.FAILED:
-                    counts[row.exception] += row.count
+        failures = {node: it.failures for node, it in self._ledger(plan).counters.by_worker.items()}
         workers = (self._described(plan, each, failures.get(each.node)) for each in pasts)
         # A worker that has ended stays in the list only as the explanation of failures.
         return [each for each in workers if each.state is not Presence.GONE or each.failures]

@@ -13,7 +13,7 @@ from cyme.monitoring.queue_plan import (
     queues_by_broker,
     with_all_consumers,
 )
-from cyme.monitoring.task_stats import TaskCount
+from cyme.monitoring.task_counts import TaskCount
 from tests.rules.records import BROKER, app, instance, queue
 
 OTHER = Broker("redis://:hush@127.0.0.1:7000/0")

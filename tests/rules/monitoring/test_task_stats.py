@@ -3,8 +3,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.monitoring import recent_tasks, task_stats
-from cyme.monitoring.task_stats import OTHER, QUEUE_NAME_WAIT_S, UNKNOWN, TaskLedger
+from cyme.monitoring import recent_tasks, task_counts, task_stats
+from cyme.monitoring.task_counts import OTHER
+from cyme.monitoring.task_stats import QUEUE_NAME_WAIT_S, UNKNOWN, TaskLedger
 
 NOW = 1_000_000.0
 
@@ -203,17 +204,46 @@ def test_a_worker_that_was_silent_for_an_hour_is_forgotten_with_its_counts():
 # --- bounds --------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("kind", ["name", "queue", "worker", "exception"])
+@pytest.mark.parametrize("kind", ["name", "queue", "exception"])
 def test_what_users_choose_is_counted_by_itself_up_to_a_bound(kind, monkeypatch):
     monkeypatch.setattr(task_stats, f"{kind.upper()}S_MAX", 3)
-    field = {"worker": "node"}.get(kind, kind)
-    ledger = entered(*(task_event("failed", f"u{n}", **{field: f"x{n}"}) for n in range(9)))
+    ledger = entered(*(task_event("failed", f"u{n}", **{kind: f"x{n}"}) for n in range(9)))
     rows = {getattr(each, kind): each.count for each in settled(ledger).counts()}
     assert rows == {"x0": 1, "x1": 1, "x2": 1, OTHER: 6}
 
 
+def test_departed_workers_displace_neither_a_live_worker_nor_a_count():
+    ledger = entered(task_event("received", name="add", queue="q"))
+    for node in map("pod@{}".format, range(2 * task_stats.WORKERS_MAX)):
+        ledger.take(task_event("received", node, node=node, name="add", queue="q"), NOW + 1)
+        ledger.take(WorkerEvent(node, NOW + 1, False), NOW + 1)
+    ledger.take(task_event("received", "v", node="new@b1", name="add", queue="q"), NOW + 2)
+
+    up = [each.node for each in ledger.workers(NOW + 2) if each.is_up]
+    received = {each.worker: each.count for each in ledger.counters.received_by(up)}
+    assert received == {"w1@b1": 1, "new@b1": 1}
+    assert len(ledger.counters.by_worker) <= task_stats.WORKERS_MAX
+    ledger.forget(NOW + 9000)
+    assert counts(ledger) == {("add", OTHER, "q", "received", ""): 2 * task_stats.WORKERS_MAX + 2}
+
+
+def test_the_receipts_of_a_worker_keep_a_queue_that_the_metrics_omit(monkeypatch):
+    monkeypatch.setattr(task_stats, "QUEUES_MAX", 1)
+    monkeypatch.setattr(task_counts, "WORKER_QUEUES_MAX", 2)
+    ledger = entered(*(task_event("received", queue, queue=queue) for queue in "abcd"))
+    received = ledger.counters.received_by(["w1@b1", "idle@b1"])
+    assert {each.queue: each.count for each in received} == {"a": 1, "b": 1, "": 2}
+
+
+def test_the_total_of_receipts_does_not_fall_when_a_worker_is_forgotten():
+    """A total that fell would look like messages that workers have dropped."""
+    ledger = entered(task_event("received", queue="q"), task_event("started"))
+    ledger.forget(NOW + 9000)
+    assert (ledger.counts(), ledger.counters.total(TaskEventKind.RECEIVED)) == ([], 1)
+
+
 def test_there_are_no_more_counters_than_the_bound(monkeypatch):
-    monkeypatch.setattr(task_stats, "ROWS_MAX", 4)
+    monkeypatch.setattr(task_counts, "ROWS_MAX", 4)
     monkeypatch.setattr(task_stats, "RUNTIME_ROWS_MAX", 2)
     ledger = TaskLedger()
     for number in range(100):
@@ -268,7 +298,7 @@ def test_whatever_comes_in_whatever_order_nothing_is_negative_and_all_is_bounded
     with pytest.MonkeyPatch.context() as patched:
         for bound in ("NAMES_MAX", "QUEUES_MAX", "EXCEPTIONS_MAX", "WORKERS_MAX"):
             patched.setattr(task_stats, bound, 2)
-        patched.setattr(task_stats, "ROWS_MAX", 8)
+        patched.setattr(task_counts, "ROWS_MAX", 8)
         patched.setattr(task_stats, "UNPLACED_MAX", 3)
         patched.setattr(recent_tasks, "OPEN_MAX", 3)
         patched.setattr(recent_tasks, "ENDED_MAX", 2)

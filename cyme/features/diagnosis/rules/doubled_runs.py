@@ -14,9 +14,9 @@ from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, E
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, DoubledTask, Facts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Note
+from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_stats import HeardWorker
 from cyme.text.words import counted, duration, listed
 
 #: This many consecutive intervals must equal the period. Short periods need more, because they
