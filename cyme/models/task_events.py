@@ -146,6 +146,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     returned: str = ""  # why it has returned from a dead worker, as ``why_returned`` gives it
     deaths: int = 0  # how many workers had died while they ran it, by that return
     usage: Usage | None = None  # of a run that has ended, if its worker measures it
+    eta: float | None = None  # that ETA in seconds since 1970 UTC, if it names its time zone
 
 
 @dataclass(frozen=True, slots=True)

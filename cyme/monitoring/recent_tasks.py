@@ -63,7 +63,7 @@ _TEXTS: Final = ("name", "queue", "app", "url", "root", "parent", "group", "args
 
 #: The fields of a ``TaskSighting`` that describe one try, without a try.
 _NO_TRY: Final[dict[str, Any]] = dict.fromkeys(
-    ("received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
+    ("due_at", "received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
 ) | dict.fromkeys(Usage.__struct_fields__)
 
 _UNMEASURED: Final = Usage()
@@ -89,6 +89,7 @@ class SeenTask:
         active_on: The worker whose count of active tasks includes it; empty for none.
         uncounted: Its events that are not counted yet, because its queue may still be reported.
         ignored_start: The start of its latest run that has raised ``Ignore``.
+        overtaken: The ``run_times`` of a try whose retry was received before its own end.
     """
 
     uuid: str
@@ -137,6 +138,13 @@ class SeenTask:
     deaths: int = 0
     ignored_start: float | None = None
     usage: Usage = _UNMEASURED
+    due_at: float | None = None
+    overtaken: tuple[float | None, float | None, float | None] | None = None
+
+    @property
+    def run_times(self) -> tuple[float | None, float | None, float | None]:
+        """When its latest run was due, received and started."""
+        return self.overtaken or (self.due_at, self.received_at, self.started_at)
 
     @property
     def is_ignored(self) -> bool:
@@ -172,6 +180,8 @@ class SeenTask:
         kind, retries = event.kind, event.retries or 0
         if kind is TaskEventKind.RECEIVED:
             self._take_receipt(event, retries)
+        elif kind is TaskEventKind.STARTED:
+            self.overtaken = None
         for field in _TEXTS:
             if value := getattr(event, field):
                 setattr(self, field, value)
@@ -181,9 +191,7 @@ class SeenTask:
         self.followers = event.followers or self.followers
         self.retries = max(self.retries, retries)
         if kind is TaskEventKind.SENT:
-            self.sent_at = event.at
-            if not self.worker:
-                self.at, self.has_eta = event.at, event.has_eta
+            self._take_sending(event, retries)
             return
         latest = (
             not self.worker
@@ -206,6 +214,13 @@ class SeenTask:
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
 
+    def _take_sending(self, event: TaskEvent, retries: int) -> None:
+        self.sent_at = event.at
+        if retries == self.received_retries:  # a retry is sent while its last try still runs
+            self.due_at = max(event.at, event.eta or 0.0, self.due_at or 0.0)
+        if not self.worker:
+            self.at, self.has_eta = event.at, event.has_eta
+
     def note_return(self, event: TaskEvent) -> None:
         self.returned, self.deaths = event.returned, event.deaths
         self.deliveries = min(self.deliveries, event.deaths)
@@ -222,6 +237,7 @@ class SeenTask:
         return is_other_call or (self.sent_at or 0.0) > (self.ended_at or receipt.at)
 
     def _take_receipt(self, event: TaskEvent, retries: int) -> None:
+        self._take_due_time(event, is_retry=retries > self.received_retries)
         if self._is_sent_anew(event):
             self.deliveries = self.starts = self.successes = 0
             self.earlier_receipt = None
@@ -235,6 +251,18 @@ class SeenTask:
         self.plan, self.outer_group, self.call = event.plan, event.outer_group, event.call
         if self.started_at is not None and self.started_at < event.at:
             self.tries = self.tries_with_last(event.at, is_retry=retries > self.retries)
+
+    def _take_due_time(self, receipt: TaskEvent, *, is_retry: bool) -> None:
+        runs = self.kind is TaskEventKind.STARTED
+        self.overtaken = self.run_times if is_retry and runs else None
+        if self.waits_again:
+            self.due_at = self.resent_at
+        elif is_retry:
+            self.due_at = receipt.at if runs else self.retried_at
+        elif self.started_at is not None and (self.due_at or 0.0) < self.started_at < receipt.at:
+            self.due_at = None  # no event reports when it returned to its queue
+        if receipt.eta is not None:
+            self.due_at = max(receipt.eta, self.due_at or 0.0)
 
     def tries_with_last(self, until: float, *, is_retry: bool = False) -> tuple[Try, ...]:
         """Return its earlier tries, and the one that has ended by a moment."""
@@ -276,6 +304,7 @@ class SeenTask:
             cpu_s=self.usage.cpu_s,
             peak_bytes=self.usage.peak_bytes,
             kept_bytes=self.usage.kept_bytes,
+            due_at=None if self.due_at == self.sent_at else self.due_at,
         )
         return (
             replace(sighting, sent_at=self.resent_at, **_NO_TRY) if self.waits_again else sighting

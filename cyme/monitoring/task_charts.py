@@ -34,8 +34,8 @@ class TaskFigures:
         retried: The number of their retries.
         runs: Tasks whose run time is known.
         waits: Tasks whose waiting time is known.
-        wait_s: Their total waiting time in seconds. It counts from sending or, if that was not
-            reported, from their receipt by a worker.
+        wait_s: Their total waiting time in seconds. It counts from the ETA or the sending or, if
+            neither was reported, from their receipt by a worker.
     """
 
     ended: int = 0

@@ -28,7 +28,7 @@ BYTES_MAX: Final = 600_000
 _REPORTED_FIRST: Final = (
     *("name", "queue", "app", "instance", "sent_at", "received_at", "started_at"),
     *("url", "root", "parent", "group", "args", "kwargs", "plan", "outer_group", "tries"),
-    "returned",
+    *("returned", "due_at"),
 )
 
 _encode = msgspec.msgpack.Encoder().encode

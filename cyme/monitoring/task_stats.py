@@ -75,7 +75,7 @@ class TaskLedger:
     Attributes:
         shed: An estimate of the events that were dropped because there were too many.
         missed_at: The last time that events may have been missed, in seconds since 1970 UTC.
-        waits: How long tasks waited from being sent to being started, if both times are reported.
+        waits: How long tasks waited from their sending or their ETA, if that is reported.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
     """
@@ -167,9 +167,9 @@ class TaskLedger:
                 self._usage_of(name).add(event.usage)
             if event.kind is TaskEventKind.SUCCEEDED and event.runtime_s is not None:
                 _measure(self.runtimes, (name, queue), event.runtime_s)
-            elif event.kind is TaskEventKind.STARTED and task.sent_at is not None:
+            elif event.kind is TaskEventKind.STARTED and task.due_at is not None:
                 # The clocks of the sender and the worker may differ.
-                _measure(self.waits, (name, queue), max(0.0, event.at - task.sent_at))
+                _measure(self.waits, (name, queue), max(0.0, event.at - task.due_at))
 
     def _usage_of(self, name: str) -> UsageCounters:
         if name not in self.usage and len(self.usage) >= NAMES_MAX:

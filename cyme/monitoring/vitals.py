@@ -183,6 +183,8 @@ class TaskSighting:
         plan: As in ``TaskEvent``, like ``outer_group``. These and the earlier ``tries`` are set
             only in a lookup by id.
         cpu_s: As in ``Usage``, like ``peak_bytes`` and ``kept_bytes``, for its last run.
+        due_at: When its last try could start at the earliest, if that is not ``sent_at``: its ETA,
+            or the time of its retry.
     """
 
     uuid: str
@@ -217,11 +219,12 @@ class TaskSighting:
     cpu_s: float | None = None
     peak_bytes: int | None = None
     kept_bytes: int | None = None
+    due_at: float | None = None
 
     @property
     def waited_s(self) -> float | None:
-        """Seconds from sending to its start, or from its receipt if the sending time is unknown."""
-        since = self.received_at if self.sent_at is None else self.sent_at
+        """Seconds until its start: from its ETA, else from its sending, else from its receipt."""
+        since = self.due_at or (self.received_at if self.sent_at is None else self.sent_at)
         if since is None or self.started_at is None:
             return None
         return round(max(0.0, self.started_at - since), 6)

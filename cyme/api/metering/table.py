@@ -196,7 +196,7 @@ _TASKS: Final = (
     ),
     _histogram(
         "celery_task_queue_wait_time",
-        "How long tasks waited from being sent to being started, in seconds",
+        "How long tasks waited from their sending or their ETA to their start, in seconds",
         "name",
         "queue_name",
     ),

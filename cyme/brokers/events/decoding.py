@@ -13,6 +13,7 @@ import math
 import re
 import time
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -57,6 +58,7 @@ RETRIES_MAX: Final = 1_000_000
 RELEASE_CHARS_MAX: Final = 200
 FOLLOWERS_MAX: Final = 50
 USAGE_MAX: Final = 2**50
+ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as a date
 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
@@ -205,6 +207,7 @@ def _event(
         group=(raw.group_id or "")[:UUID_CHARS_MAX],
         pid=raw.pid,
         has_eta=bool(raw.eta),
+        eta=_eta(raw.eta) if raw.eta else None,
         followers=_followers(raw) if raw.cyme_followers else (),
         usage=_usage(*raw.cyme_usage) if raw.cyme_usage else None,
     )
@@ -226,6 +229,14 @@ def _return(raw: RawEvent, at: float) -> TaskEvent | None:
         returned=why_returned(node, str(raw.reason)),
         deaths=min(max(0, raw.deaths), RETRIES_MAX) if isinstance(raw.deaths, int) else 0,
     )
+
+
+def _eta(text: object) -> float | None:
+    try:
+        moment = datetime.fromisoformat(str(text))
+    except ValueError:
+        return None
+    return min(max(0.0, moment.timestamp()), ETA_MAX) if moment.tzinfo else None
 
 
 def _followers(raw: RawEvent) -> tuple[Follower, ...]:

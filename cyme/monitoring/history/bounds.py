@@ -176,7 +176,11 @@ def oldest_at(db: sqlite3.Connection) -> float | None:
 
 def clear_if_without_tasks(db: sqlite3.Connection) -> None:
     if db.execute("SELECT 1 FROM tasks LIMIT 1").fetchone() is None:
-        for table in (*_SHARED, *(table for each in _FIGURES for table in each.tables)):
+        for table in (
+            *_SHARED,
+            "due_times",
+            *(table for each in _FIGURES for table in each.tables),
+        ):
             db.execute(f"DELETE FROM {table}")
 
 
@@ -203,6 +207,7 @@ def _remove_tasks(db: sqlite3.Connection, last: int) -> int:
         row = db.execute(f"SELECT {lists} FROM tasks WHERE position <= ?", (last,)).fetchone()
         referred[table] = [each for ids in row for each in json.loads(ids)]
     removed = db.execute("DELETE FROM tasks WHERE position <= ?", (last,)).rowcount
+    db.execute("DELETE FROM due_times WHERE task <= ?", (last,))
     for table, ids in referred.items():
         _remove_unused(db, table, "SELECT value FROM json_each(?)", json.dumps(ids))
     return removed

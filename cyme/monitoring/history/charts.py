@@ -10,6 +10,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
+from cyme.monitoring.history.schema import DUE
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.periods import ROWS_MAX, Minutes, PeriodFigures, QueuePeak
 from cyme.monitoring.positions import ID_BITS
@@ -25,13 +26,15 @@ from cyme.monitoring.task_charts import (
 MINUTE_S: Final = 60
 
 #: The tasks that ended, by minute: rows for the table ``minutes``. ``{which}`` chooses the tasks.
+#: Celery reports no run time of a task that fails, so that runs from its start to its last event.
 MINUTES: Final = f"""
 SELECT minute, app, queue, name, count(*), sum(state = 'FAILURE'), sum(coalesce(retries, 0)),
-    count(run_us), coalesce(sum(run_us), 0) / 1000, coalesce(max(run_us), 0) / 1000,
+    count(run_us), coalesce(sum(run_us), 0) / 1e3, coalesce(max(run_us), 0) / 1e3,
     count(wait), coalesce(sum(wait), 0), coalesce(max(wait), 0)
 FROM (
     SELECT (position >> {ID_BITS}) / {MINUTE_S * 1000} AS minute, app, queue, name, state, retries,
-        run_us, max(0, coalesce(sent, received) - started) AS wait
+        coalesce(run_us, 1000 * max(0, started)) AS run_us,
+        max(0, coalesce({DUE}, sent, received) - started) AS wait
     FROM tasks CROSS JOIN labels ON labels.id = tasks.labels
     WHERE {{which}} AND state IN ('SUCCESS', 'FAILURE')
 ) GROUP BY minute, app, queue, name

@@ -145,10 +145,12 @@ CREATE TABLE depths (
 ) WITHOUT ROWID;
 """
 
-#: The label of the volume and its spans (``volume_file``), and later indexes. They raise no
-#: version, because an earlier Cyme can ignore them.
+#: The label of the volume and its spans (``volume_file``), and later tables and indexes. They raise
+#: no version, because an earlier Cyme can ignore them.
 _ADDITIONS: Final = """
 CREATE INDEX IF NOT EXISTS tasks_by_traceback ON tasks (traceback) WHERE traceback IS NOT NULL;
+-- The few tasks that have a ``due_at``, in milliseconds before the moment of their position.
+CREATE TABLE IF NOT EXISTS due_times (task INTEGER PRIMARY KEY, due INTEGER);
 CREATE TABLE IF NOT EXISTS volume (label BLOB);
 CREATE TABLE IF NOT EXISTS spans (
     since REAL, until REAL, reason TEXT, broker TEXT, PRIMARY KEY (reason, broker, since)
@@ -233,13 +235,15 @@ def _prepare(db: sqlite3.Connection) -> None:
 
 # --- how a task is written and read -------------------------------------------------------------
 
+DUE: Final = "(SELECT due FROM due_times WHERE task = tasks.position)"
+
 #: The columns of a task as ``sighting`` reads them; the arguments follow for a single task.
-COLUMNS: Final = """
+COLUMNS: Final = f"""
     tasks.position, tasks.uuid, labels.name, labels.queue, labels.worker, labels.instance,
     labels.app, labels.state, labels."release", sent, received, started, run_us, retries,
     (SELECT text FROM texts WHERE id = tasks.exception), (SELECT text FROM texts WHERE id = url),
     root, parent, in_group, (SELECT text FROM texts WHERE id = traceback), returned,
-    cpu_us, peak_kib, kept_kib
+    cpu_us, peak_kib, kept_kib, {DUE}
 """
 DETAILS: Final = "args, kwargs, plan, outer_group, tries"
 
@@ -292,7 +296,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
     def moment(before_ms: int | None) -> float | None:
         return None if before_ms is None else at - before_ms / 1000
 
-    frames, returned, cpu_us, peak_kib, kept_kib, *arguments = details
+    frames, returned, cpu_us, peak_kib, kept_kib, due, *arguments = details
     args, kwargs, plan, outer_group, tries = arguments or (None,) * 5
     return TaskSighting(
         uuid=id_text(uuid),
@@ -326,6 +330,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         cpu_s=None if cpu_us is None else cpu_us / 1e6,
         peak_bytes=None if peak_kib is None else peak_kib * 1024,
         kept_bytes=None if kept_kib is None else kept_kib * 1024,
+        due_at=moment(due),
     )
 
 

@@ -210,6 +210,10 @@ class HistoryWriter:
         positions = {row[0] for row in rows}
         positions -= {each for (each,) in db.execute(_COUNTED, (json.dumps([*positions]),))}
         db.executemany(_INSERT, rows)
+        due = [
+            (position_of(it.at, it.uuid), ms_before(it.at, it.due_at)) for it in whole if it.due_at
+        ]
+        db.executemany("INSERT OR REPLACE INTO due_times VALUES (?, ?)", due)
         db.execute(_COUNT, (json.dumps([*positions]),))
 
     # --- figures --------------------------------------------------------------------------------

@@ -34,8 +34,8 @@ class Run(NamedTuple):
 
     Attributes:
         at: When it ended, in seconds since 1970 UTC.
-        wait_s: The time from its sending, or else from its receipt, to its start. A task with a
-            countdown waits on purpose, and has none.
+        wait_s: The time from its sending or its ETA, or else from its receipt, to its start.
+        is_wait_whole: Whether that includes its time in the queue.
         peak_bytes: How far the memory of its process rose above the size at its start.
         kept_bytes: How much larger its process was afterwards; negative if it was smaller.
     """
@@ -50,13 +50,17 @@ class Run(NamedTuple):
     cpu_s: float | None = None
     peak_bytes: int | None = None
     kept_bytes: int | None = None
+    is_wait_whole: bool = False
 
 
 def ended_run(task: SeenTask, event: TaskEvent, app: str, release: int) -> Run:
     """Return the run that one of the ``ENDS`` reports."""
-    started_at, wait_s = task.started_at, None
-    ready_at = task.received_at if task.sent_at is None or task.retries else task.sent_at
-    if started_at is not None and ready_at is not None and not task.has_eta:
+    due_at, received_at, started_at = task.run_times
+    ready_at, wait_s = (
+        due_at or (None if task.has_eta and not task.overtaken else received_at),
+        None,
+    )
+    if started_at is not None and ready_at is not None:
         wait_s = max(0.0, started_at - ready_at)
     usage = event.usage or Usage()
     return Run(
@@ -70,6 +74,7 @@ def ended_run(task: SeenTask, event: TaskEvent, app: str, release: int) -> Run:
         usage.cpu_s,
         usage.peak_bytes,
         usage.kept_bytes,
+        wait_s is not None and due_at is not None,
     )
 
 

@@ -27,6 +27,10 @@ DISTRIBUTED: Final = ("wait_s", "run_s", "cpu_s", "peak_bytes")
 RANKED: Final = ("run_s", "peak_bytes")
 EXTREMES_MAX: Final = 3
 
+#: A histogram with one bucket: the runs whose wait includes the queue. Unlike a new field, it is
+#: stored and added by an earlier Cyme too.
+WHOLE_WAITS: Final = "whole_waits"
+
 #: The bounds of the buckets, for seconds and bytes alike: eight for each doubling, from 8
 #: microseconds to 16 TiB. The first bucket stands for zero. Histories store the buckets' numbers.
 BUCKETS_PER_DOUBLING: Final = 8
@@ -88,6 +92,11 @@ class Summary(NamedTuple):
     histograms: Mapping[str, Mapping[int, int]]
     extremes: Mapping[str, Sequence[Extreme]]
 
+    @property
+    def partial_waits(self) -> int:
+        """How many of the waits may lack the time in the queue."""
+        return self.totals.wait_s.samples - sum(self.histograms.get(WHOLE_WAITS, {}).values())
+
     def percentile(self, measure: str, share: float) -> float | None:
         """Return the value that a share of the runs does not exceed; None if none has one."""
         sums: Sums = getattr(self.totals, measure)
@@ -125,6 +134,8 @@ def summary_of(runs: Sequence[Run]) -> Summary:
             each_run = zip(column, columns["at"], columns["uuid"], strict=True)
             highest = nlargest(EXTREMES_MAX, (each for each in each_run if each[0]))
             extremes[measure] = [Extreme(*each) for each in highest]
+    if whole_waits := sum(columns.get("is_wait_whole", ())):
+        histograms[WHOLE_WAITS] = Counter({0: whole_waits})
     failed, retried = sum(columns.get("has_failed", ())), sum(columns.get("is_retried", ()))
     return Summary(Totals(len(runs), failed, retried, **sums), histograms, extremes)
 

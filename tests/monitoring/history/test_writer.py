@@ -254,3 +254,13 @@ def test_what_version_2_wrote_is_kept_and_joins_a_workflow(tmp_path):
     assert search.find(path, [task(1).uuid, new.uuid], 5.0) == [task(1, group="g"), new]
     tied = [each for _, each in search.tied(path, Ties(groups=("g",)), 0, 10, 5.0)]
     assert tied == [workflow_task(each, "shop", "w1") for each in (task(1, group="g"), new)]
+
+
+def test_the_figures_have_failed_and_very_short_runs_and_no_countdown(tmp_path):
+    history = writer(tmp_path)
+    late = task(1, sent_at=NOW - 600, due_at=NOW - 3, state="FAILURE", runtime_s=None)
+    for each in (late, task(2, runtime_s=0.0004)):
+        history.write([each], NOW)
+    (figures,) = charts.names(history.path, ChartFilter(), NOW, 5.0)
+    assert (figures.runs, figures.run_s, figures.wait_s) == (2, pytest.approx(1.0004), 4)
+    assert kept(tmp_path)[1] == late

@@ -45,7 +45,34 @@ def heard(*events):
 def test_a_run_waits_from_its_sending_and_has_the_usage_of_its_last_event():
     end = "succeeded", 9, {"runtime_s": 3.5, "usage": Usage(0.5, 2 * M, -M)}
     run = heard(("sent", 1, {}), ("received", 3, {}), ("started", 5, {}), end)
-    assert run == Run(SERIES, "u", 9, False, False, 4, 3.5, 0.5, 2 * M, -M)
+    assert run == Run(SERIES, "u", 9, False, False, 4, 3.5, 0.5, 2 * M, -M, True)
+
+
+SENT, STARTED = ("sent", 1, {}), ("started", 30, {})
+FIRST_TRY = SENT, ("received", 2, {}), ("started", 3, {})
+RETRY = {"retries": 1, "has_eta": True, "eta": 25}
+
+
+@pytest.mark.parametrize(
+    ("events", "wait_s", "partial"),
+    [
+        ([("received", 28, {}), STARTED], 2, 1),
+        ([("received", 28, {}), STARTED, SENT], 29, 0),
+        ([("received", 2, {"eta": 20}), SENT, STARTED], 10, 0),
+        ([("sent", 10, {}), ("received", 12, {"eta": 5}), STARTED], 20, 0),
+        ([*FIRST_TRY, ("received", 4, RETRY), ("retried", 5, {}), STARTED], 5, 0),
+        ([*FIRST_TRY, ("retried", 5, {}), ("received", 29, {"retries": 1}), STARTED], 25, 0),
+        ([*FIRST_TRY, ("received", 29, {}), STARTED], 1, 1),
+    ],
+)
+def test_a_wait_counts_from_when_the_run_was_due_or_is_marked_as_partial(events, wait_s, partial):
+    run = heard(*events, ("succeeded", 31, {}))
+    assert (run.wait_s, summary_of([run]).partial_waits) == (wait_s, partial)
+
+
+def test_a_try_keeps_its_figures_if_its_retry_is_received_before_its_end():
+    run = heard(*FIRST_TRY, ("sent", 7, RETRY), ("received", 7.5, RETRY), ("retried", 8, {}))
+    assert (run.wait_s, run.run_s) == (2, 5)
 
 
 def test_a_try_that_is_retried_or_fails_runs_until_its_event_and_a_countdown_is_no_wait():
