@@ -139,7 +139,8 @@ def _runs_of(name, now, busyness, chance):
     usual = HABITS[name]
     faulty = usual._replace(**FAULTS.get(name, {}))
     at = now - WEEK_H * HOUR_S
-    while (at := at + chance.expovariate(usual.runs_an_hour * busyness * _load(at) / HOUR_S)) < now:
+    runs_a_second = usual.runs_an_hour * busyness / HOUR_S
+    while (at := at + chance.expovariate(runs_a_second * _load(now - at))) < now:
         release = _release_at((now - at) / HOUR_S) if app == "shop" else FIRST_CODE
         habit = faulty if release == FAULTY_RELEASE else usual
         cpu_s = habit.cpu_s * chance.lognormvariate(0, 0.25)
@@ -149,7 +150,7 @@ def _runs_of(name, now, busyness, chance):
             str(UUID(int=chance.getrandbits(128), version=4)),
             at,
             has_failed=chance.random() < habit.failing,
-            wait_s=0.04 * _load(at) ** 2 * chance.lognormvariate(0, 0.7),
+            wait_s=0.04 * _load(now - at) ** 2 * chance.lognormvariate(0, 0.7),
             run_s=cpu_s + habit.idle_s * chance.lognormvariate(0, 0.4),
             cpu_s=None if POOLS[app] == "gevent" else cpu_s,
             peak_bytes=_bytes(habit.peak_mb, chance) if has_memory else None,
@@ -161,9 +162,12 @@ def _bytes(megabytes, chance):
     return round(megabytes * MB * chance.lognormvariate(0, 0.08))
 
 
-def _load(at):
-    """Return how busy the shop is: 1 on average, and most in the afternoon."""
-    return 1 + 0.7 * math.sin(2 * math.pi * (at / HOUR_S - 9) / 24)
+def _load(ago_s):
+    """Return how busy the shop was: 1 on average, and most at the present time of each day.
+
+    A rhythm that followed the clock would give each run of the tests another week.
+    """
+    return 1 + 0.7 * math.cos(2 * math.pi * ago_s / (24 * HOUR_S))
 
 
 def _release_at(hours_ago):
