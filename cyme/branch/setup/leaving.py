@@ -22,10 +22,13 @@ from cyme.client.calls import Calls
 from cyme.client.messages import path_of
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, SettingsError, StartupError
 from cyme.models.branches import ABSENT
+from cyme.models.status import InstanceState
 from cyme.text.words import counted
 
 #: The instances have this long to move, and their tasks to end, in seconds.
 DRAIN_TIMEOUT_S = 3600.0
+#: The moved workers have this long to start on their new machines.
+SUCCESSORS_TIMEOUT_S = 60.0
 #: The transfers of the task history have this long.
 HISTORY_COPY_TIMEOUT_S = 900.0
 #: The other branches have this long to notice that the branch has stopped.
@@ -129,6 +132,21 @@ def _drain(calls: Calls, branch: str, *, force: bool) -> None:
             f"The branch still has workers. It stays drained; 'cyme describe branch {branch}' "
             "names them."
         )
+    _await_workers(calls, {each["instance"] for each in moves if each["target"]})
+
+
+def _await_workers(calls: Calls, instances: set[str]) -> None:
+    """Wait for successors that start only after their predecessor has ended."""
+
+    def have_started() -> bool:
+        rows = calls.value("GET", "/instances/", query={"details": True})
+        return not any(
+            each["name"] in instances
+            and each["state"] in {InstanceState.PENDING, InstanceState.STARTING}
+            for each in rows
+        )
+
+    wait_for(have_started, SUCCESSORS_TIMEOUT_S)
 
 
 def _await_copies(calls: Calls) -> None:
