@@ -9,7 +9,7 @@ from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.worker_protocol.additions import DISABLED_KEY, KEEPS_KEY, MISSING_KEY
-from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, UNLISTED_KEY
+from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
 
 #: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
@@ -67,6 +67,11 @@ def queue_names(reply: object) -> tuple[str, ...]:
         name, alias = str(each.get("name") or ""), str(each.get("alias") or "")
         names += [alias] if alias and _MADE_UP.search(name) else [name, alias]
     return tuple(dict.fromkeys(filter(None, names)))
+
+
+def route_in(reply: object) -> str:
+    """Return the route for polls that an answer to ``active_queues`` names; empty if none."""
+    return next((str(each[ROUTE_KEY]) for each in _maps(reply) if ROUTE_KEY in each), "")
 
 
 def lasting_queue_names(reply: object) -> tuple[str, ...]:

@@ -20,6 +20,7 @@ ADDITIONS = {
     "connections": "the worker uses eight or more connections to Redis, and not four",
     "control": "an application that sends no JSON cannot be supervised",
     "destinations": "on RabbitMQ, Cyme misses a queue that a task chooses at run time",
+    "direct-polls": "the polls of its branch wake all workers of the broker",
     "event-batches": "task events cost more, and a solo worker reports a task only after its end",
     "event-details": "events name no queue, group, later task of a workflow or ignored task",
     "failed-tasks": "failed tasks cannot be retried",

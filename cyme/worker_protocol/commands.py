@@ -10,6 +10,9 @@ BRIEF = "brief"
 SCHEDULED_LISTED_MAX = 200
 UNLISTED_KEY = "unlisted"
 
+#: The last item of a brief reply to ``active_queues`` may name a route for the next poll.
+ROUTE_KEY = "route"
+
 #: The argument by which a ``revoke`` command shows that a branch sent it. Other workers ignore it.
 FROM_BRANCH = "from_cyme"
 

@@ -38,6 +38,7 @@ from cyme.brokers.control.mailbox import (
     complete_replies,
     questions,
 )
+from cyme.brokers.control.poll_routes import PollRoutes
 from cyme.brokers.control.queue_checks import QueueChecks
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.refusals import Refusals
@@ -93,15 +94,18 @@ class CeleryControl:
         self._queue_checks = QueueChecks(broker, self._name)
         self._refusals = Refusals(broker, self._name)
         self._polls: deque[PendingCommand] = deque(maxlen=POLLS_MAX)
+        self._routes = PollRoutes(branch_id)
         self._sessions = Sessions()
 
     def poll(
         self, nodes: Sequence[str], *, with_limits: bool, timeout_s: float
     ) -> Mapping[str, Report]:
         asked = frozenset(nodes)
-        queues = PendingCommand("active_queues", {}, asked, is_brief=True)
-        stats = PendingCommand("stats", {}, asked)
+        routes = self._routes.take(asked)
+        queues = PendingCommand("active_queues", {}, asked, is_brief=True, routes=routes)
+        stats = PendingCommand("stats", {}, asked, routes=routes)
         self._ask([queues, stats] if with_limits else [queues], timeout_s)
+        self._routes.learn(queues.answers)
         reports: dict[str, Report] = {}
         for poll in self._polls:  # an answer that came late proves that its worker lives
             late_s = time.monotonic() - poll.asked_at

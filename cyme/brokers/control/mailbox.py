@@ -63,6 +63,7 @@ class PendingCommand:
     Attributes:
         collects_all: Whether all workers are to answer, however many there are.
         is_brief: Whether Cyme's workers shorten their answers (``cyme.inside.worker.control``).
+        routes: The ways that lead to its nodes alone (``poll_routes``); without any, a broadcast.
         answers: What came back, by node name.
         repeated: The node names that have answered more than once.
         asked_at: When it was asked (monotonic seconds).
@@ -74,6 +75,7 @@ class PendingCommand:
     is_for_all: bool = False
     collects_all: bool = False
     is_brief: bool = False
+    routes: frozenset[str] = frozenset()
     is_unsent: bool = False  # because the application that serializes it is still loading
     answers: dict[str, object] = field(default_factory=dict)
     repeated: set[str] = field(default_factory=set)
@@ -247,7 +249,7 @@ class Mailbox:
             if pending is echo:
                 self._publish(written({"echo": True}, ("json",)), "", self._replies.name, ticket)
             elif pending.nodes or pending.is_for_all:
-                self._broadcast(ticket, pending)
+                self._send_command(ticket, pending)
 
     def _receive(self, commands: Sequence[PendingCommand], left_s: float) -> None:
         timeout_s = max(min(left_s, WAIT_STEP_S), LAST_POLL_S)
@@ -261,7 +263,7 @@ class Mailbox:
     def _on_blocked(self, _reason: str) -> None:
         self._is_blocked = True
 
-    def _broadcast(self, ticket: str, pending: PendingCommand) -> None:
+    def _send_command(self, ticket: str, pending: PendingCommand) -> None:
         # A destination that is empty would mean all workers of the broker.
         body = {
             "method": pending.command,
@@ -276,15 +278,22 @@ class Mailbox:
             ANSWER_IN: "json",
             BRIEF: pending.is_brief,
         }
-        self._publish(self._serialize(body), self._workers.name, "", ticket)
+        message, routes = self._serialize(body), sorted(pending.routes)
+        if routes and self.connection.transport.driver_type == "amqp":
+            self._publish(message, "", routes[0], ticket, BCC=routes[1:])
+        else:
+            for route in routes or [""]:
+                self._publish(message, self._workers.name, route, ticket)
 
-    def _publish(self, message: Serialized, exchange: str, routing_key: str, ticket: str) -> None:
+    def _publish(
+        self, message: Serialized, exchange: str, routing_key: str, ticket: str, **headers: object
+    ) -> None:
         self._producer.publish(
             message.body,
             exchange=exchange,
             routing_key=routing_key,
             delivery_mode="transient",
-            headers={"clock": 0, "expires": 0, "ticket": ticket},
+            headers={"clock": 0, "expires": 0, "ticket": ticket, **headers},
             retry=False,
             content_type=message.content_type,
             content_encoding=message.content_encoding,

@@ -22,6 +22,7 @@ from cyme.inside.worker import (
     connections,
     control,
     destinations,
+    direct_polls,
     event_batches,
     event_heartbeats,
     events,
@@ -88,6 +89,11 @@ ALL = (
         "local-channel",
         local_channel.install,
         ({"celery.events.dispatcher": "_publish", "kombu.transport.virtual.base": "_get"},),
+    ),
+    Addition(
+        "direct-polls",
+        direct_polls.install,
+        ({_REDIS: "_subscribe _unsubscribe_from _receive_one _get_publish_topic _sock"},),
     ),
     Addition("revokes", revokes.install, ({"celery.worker.consumer.mingle": "send_hello"},)),
     Addition(
