@@ -7,6 +7,7 @@ from benchmarks.questions import (
     branch,
     cluster,
     dev,
+    growth,
     limits,
     memory,
     performance,
@@ -74,6 +75,10 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "processor of one of 50, %": "median <= 1",
         "processor of one of 50, % beside processor of one of 10, %": "median <= 1.2",
         "sent by each in a second, kB": "median <= 5",
+    },
+    growth.growth: {
+        f"{kind} with 10, % beside {kind} with 1, %": "median <= 1.3"
+        for kind in ("branch", "worker")
     },
     cluster.converge: {
         "killed until one other holds it to have failed, s": "max <= 10",

@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from math import remainder
 from typing import Any
 
 import gevent
@@ -462,7 +463,8 @@ class Driver:
 
     def _tick(self) -> None:
         while True:
-            gevent.sleep(TICK_S)
+            # Ticks fall on the same moments as the other periodic work, and share its wake-ups.
+            gevent.sleep(TICK_S - remainder(self._clock.wall(), TICK_S))
             try:
                 if self.now() - self._ticked_at > LAG_S_MAX + TICK_S:
                     gevent.sleep(READ_AFTER_STALL_S)
@@ -473,7 +475,8 @@ class Driver:
     def _tick_once(self) -> None:
         could_act = self.is_unfenced()
         now = self.now()
-        self.do(self.node.on_tick(now))
+        is_whole_second = abs(remainder(self._clock.wall(), 1.0)) < TICK_S / 2
+        self.do(self.node.on_tick(now, is_whole_second=is_whole_second))
         self._ticked_at = now
         if self.node.joined:
             self._joined.set()

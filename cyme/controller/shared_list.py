@@ -100,8 +100,8 @@ class SharedList(Generic[T]):
         """
         if self._is_unwritten:
             self.merge((), must_write=False)
-        ours, others = self.items, set(self.peers.others())
-        lives = {each.id: (each.id, each.boot) for each in self.peers.infos() if each.id in others}
+        ours, others = self.items, (it for it in self.peers.infos() if it.id != self.peers.here)
+        lives = {each.id: (each.id, each.boot) for each in others if not each.is_absent}
         self._sent = {life: self._sent.get(life) for life in lives.values()}
         self._too_old &= self._sent.keys()
         lacking = [branch for (branch, _), sent in self._sent.items() if again or sent != ours]

@@ -81,8 +81,9 @@ def _aligned(period_s: float | None) -> float | None:
     """Return a pause that ends at the nearest whole second, unless the period is shorter than one.
 
     Waking up is the main cost of an idle branch, and tasks that end together share one wake-up.
+    The seconds are those of the wall clock, at which the heartbeats of other branches arrive too.
     """
     if period_s is None or period_s < 1:
         return period_s
-    now = time.monotonic()
+    now = time.time()
     return round(now + period_s) - now

@@ -11,6 +11,7 @@ from typing import Final
 
 import gevent
 
+from cyme.application.derived import Derived
 from cyme.application.released import running_app
 from cyme.brokers.interfaces import Inspections, ProbeOf
 from cyme.brokers.keys import Access, NamespaceOf, broker_key
@@ -132,6 +133,8 @@ class QueueMonitor(PeriodicTask):
             gather_s=NEW_QUEUE_DELAY_S,
         )
         self._by_access = self.pollers.by_access
+        plan = partial(brokers_and_queues, self.records, self.default_broker)
+        self._plans = Derived(self.records, self.find_application, plan)
         self._named: Mapping[Access, Mapping[str, tuple[str, ...]]] = {}
 
     # --- lifecycle ------------------------------------------------------------------------------
@@ -159,9 +162,7 @@ class QueueMonitor(PeriodicTask):
 
     def judge(self) -> None:
         """Start polling the brokers that this branch leads, and stop polling the others."""
-        brokers, queues = brokers_and_queues(
-            self.records, self.default_broker, self.find_application
-        )
+        brokers, queues = self._plans.get()
         queues = {
             access: replace(plan, queues={**self._named.get(access, {}), **plan.queues})
             for access, plan in with_all_consumers(queues, self.namespace_of).items()

@@ -43,6 +43,9 @@ TICK_S = 0.25
 
 #: The pause between two heartbeats, at random, in seconds.
 HEARTBEAT_S = (0.9, 1.1)
+#: A heartbeat goes up to this many seconds early, to fall on a whole second of the wall clock. One
+#: wake-up then serves the heartbeats of all branches whose clocks agree.
+HEARTBEAT_EARLY_S = 0.9
 
 #: The factor by which the recorded lag decays in each ``TICK_S``.
 LAG_KEPT = 0.75
@@ -161,7 +164,7 @@ class Node:
         self._peers.start(now)
         return self._done(now)
 
-    def on_tick(self, now: float) -> list[NodeAction]:
+    def on_tick(self, now: float, *, is_whole_second: bool = False) -> list[NodeAction]:
         """Do the work that is due. After a stall, pass in the waiting messages first."""
         self._check_lateness(now)
         self._peers.on_tick(now)
@@ -173,7 +176,8 @@ class Node:
         if self.cluster.fence.comes_down(now, merging=merging, others=others, expected=expected):
             reason = "this branch knows which instances it owns, and supervises them"
             self._actions.append(ReportEvent("branch.acts", reason))
-        if now >= self._next_heartbeat and self._me.state is not BranchState.LEFT:
+        early_s = HEARTBEAT_EARLY_S if is_whole_second else 0.0
+        if now + early_s >= self._next_heartbeat and self._me.state is not BranchState.LEFT:
             self._next_heartbeat = now + self._random.uniform(*HEARTBEAT_S)
             self._actions.append(Publish(self._heartbeat()))
         self._actions += self._calls.on_tick(now)

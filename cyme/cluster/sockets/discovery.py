@@ -38,8 +38,9 @@ logger = logging.getLogger(__name__)
 FIRST_S = (0.0, 0.2, 0.4)
 BEACON_PERIOD_S = 2.0
 JITTER = 0.2
-#: With more branches than this, each sends beacons proportionally less often.
-CROWD = 10
+#: With more branches than this, each sends beacons proportionally less often, because each
+#: beacon wakes every branch. A new branch need not wait for those: the others hear its first ones.
+CROWD = 2
 
 #: A branch that was silent for this many periods is no longer counted.
 FORGET_PERIODS = 5

@@ -24,6 +24,18 @@ def test_a_heartbeat_carries_who_it_is_what_was_gossiped_and_what_is_known():
     assert latest.lag_ms == 0
 
 
+def test_heartbeats_settle_on_the_whole_seconds_of_the_wall_clock():
+    for phase in range(4):
+        network, me = lone()
+        beats = []
+        for tick in range(1, 41):
+            actions = me.node.on_tick(network.now + tick / 4, is_whole_second=tick % 4 == phase)
+            beats += [tick for it in actions if isinstance(getattr(it, "message", None), Heartbeat)]
+        assert [tick for tick in beats if tick > 8] == [
+            tick for tick in range(9, 41) if tick % 4 == phase
+        ]
+
+
 def test_whoever_is_silent_is_pinged_directly_and_through_three_others():
     network = Network()
     branches = network.cluster(8)
