@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
 from cyme.models.application import Application, FindApplication
-from cyme.models.records import App, Instance, Record
-from cyme.store.records import RecordStore
+from cyme.models.records import App, Instance
+from cyme.store.index import RecordIndex
 
 T = TypeVar("T")
 
@@ -22,24 +22,19 @@ class Derived(Generic[T]):
     """The result of ``derive``, which finds applications through the function that it receives."""
 
     def __init__(
-        self, records: RecordStore, find: FindApplication, derive: Callable[[FindApplication], T]
+        self, records: RecordIndex, find: FindApplication, derive: Callable[[FindApplication], T]
     ) -> None:
-        self._find, self._derive = find, derive
-        self._changes = 0
+        self._records, self._find, self._derive = records, find, derive
         self._kept: tuple[int, Sequence[_Lookup], T] | None = None
-        records.listen(self._on_records)
 
     def get(self) -> T:
         if self._kept is not None:
             changes, lookups, value = self._kept
-            if changes == self._changes and all(
+            if changes == self._records.changes and all(
                 self._find(instance, app) is found for instance, app, found in lookups
             ):
                 return value
         return self._renew()
-
-    def _on_records(self, _records: Sequence[Record], _here: bool) -> None:
-        self._changes += 1
 
     def _renew(self) -> T:
         # An application loads without a change of records. One lookup stands for all similar ones.
@@ -51,6 +46,6 @@ class Derived(Generic[T]):
             lookups[settings, id(found)] = instance, app, found
             return found
 
-        changes, value = self._changes, self._derive(find)
+        changes, value = self._records.changes, self._derive(find)
         self._kept = changes, list(lookups.values()), value
         return value

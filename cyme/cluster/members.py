@@ -21,6 +21,10 @@ from cyme.models.sync_items import StatusUpdate
 from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 
+#: Many duties list all branches at the same moment. They share a description for this many seconds,
+#: unless it changes in more than its age.
+INFO_SHARED_S = 0.05
+
 
 @dataclass(eq=False, repr=False)
 class ClusterMembers:
@@ -39,7 +43,8 @@ class ClusterMembers:
     def __post_init__(self) -> None:
         self._node = self.driver.node
         self._cluster = self.driver.node.cluster
-        self._started_at = self.clock.monotonic()
+        self._started_at = self._infos_at = self.clock.monotonic()
+        self._infos: dict[str, tuple[object, BranchInfo]] = {}
 
     # --- membership -----------------------------------------------------------------------------
 
@@ -56,7 +61,14 @@ class ClusterMembers:
 
     def info(self, branch: str) -> BranchInfo | None:
         statement = self._cluster.statement_of(branch)
-        return None if statement is None else self._info(statement)
+        if statement is None:
+            return None
+        if (now := self.clock.monotonic()) > self._infos_at + INFO_SHARED_S:
+            self._infos, self._infos_at = {}, now
+        facts = statement, self._cluster.is_gone(branch), self._cluster.heard_at(statement.branch)
+        if branch not in self._infos or self._infos[branch][0] != facts:
+            self._infos[branch] = facts, self._info(statement)
+        return self._infos[branch][1]
 
     def view(self) -> ClusterView:
         statements = self._cluster.statements()

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 
-from cyme.brokers.keys import NamespaceOf, broker_key, queues_at
+from cyme.brokers.keys import Access, NamespaceOf, broker_key, queues_at
 from cyme.models.application import FindApplication
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker, Instance
+from cyme.monitoring.queue_plan import BrokerQueues
 from cyme.monitoring.queues import brokers_and_queues
 from cyme.store.records import RecordStore
 
@@ -49,7 +50,18 @@ def broker_plans(
     namespace_of: NamespaceOf,
 ) -> Sequence[BrokerPlan]:
     """Return a plan for each broker that has a queue or an instance."""
-    brokers, queues_by_access = brokers_and_queues(records, default_broker, find_application)
+    in_use = brokers_and_queues(records, default_broker, find_application)
+    return plans_from(in_use, records, find_application, namespace_of)
+
+
+def plans_from(
+    in_use: tuple[Mapping[Access, Broker], Mapping[Access, BrokerQueues]],
+    records: RecordStore,
+    find_application: FindApplication,
+    namespace_of: NamespaceOf,
+) -> Sequence[BrokerPlan]:
+    """Return the plans for a result of ``brokers_and_queues``."""
+    brokers, queues_by_access = in_use
     by_name: Mapping[str, Instance] = {each.name: each for each in records.instances()}
     tasks: Mapping[str, Set[str]] = {
         app.name: frozenset(loaded.tasks)
@@ -58,7 +70,7 @@ def broker_plans(
     }
     plans: dict[object, BrokerPlan] = {}
     for access, queues in queues_by_access.items():
-        broker = brokers.get(access, default_broker)
+        broker = brokers[access]
         plan = plans.setdefault(_key(broker, namespace_of), BrokerPlan(broker, namespace_of))
         users = dict(queues.queues)
         for instance in map(by_name.__getitem__, queues.consumers):

@@ -25,6 +25,7 @@ class RecordIndex:
 
     def __init__(self, branch_id: str) -> None:
         self.branch_id = BranchId(branch_id)
+        self.changes = 0  # grows whenever a record is added, replaced or removed
         self._rooms: dict[_Room, dict[str, Any]] = {}
         self._names_by_app: dict[str, set[str]] = {}
         self._owned: dict[str, set[str]] = {}
@@ -144,6 +145,7 @@ class RecordIndex:
 
     def _put(self, record: Record) -> None:
         """Add a record, replacing the one with the same key."""
+        self.changes += 1
         before = self.same(record)
         if before is not None:
             self._counts[type(before), before.deleted] -= 1
@@ -160,6 +162,7 @@ class RecordIndex:
 
     def _remove(self, tombstones: Sequence[Record]) -> None:
         for record in tombstones:
+            self.changes += 1
             self._counts[type(record), True] -= 1
             room = self._rooms[_room_of(record)]
             del room[record.name]

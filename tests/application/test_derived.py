@@ -1,11 +1,10 @@
-from types import SimpleNamespace
-
 from cyme.application.derived import Derived
+from cyme.store.index import RecordIndex
 from tests.rules import records
 
 
 def test_a_value_is_derived_again_only_after_a_record_or_an_application_has_changed():
-    listeners, asked, loaded = [], [], [None]
+    index, asked, loaded = RecordIndex("here"), [], [None]
     app, instances = records.app(), [records.instance(f"w{number}") for number in range(50)]
 
     def find(instance, _app):
@@ -13,7 +12,7 @@ def test_a_value_is_derived_again_only_after_a_record_or_an_application_has_chan
         return loaded[0]
 
     derived = Derived(
-        SimpleNamespace(listen=listeners.append),
+        index,
         find,
         lambda find: [find(each, app) for each in instances],
     )
@@ -26,5 +25,5 @@ def test_a_value_is_derived_again_only_after_a_record_or_an_application_has_chan
     assert derived.get() is first
     assert len(asked) == 1
 
-    listeners[0]([instances.pop()], True)
+    index._put(instances.pop())
     assert derived.get() == ["shop"] * 49

@@ -48,7 +48,7 @@ def test_it_is_done_when_it_is_woken_and_at_once_where_it_is_due():
     ("now", "period_s", "pause_s"), [(7.25, 1.0, 0.75), (7.75, 5.0, 5.25), (7.25, 0.5, 0.5)]
 )
 def test_a_long_period_ends_at_a_whole_second(monkeypatch, now, period_s, pause_s):
-    monkeypatch.setattr(periodic_task, "time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr(periodic_task, "time", SimpleNamespace(time=lambda: now))
     task = PeriodicTask(Mock(), period_s=period_s, what="")
     task._wake = Mock(wait=Mock(return_value=False))
 

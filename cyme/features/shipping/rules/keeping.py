@@ -36,7 +36,7 @@ def needed(
     ]
     # Each user has its own build.
     specs += [each.before.spec for each in releases[:1] if each.before.spec.user != app.spec.user]
-    by_user = {each.spec.over(app.spec).user: each.spec for each in instances}
+    by_user = {own.over(app.spec).user: own for own in dict.fromkeys(it.spec for it in instances)}
     by_user.pop(app.spec.user, None)
     specs += [own.over(spec) for spec in specs for own in by_user.values()]
     return [each for each in specs if each.bundle is not None]
