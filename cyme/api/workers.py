@@ -129,6 +129,7 @@ class InstanceReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[mis
     since: datetime
     pids: Sequence[int]
     restarts: int
+    crashes: int | None
     as_of: datetime
     version: int
     created_at: datetime
@@ -162,6 +163,7 @@ def instance_reply(
         since=status.since or instance.created_at,
         pids=status.pids,
         restarts=status.restarts,
+        crashes=status.crashes,
         as_of=fresh.as_of,
         **spec_shown(spec, clearance),
     )

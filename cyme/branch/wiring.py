@@ -312,6 +312,7 @@ def _measures(base: Base, parts: _Parts, cluster: ClusterSetup) -> BranchMeasure
     database = base.database
     return BranchMeasures(
         restarts=parts.supervisor.restarts,
+        crashes=parts.supervisor.crashes,
         reconciles=parts.supervisor.reconciles,
         brokers=parts.brokers.measures(),
         database=DatabaseMeasures(

@@ -45,6 +45,7 @@ INSTANCES = ResourceKind("instances", "instance", ("inst", "in", "i", "workers")
     column("queues", flexible=True),
     Column("CONC", cells.concurrency, right=True),
     number("restarts"),
+    number("crashes", wide=True),
     age("created_at"),
     age("since", "IN STATE", wide=True),
     column("pool", wide=True),

@@ -82,6 +82,7 @@ class Instance(RunsWorkers):
     since: Field[datetime | None] = Field("When it entered that state.", moment)
     pids: Field[tuple[int, ...]] = Field("Its processes, the main one first.", tuple)
     restarts: Field[int] = Field("How often its worker was restarted.")
+    crashes: Field[int | None] = Field("How often its worker ended unasked, or hung.")
     pinned: Field[bool] = Field("Whether it stays on its branch.", bool)
     scaling: Field[Info | None] = Field("``is_added``, ``until``, ...; None if it is not scaled.")
     as_of: Field[datetime | None] = Field("When that state was observed.", moment)

@@ -111,6 +111,7 @@ class ClusterMembers:
             reason=status_update.reason,
             pids=status_update.pids,
             restarts=status_update.restarts,
+            crashes=status_update.crashes,
             change=status_update.change,
             is_blocked=status_update.is_blocked,
             since=status_update.since,

@@ -55,6 +55,8 @@ class InstanceStatus:
     change: ChangeState | None = None  # None unless a supervisor reported it
     #: Whether a task keeps its worker from answering; None unless a supervisor reported it.
     is_blocked: bool | None = None
+    #: How often its worker ended unasked or hung; None if its branch does not report that.
+    crashes: int | None = None
 
 
 UNSEEN = InstanceStatus(state=InstanceState.PENDING, reason="the supervisor has not checked it yet")

@@ -43,6 +43,7 @@ class StatusUpdate:
     since: float = 0.0
     change: ChangeState | None = None
     is_blocked: bool | None = None
+    crashes: int | None = None
 
     @property
     def order(self) -> tuple[int, str, int, int]:

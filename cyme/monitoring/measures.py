@@ -57,6 +57,7 @@ class BranchMeasures:
     """
 
     restarts: int = 0
+    crashes: int = 0
     reconciles: Histogram = field(default_factory=lambda: Histogram(RECONCILE_BOUNDS_S))
     brokers: Mapping[str, BrokerMeasures] = field(default_factory=dict)
     database: DatabaseMeasures = field(default_factory=DatabaseMeasures)

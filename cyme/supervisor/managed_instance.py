@@ -354,6 +354,7 @@ class ManagedInstance:
             reason=reason,
             pids=(*pids, *(pid for each in self.leaving.values() for pid in each.pids[:1])),
             restarts=self.memory.restarts,
+            crashes=self.memory.crashes,
             since=self.since_wall,
             change=change,
             is_blocked=self.memory.reason in {WORKS, HELD_UP},

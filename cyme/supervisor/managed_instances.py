@@ -99,6 +99,7 @@ class ManagedInstances:
         self._changed = Signalled()  # set at the next change of state
         self.starting: set[str] = set()
         self.restarts = 0  # how often a worker was started again
+        self.crashes = 0
 
     # --- changes --------------------------------------------------------------------------------
 
@@ -130,6 +131,7 @@ class ManagedInstances:
         before, after, name = managed.memory, decision.memory, managed.name
         managed.memory = after
         self.restarts += max(0, after.restarts - before.restarts)
+        self.crashes += max(0, after.crashes - before.crashes)
         if after.quarantined != before.quarantined:
             self.refresh(name)  # its worker is started without those queues
         if after.process is not None:

@@ -384,6 +384,11 @@ class Supervisor:
         """How often a worker was started again."""
         return self._instances.restarts
 
+    @property
+    def crashes(self) -> int:
+        """How often a worker ended unasked, or hung."""
+        return self._instances.crashes
+
     def status(self, instance: str) -> InstanceStatus:
         managed = self._managed.get(instance)
         return UNSEEN if managed is None else self._status_of(managed)

@@ -141,6 +141,7 @@ def _of_branch(figures: BranchFigures, measures: BranchMeasures) -> Iterator[Fam
         yield _family(metric, totals.items())
     yield _values("cyme_alerts", AlertKind, figures.alerts)
     yield _single("cyme_restarts_total", measures.restarts)
+    yield _single("cyme_crashes_total", measures.crashes)
     yield _histogram("cyme_supervisor_pass_seconds", [((), measures.reconciles)])
     brokers = measures.brokers.items()
     yield _family("cyme_broker_up", [((key,), each.is_up is True) for key, each in brokers])

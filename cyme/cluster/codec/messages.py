@@ -230,7 +230,7 @@ RELEASE = RowFormat(
 )
 POLICY = RowFormat(Policy, name=_name())
 STATUS_UPDATE = RowFormat(
-    StatusUpdate, appended=2, reason=_words, pids=listed(TYPES[int], PIDS_MAX)
+    StatusUpdate, appended=3, reason=_words, pids=listed(TYPES[int], PIDS_MAX)
 )
 PROFILE = RowFormat(
     Profile,

@@ -294,6 +294,7 @@ class StatusUpdates:
             reason=status.reason[:REASON_CHARS_MAX],
             pids=status.pids[:PIDS_MAX],
             restarts=status.restarts,
+            crashes=status.crashes,
             since=status.since,
             change=status.change,
             is_blocked=status.is_blocked,

@@ -259,6 +259,7 @@ def _ended(case: Situation, memory: Memory) -> Decision:
         )
     # A worker may exit when its broker is down. That is temporary, whatever its log shows.
     passes = case.observed.cause.passes or case.observed.broker_up is False
+    bare = replace(bare, crashes=bare.crashes + 1)
     return replace(after_failure(case, bare, why, passes=passes), actions=(KillLeftovers(),))
 
 

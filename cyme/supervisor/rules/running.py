@@ -196,7 +196,7 @@ def start_limit_s(case: Situation, memory: Memory) -> float:
 
 def _abandon(case: Situation, memory: Memory, why: str, *, passes: bool = False) -> Decision:
     """Stop a hung worker with a short deadline, and count it as in ``after_failure``."""
-    failed = after_failure(case, memory, why, passes=passes)
+    failed = after_failure(case, replace(memory, crashes=memory.crashes + 1), why, passes=passes)
     signal = "KILL" if case.observed.is_paused else "TERM"
     limit_s = case.policy.kill_timeout_s
     stop = Stop(signal=signal, since=case.now, limit_s=limit_s, deadline=case.now + limit_s)

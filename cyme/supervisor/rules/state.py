@@ -176,6 +176,7 @@ class Memory:
     cause: str = ""
     process: Process | None = None
     starts: int = 0  # how often it was started, the adopted start included
+    crashes: int = 0  # how often its worker ended unasked, or was stopped because it hung
     start_took_s: float = 0.0  # from its last start to the first answer, or to the timeout
     #: The longest start so far with ``preload``. A quick fork shows nothing about the next load.
     load_took_s: float = 0.0

@@ -195,6 +195,7 @@ class InstanceScreen {
             ],
         ["Uptime", this.usage.uptime],
         ["Restarts", h("span", {}, count(row.restarts))],
+        ["Crashes", h("span", {}, count(row.crashes))],
         ["CPU", this.usage.cpu],
         ["Memory", this.usage.memory],
         ["Busy", h("span", { class: "slots" }, this.usage.slots, this.usage.bar.node)],
