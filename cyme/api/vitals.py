@@ -19,10 +19,14 @@ class ProcessMemoryReply(msgspec.Struct, frozen=True):
 
 
 class InstanceVitalsReply(Figures, frozen=True, kw_only=True):
-    """The resource usage of an instance's worker, and how busy it is."""
+    """The resource usage of an instance's worker, and how busy it is.
+
+    ``memory_bytes`` counts a shared page for each process, and ``used_bytes`` counts it once.
+    """
 
     cpu: float | None
     memory_bytes: int | None
+    used_bytes: int | None
     processes: int
     uptime_s: float | None
     slots: int | None

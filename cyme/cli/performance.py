@@ -67,7 +67,6 @@ NAMES = kinds.ResourceKind("task names", "task", (), "name", (
     _figure("cpu_s", "total", "ALL CPU", wide=True),
     _figure("peak_bytes", "largest", "PEAK"),
     _figure("kept_bytes", "mean", "KEEPS"),
-    _figure("kept_bytes", "total", "ALL KEPT", wide=True),
     number("change", None, lambda factor: f"{factor:.1f}x"),
 ))  # fmt: skip
 
@@ -122,8 +121,8 @@ def _figures(session: Session, name: Row) -> Iterator[str]:
     for measure, (label, write) in _MEASURES.items():
         sums = name[measure] or {}
         cells = {part: write(sums[part]) for part in parts if part in sums}
-        if measure == "peak_bytes":
-            cells.pop("total", None)  # peaks do not add up
+        if measure.endswith("_bytes"):
+            cells.pop("total", None)  # no process ever had that sum
         rows.append({"label": label, **(cells or {"mean": "unknown"})})
     yield "figures"
     columns = [column("label", " "), *(number(part) for part in parts)]

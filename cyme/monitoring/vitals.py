@@ -53,6 +53,14 @@ class InstanceVitals:
     proportional_bytes: int | None = None
     by_process: tuple[ProcessMemory, ...] = ()
     keeper: str = ""
+    earlier_bytes: int = 0
+
+    @property
+    def used_bytes(self) -> int | None:
+        """Its memory with shared pages counted once. Earlier workers add their resident memory."""
+        if self.proportional_bytes is None:
+            return self.earlier_bytes or None
+        return self.proportional_bytes + self.earlier_bytes
 
 
 def with_earlier_workers(
@@ -65,6 +73,7 @@ def with_earlier_workers(
             vitals_by_name[worker.instance] = replace(
                 vitals,
                 memory_bytes=(vitals.memory_bytes or 0) + worker.memory_bytes,
+                earlier_bytes=vitals.earlier_bytes + worker.memory_bytes,
                 processes=vitals.processes + worker.processes,
                 earlier_workers=vitals.earlier_workers + 1,
             )

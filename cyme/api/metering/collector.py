@@ -132,6 +132,7 @@ def _of_branch(figures: BranchFigures, measures: BranchMeasures) -> Iterator[Fam
     for metric, figure in (
         ("cyme_instance_cpu_cores", "cpu"),
         ("cyme_instance_memory_bytes", "memory_bytes"),
+        ("cyme_instance_used_memory_bytes", "used_bytes"),
     ):
         totals: dict[tuple[object, ...], float] = defaultdict(float)
         for number, (app, each) in enumerate(figures.workers):

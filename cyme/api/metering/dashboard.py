@@ -50,7 +50,7 @@ PANELS: Final = (
     }),
     Panel("CPU usage of tasks", "none",
           {"{{name}}": "topk(20, sum by (name) (rate(cyme_task_cpu_seconds_sum[])))"}, stacks=True),
-    Panel("Memory that tasks have kept", "bytes",
+    Panel("Memory kept, summed over all runs", "bytes",
           {"{{name}}": "topk(20, sum by (name) (cyme_task_kept_memory_bytes))"}),
     Panel("Running tasks", "short", {"busy": "sum(celery_worker_tasks_active)"}),
     Panel("Waiting tasks", "short",
@@ -68,7 +68,7 @@ PANELS: Final = (
           {"{{instance_name}}": "topk(20, sum by (app, instance_name) (cyme_instance_cpu_cores))"}),
     Panel("Memory of workers", "bytes",
           {"{{instance_name}}":
-              "topk(20, sum by (app, instance_name) (cyme_instance_memory_bytes))"}),
+              "topk(20, sum by (app, instance_name) (cyme_instance_used_memory_bytes))"}),
     Panel("Branches", "short", {"{{state}}": "max by (state) (cyme_cluster_members)"}),
     Panel("Event loop lag", "s",
           {"{{instance}}": "max by (instance) (cyme_hub_lag_seconds)"}),

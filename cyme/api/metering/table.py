@@ -77,7 +77,12 @@ _BRANCH: Final = (
     ),
     _gauge(
         "cyme_instance_memory_bytes",
-        "Resident memory of an instance's worker, all its processes together",
+        "Resident memory of an instance's processes; a shared page counts for each of them",
+        *("app", "instance_name"),
+    ),
+    _gauge(
+        "cyme_instance_used_memory_bytes",
+        "Memory of an instance's processes, with shared pages counted once",
         *("app", "instance_name"),
     ),
     _gauge("cyme_alerts", "Alerts that are firing on this branch", "kind"),
@@ -207,7 +212,7 @@ _TASKS: Final = (
     ),
     _gauge(
         "cyme_task_kept_memory_bytes",
-        "The memory that all runs have left in their processes; it falls if runs free memory",
+        "The sum of what runs have kept, also in processes that have ended; a steady rise is a leak",
         "name",
     ),
     _gauge("celery_worker_up", "Whether a worker was recently seen alive", "hostname"),

@@ -312,7 +312,7 @@ def _figures(session: Session, row: Row) -> Iterator[str]:
         measured = vitals(session).get("instances", {}).get(row["name"])
         if measured:
             yield "figures"
-            yield from _members(session, measured, leave_out={"by_process"})
+            yield from _members(session, measured, leave_out={"by_process", "used_bytes"})
             if processes := measured.get("by_process"):  # an older branch lists none
                 yield "processes"
                 yield from table(session, _OF_PROCESSES, processes, indent="  ")

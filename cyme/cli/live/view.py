@@ -125,7 +125,7 @@ _INSTANCES = (
     state(),
     column("branch", flexible=True),
     number("cpu", "CPU%", lambda cores: f"{cores * 100:.0f}"),
-    number("memory_bytes", "MEM", figures.size),
+    number("memory_bytes", "RSS", figures.size),
     Column("SLOTS", _slots, right=True),
     number("uptime_s", "UP", figures.age),
     number("restarts", "RST"),

@@ -23,19 +23,31 @@ NAMES_MAX = 5
 class KeptMemory:
     def __init__(self) -> None:
         self._by_pid: defaultdict[int, Counter[str]] = defaultdict(Counter)  # in KiB
+        self._runs: defaultdict[int, Counter[str]] = defaultdict(Counter)
         self._unwritten_kib = 0
 
-    def add(self, pid: int, name: str, kept_kib: int) -> None:
-        self._by_pid[pid][name] += kept_kib
-        self._unwritten_kib += kept_kib
+    def add(self, pid: int, name: str, kept_kib: int) -> int:
+        """Record a run, and return how many of its name the process has had."""
+        if pid not in self._runs:
+            self._forget_ended()
+        runs = self._runs[pid]
+        runs[name] += 1
+        if kept_kib:
+            self._by_pid[pid][name] += kept_kib
+            self._unwritten_kib += kept_kib
         if abs(self._unwritten_kib) >= STEP_KIB:
             self._unwritten_kib = 0
             self._write()
+        return runs[name]
+
+    def _forget_ended(self) -> None:
+        for pid in list(self._runs):
+            if not Path(f"/proc/{pid}").exists():
+                del self._runs[pid]
+                self._by_pid.pop(pid, None)
 
     def _write(self) -> None:
-        for pid in list(self._by_pid):
-            if not Path(f"/proc/{pid}").exists():
-                del self._by_pid[pid]
+        self._forget_ended()
         largest = {pid: dict(names.most_common(NAMES_MAX)) for pid, names in self._by_pid.items()}
         with suppress(OSError):  # the branch then names no task
             own_file("worker.kept").write_text(json.dumps(largest), "ascii")

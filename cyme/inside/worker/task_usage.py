@@ -11,6 +11,9 @@ any other        None. Greenlets share their thread, and a spawned process lacks
 
 The kernel keeps one peak for a process. The addition resets that peak before a task, and never
 after it. So ``worker_max_memory_per_child`` still sees the peak of the task that has just ended.
+
+The first runs of a name in a process import modules and enlarge the heap. That is no leak, so their
+events have no kept memory.
 """
 
 from __future__ import annotations
@@ -38,6 +41,10 @@ if TYPE_CHECKING:
 
 #: A peak that is at most this many KiB above the present size needs no reset.
 SLACK_KIB = 1024
+
+#: The runs of a name that warm a process up. The C library returns a large block to the system
+#: after its first use, and keeps it after the second.
+WARM_UP_RUNS = 3
 
 _PAGE_KIB = getpagesize() // 1024
 _RESET_PEAK = b"5"
@@ -79,9 +86,11 @@ class _Measuring:
 
     def _on_measured(self, request: Any, callback: Callable[[Any], Any], result: Any) -> Any:
         if isinstance(result, tuple):  # the pool itself reports a task that ends its thread
-            result, request.cyme_usage = result
-            if kept_kib := request.cyme_usage[2]:
-                self.kept_memory.add(request.worker_pid, request.name, kept_kib)
+            result, (cpu_us, peak_kib, kept_kib) = result
+            if kept_kib is not None:
+                runs = self.kept_memory.add(request.worker_pid, request.name, kept_kib)
+                kept_kib = kept_kib if runs > WARM_UP_RUNS else None
+            request.cyme_usage = cpu_us, peak_kib, kept_kib
         return callback(result)
 
 

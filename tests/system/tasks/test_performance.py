@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(400)]
 MIB = 1024**2
 FAULTY = ("waits", "computes", "peaks", "leaks")
 NAMES = (*FAULTY, *(f"plain{number}" for number in range(26)))
-ROUNDS = 8
+ROUNDS = 12
 
 SHOP = """
 import json, os, subprocess, sys, time, celery
@@ -128,7 +128,7 @@ def test_four_faults_of_a_release_are_found_and_measured_as_the_tasks_measure(sh
     uuid = shop.client.performance.task("peaks").largest[0].uuid
     assert uuid in described
     assert shop.client.task(uuid).peak_bytes == pytest.approx(300 * MIB, rel=0.1)
-    assert 'cyme_task_peak_memory_bytes_count{name="peaks"} 16' in shop.client.metrics()
+    assert 'cyme_task_peak_memory_bytes_count{name="peaks"} 24' in shop.client.metrics()
 
     for _ in range(30):
         shop.sender.send_task("leaks")
@@ -152,7 +152,8 @@ def test_a_pool_reports_only_what_it_can_attribute_to_a_failed_task(shop, pool, 
     figures = shop.client.performance.task("fails")
     assert (figures.runs, figures.failed) == (1, 1)
     assert figures.run_s.mean > 0.2
-    assert (figures.peak_bytes is not None, figures.kept_bytes is not None) == (has_memory,) * 2
+    assert (figures.peak_bytes is not None) == has_memory
+    assert figures.kept_bytes is None  # the first run warms its process up
     if cpu_s is None:
         assert figures.cpu_s is None
     else:

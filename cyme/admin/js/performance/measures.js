@@ -1,7 +1,7 @@
 /* What is measured of a run, how each figure is written, and why one can be unknown.
 
    MEASURES.run_s                               { label, words(value) }
-   whyUnknown("cpu_s", { app, instance, hasCpu })     a sentence
+   whyUnknown("cpu_s", { app, instance, hasCpu, hasPeak })     a sentence
    usageFacts(task)                             the rows of facts() for one task that has ended */
 
 import { h } from "../dom.js";
@@ -46,10 +46,12 @@ export const MEASURES = {
 /** The history does not record the pool of a run, so the present pools stand for it. */
 export function whyUnknown(
   measure,
-  /** @type {{ app: string, instance?: string, hasCpu: boolean }} */ { app, instance = null, hasCpu },
+  /** @type {{ app: string, instance?: string, hasCpu: boolean, hasPeak: boolean }} */
+  { app, instance = null, hasCpu, hasPeak },
 ) {
   if (measure === "run_s") return "No event has reported the start of a run.";
-  if (measure === "wait_s") return "A task with a countdown has no wait, nor has one whose arrival no event reported.";
+  if (measure === "wait_s") return "No event has reported when a run was due.";
+  if (hasPeak) return "The first three runs of a task in each process warm it up, and do not count.";
   if (!app || session.watches) return "Cyme measures this only in the workers that it starts.";
   const pools = poolsOf(app, instance);
   if (hasCpu) {
@@ -72,7 +74,7 @@ function poolsOf(app, instance) {
 export function usageFacts(/** @type {Schema.TaskDetailsReply} */ task) {
   const has = (/** @type {keyof Schema.TaskDetailsReply} */ measure) => typeof task[measure] === "number";
   if (!ENDED.includes(task.state) && !has("cpu_s")) return [];
-  const source = { app: task.app, instance: task.instance, hasCpu: has("cpu_s") };
+  const source = { app: task.app, instance: task.instance, hasCpu: has("cpu_s"), hasPeak: has("peak_bytes") };
   const unknown = (measure) => h("span", { class: "quiet" }, `Unknown. ${whyUnknown(measure, source)}`);
   const known = (/** @type {keyof Schema.TaskDetailsReply} */ measure) => [
     MEASURES[measure].label,
@@ -80,5 +82,6 @@ export function usageFacts(/** @type {Schema.TaskDetailsReply} */ task) {
   ];
   if (!has("cpu_s")) return [["Processor time, memory", unknown("cpu_s")]];
   if (!has("peak_bytes")) return [known("cpu_s"), ["Memory", unknown("peak_bytes")]];
-  return [known("cpu_s"), known("peak_bytes"), known("kept_bytes")];
+  const kept = has("kept_bytes") ? known("kept_bytes") : [MEASURES.kept_bytes.label, unknown("kept_bytes")];
+  return [known("cpu_s"), known("peak_bytes"), kept];
 }

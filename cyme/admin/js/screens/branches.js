@@ -319,7 +319,7 @@ function detailsOf(/** @type {() => BranchRow} */ row, /** @type {Context} */ { 
 function workersMemory(/** @type {Live} */ live, id) {
   const all = live.instances.all().filter((each) => each.branch === id && each.pids.length);
   const known = all
-    .map((each) => live.usage(each.name)?.memory_bytes)
+    .map((each) => live.usage(each.name)?.used_bytes)
     .filter((each) => each !== null && each !== undefined);
   return all.length && !known.length ? null : known.reduce((sum, each) => sum + each, 0);
 }

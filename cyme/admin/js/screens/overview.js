@@ -193,10 +193,14 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
   const { live, href } = context;
   const tasks = () => live.vitals.get()?.tasks;
   const running = () => live.instances.all().filter((row) => row.state === "running").length;
-  const queued = () =>
-    (live.vitals.get()?.queues ?? []).map((row) => row.waiting).filter((waiting) => waiting !== null);
+  // Apps that share a queue each have a row of it.
+  const placeOf = (/** @type {Schema.QueueVitalsReply} */ row) => [row.broker, row.name, row.is_relayed && row.app];
+  const queued = () => {
+    const rows = (live.vitals.get()?.queues ?? []).filter((row) => row.waiting !== null);
+    return [...new Map(rows.map((row) => [String(placeOf(row)), row.waiting])).values()];
+  };
   const usage = () => Object.values(live.vitals.get()?.instances ?? {});
-  const memory = () => usage().reduce((sum, each) => sum + (each.memory_bytes ?? 0), 0);
+  const memory = () => usage().reduce((sum, each) => sum + (each.used_bytes ?? 0), 0);
   const cpu = () => usage().reduce((sum, each) => sum + (each.cpu ?? 0), 0);
   const failing = () => {
     const all = tasks();

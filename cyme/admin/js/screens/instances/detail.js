@@ -228,7 +228,7 @@ class InstanceScreen {
     write(this.usage.uptime, duration(vitals?.uptime_s));
     write(this.usage.cpu, percent(vitals?.cpu));
     const earlier = vitals?.earlier_workers ? `, with ${plural(vitals.earlier_workers, "earlier worker")}` : "";
-    write(this.usage.memory, bytes(vitals?.memory_bytes) + earlier);
+    write(this.usage.memory, bytes(vitals?.used_bytes) + earlier);
     const slots = vitals?.slots ?? null;
     write(this.usage.slots, slots === null ? NOTHING : `${vitals.busy ?? 0} of ${slots}`);
     this.usage.bar.node.hidden = slots === null;
@@ -257,7 +257,7 @@ class InstanceScreen {
             h(
               "p",
               { class: "quiet-note" },
-              `On branch ${row.branch}. ${total}${vitals ? "CPU and memory (RSS) above add up all processes." : ""}`,
+              `On branch ${row.branch}. ${total}${vitals ? "CPU and memory above add up all processes." : ""}`,
             ),
           ]
         : h("p", { class: "quiet-note" }, "The worker is not running."),

@@ -154,7 +154,7 @@ class InstanceList {
         figureColumn("restarts", "Restarts", (row) => row.restarts, count, { hide: "medium" }),
         figureColumn("crashes", "Crashes", (row) => row.crashes, count, { hide: "narrow" }),
         figureColumn("cpu", "CPU", figureOf("cpu"), percent),
-        figureColumn("memory", "Memory", figureOf("memory_bytes"), bytes),
+        figureColumn("memory", "Memory", figureOf("used_bytes"), bytes),
         figureColumn("slots", "Busy", figureOf("busy"), count, {
           watch: (row) => `${figureOf("busy")(row)}/${figureOf("slots")(row)}`,
           render: (row) => renderSlots(usage(row)),

@@ -110,7 +110,8 @@ function figuresView(/** @type {Context} */ context) {
   const charts = measureCharts();
   const histogram = histogramPanel(context);
   const update = (/** @type {NamePerformance} */ reply) => {
-    const why = (measure) => whyUnknown(measure, { app: reply.app, hasCpu: Boolean(reply.cpu_s) });
+    const why = (measure) =>
+      whyUnknown(measure, { app: reply.app, hasCpu: Boolean(reply.cpu_s), hasPeak: Boolean(reply.peak_bytes) });
     const summary = reply.regression?.summary;
     refill(regression, summary ?? null, () => summary && notice({ kind: "warn", title: summary }));
     fill(
@@ -155,7 +156,7 @@ function measureTile(/** @type {NamePerformance} */ reply, measure) {
   const lately = rise && h("strong", { class: "warn" }, `lately ${words(rise.after)} a run`);
   const coverage = figures.samples < reply.runs && `known for ${count(figures.samples)} of the runs`;
   return measure === "kept_bytes"
-    ? tile(label, words(figures.mean), ["mean of a run", `${words(figures.total)} in all`, lately, coverage])
+    ? tile(label, words(figures.mean), ["mean of a run", lately, coverage])
     : tile(label, words(figures.median), ["median", `95 % within ${words(figures.p95)}`, lately, coverage]);
 }
 

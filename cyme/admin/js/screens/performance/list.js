@@ -33,7 +33,7 @@ const CRITERIA = {
   cpu: { label: "Processor", order: "by processor time", amount: (/** @type {RankedRow} */ row) => row.cpu_s?.total },
   memory: {
     label: "Memory",
-    order: "by peak or kept memory",
+    order: "by their peak, or by what all their runs keep",
     amount: (/** @type {RankedRow} */ row) =>
       row.peak_bytes && Math.max(row.peak_bytes.largest, row.kept_bytes?.total ?? 0),
   },
@@ -112,7 +112,8 @@ class Ranking {
       h(
         "p",
         { class: "footnote" },
-        "Processor and Kept are sums over all runs. Peak is the most that one run added to its process. " +
+        "Processor is the sum of all runs. Peak is the most that one run added to its process. " +
+          "Kept is the mean of the runs after a process has warmed up. " +
           "Change compares the mean run with that of the day before. " +
           "The screen of a name explains why a figure is unknown.",
       ),
@@ -186,7 +187,8 @@ function rankingTable(/** @type {Context} */ { go }, span, nothing) {
     words,
     more = {},
   ) => {
-    const why = (/** @type {RankedRow} */ row) => whyUnknown(measure, { app: row.app, hasCpu: Boolean(row.cpu_s) });
+    const why = (/** @type {RankedRow} */ row) =>
+      whyUnknown(measure, { app: row.app, hasCpu: Boolean(row.cpu_s), hasPeak: Boolean(row.peak_bytes) });
     const render = (/** @type {RankedRow} */ row) =>
       row[measure] ? words(row[measure][part]) : h("span", { class: "unknown", title: why(row) }, "unknown");
     return figureColumn(id, label, (row) => row[measure]?.[part] ?? null, words, { render, ...more });
@@ -212,7 +214,7 @@ function rankingTable(/** @type {Context} */ { go }, span, nothing) {
     measured("mean", "Mean run", "run_s", "mean", seconds, { hide: "medium" }),
     measured("cpu", "Processor", "cpu_s", "total", duration),
     measured("peak", "Peak", "peak_bytes", "largest", size),
-    measured("kept", "Kept", "kept_bytes", "total", size),
+    measured("kept", "Kept a run", "kept_bytes", "mean", size),
     figureColumn("change", "Change", (row) => row.change, factorText),
   ];
   return createTable({
