@@ -61,7 +61,7 @@ NAMES = kinds.ResourceKind("task names", "task", (), "name", (
     number("runs"),
     number("failed"),
     number("time_share", "TIME", lambda share: f"{share:.0%}"),
-    _figure("wait_s", "mean", "WAIT", wide=True),
+    _figure("wait_s", "mean", "WAIT AT LEAST", wide=True),
     _figure("run_s", "mean", "RUN"),
     _figure("cpu_s", "mean", "CPU"),
     _figure("cpu_s", "total", "ALL CPU", wide=True),
@@ -127,6 +127,9 @@ def _figures(session: Session, name: Row) -> Iterator[str]:
     yield "figures"
     columns = [column("label", " "), *(number(part) for part in parts)]
     yield from table(session, columns, rows, indent="  ")
+    if partial := name.get("partial_waits"):  # an older branch does not count them
+        yield f"  The waiting of {counted(partial, 'run')} lacks the time in the queue."
+        yield "  Set task_send_sent_event = True in the programs that send tasks."
 
 
 def _histogram(session: Session, name: Row) -> Iterator[str]:

@@ -64,6 +64,7 @@ class NamePerformance:
 
     Attributes:
         steps: The summary of each step that has runs, by its beginning.
+        step_hours: The shortest span that has all the runs. It begins at ``steps_since``.
         compared: The summaries of the last two releases that ran the name, the earlier first. They
             cover the whole week, and are empty unless both releases have runs.
         releases: The app's releases that began in the span.
@@ -71,6 +72,8 @@ class NamePerformance:
     """
 
     since: int
+    step_hours: int
+    steps_since: int
     row: RankedName
     summary: Summary
     steps: Mapping[int, Summary]
@@ -114,10 +117,13 @@ class PerformanceReports(UseCases):
             raise NotFound.of("task", name, hint)
         app = apps[0] if app is None else app
         span = Selection(since=spans.start_of(hours, now), app=app, name=name)
-        in_span = self._steps(span, STEPS_S[hours], missing)
+        step_hours = self._shortest_span(span, hours, now, missing)
+        in_span = self._steps(span, STEPS_S[step_hours], missing)
         idle = RankedName(app=app, name=name, totals=Totals())
         return NamePerformance(
             since=span.since,
+            step_hours=step_hours,
+            steps_since=spans.start_of(step_hours, now),
             row=next(iter(self._ranked(span, hours, Criterion.TIME, missing)), idle),
             summary=added_summaries([summary for _, _, summary in in_span]),
             steps=_added(((at, summary) for _, at, summary in in_span), added_summaries),
@@ -128,6 +134,15 @@ class PerformanceReports(UseCases):
             other_apps=[each for each in apps if each != app],
             missing=sorted(missing),
         )
+
+    def _shortest_span(
+        self, span: Selection, hours: int, now: float, missing: set[BranchId]
+    ) -> int:
+        """Return the fewest hours that have all runs, so that a new task is more than one step."""
+        for shorter in (each for each in STEPS_S if each < hours):
+            if not self._totals(replace(span, until=spans.start_of(shorter, now)), missing):
+                return shorter
+        return hours
 
     def _ranked(
         self, selection: Selection, hours: int, by: Criterion, missing: set[BranchId]

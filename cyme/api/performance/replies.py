@@ -36,9 +36,11 @@ class SummaryReply(RunCountsReply, frozen=True, kw_only=True):
     """Some runs of one name.
 
     ``peak_bytes`` is how far the memory of a run's process rose above its size at the start, and
-    ``kept_bytes`` how much larger the process was afterwards.
+    ``kept_bytes`` how much larger the process was afterwards. ``partial_waits`` of the waits may
+    lack the time in the queue, because no event reported the sending.
     """
 
+    partial_waits: int
     wait_s: DistributionReply | None
     run_s: DistributionReply | None
     cpu_s: DistributionReply | None
@@ -148,13 +150,17 @@ class NamePerformanceReply(SummaryReply, frozen=True, kw_only=True):
     """The runs of one name in a span. Steps without runs are left out.
 
     ``compared`` has the app's last two releases, the earlier first, if both have run the name
-    within the week. ``slowest`` is by ``run_s``, and ``largest`` by ``peak_bytes``.
+    within the week. ``slowest`` is by ``run_s``, and ``largest`` by ``peak_bytes``. If all runs
+    are in the last hour or day, the steps are those of that shorter span: they cover ``step_hours``
+    from ``steps_since``.
     """
 
     app: str | None
     name: str
     since: datetime
     step_s: int
+    step_hours: int
+    steps_since: datetime
     change: float | None
     regression: RegressionReply | None
     steps: Sequence[PerformanceStepReply]

@@ -98,7 +98,7 @@ class PerformanceResource(Resource):
         name, hours = req.given["name"], _hours(req)
         app = "" if req.given["unmanaged"] else req.given.get("app")
         report = self._service.performance.of_name(name, hours, app)
-        members = _of_name(report) | self._references(report.row) | {"step_s": STEPS_S[hours]}
+        members = _of_name(report) | self._references(report.row)
         return convert(members, NamePerformanceReply, strict=False)
 
     def _references(self, row: RankedName) -> Members:
@@ -125,6 +125,9 @@ def _of_name(report: NamePerformance) -> Members:
         **_ranked(report.row),
         **_summary(report.summary),
         "since": report.since,
+        "step_s": STEPS_S[report.step_hours],
+        "step_hours": report.step_hours,
+        "steps_since": report.steps_since,
         "steps": [{"at": at, **_summary(each)} for at, each in report.steps.items()],
         "histograms": {
             measure: [each._asdict() for each in bars_of(histograms.get(measure, {}), BARS_MAX)]
@@ -174,7 +177,7 @@ def _regression(regression: Regression) -> Members:
 
 
 def _summary(summary: Summary) -> Members:
-    members = _totals(summary.totals)
+    members = _totals(summary.totals) | {"partial_waits": summary.partial_waits}
     for measure in DISTRIBUTED:
         if members[measure] is not None:
             members[measure]["median"] = _rounded(summary.percentile(measure, 0.5))

@@ -1,6 +1,6 @@
 /* The runs of one name over time: a chart of their number, and one for each measure.
 
-   const charts = measureCharts();   charts.node   charts.update({ ...reply, hours }, whyUnknown(measure))
+   const charts = measureCharts();   charts.node   charts.update(reply, whyUnknown(measure))
 
    A point stands at the end of its step, so that a rise never appears before the release that caused it. */
 
@@ -47,7 +47,8 @@ export function measureCharts() {
       points: steps.map(([end, step]) => [end, step?.runs ?? 0, step?.failed ?? 0]),
     });
     for (const { measure, draw, explain } of measures) {
-      if (reply[measure]) draw({ ...frame, ...linesOf(measure, steps) });
+      const note = measure === "wait_s" && reply.partial_waits ? "at least; the queue is missing" : "";
+      if (reply[measure]) draw({ ...frame, note, ...linesOf(measure, steps) });
       else explain(why(measure));
     }
   };
@@ -63,7 +64,7 @@ export function measureCharts() {
 }
 
 /** Returns the end of each step of the span with its figures, which a step without runs lacks. */
-function stepsOf(/** @type {NamePerformance} */ { since, step_s: stepS, steps, hours }) {
+function stepsOf(/** @type {NamePerformance} */ { steps_since: since, step_s: stepS, steps, step_hours: hours }) {
   const known = new Map(steps.map((step) => [millis(step.at) / 1000, step]));
   const first = millis(since) / 1000;
   // The browser's clock may differ from the branch's, so it does not decide where the span ends.

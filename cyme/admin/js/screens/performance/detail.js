@@ -3,7 +3,7 @@
    /admin/performance/task?name=shop.export&app=shop&hours=168&histogram=cpu_s */
 
 import { fill, h, refill } from "../../dom.js";
-import { count, percent, shortly } from "../../format.js";
+import { count, percent, plural, shortly } from "../../format.js";
 import { empty, link, notice, panel, screenHead } from "../../parts.js";
 import { performanceOf } from "../../performance/address.js";
 import { MEASURES, whyUnknown } from "../../performance/measures.js";
@@ -16,6 +16,9 @@ import { histogramPanel } from "./histogram.js";
 import { noFigure } from "./no-figure.js";
 
 const NOT_FOUND = 404;
+const PARTIAL_WAITS =
+  "Waiting counts from the worker's receipt where no event reported the sending. " +
+  "Set task_send_sent_event = True in the programs that send tasks, and it includes the queue.";
 /** The task list has no choice of a week. */
 const LIST_HOURS = { 168: "all" };
 
@@ -54,7 +57,7 @@ export async function mount(root, /** @type {Context} */ context) {
     refill(lead, [app, others, span.hours], () => leadOf(context, reply, span));
     refill(links, [app, schedules, hasLimit, span.hours], () => linksOf(context, reply, span));
     refill(body, runs > 0 || span.hours, () => (runs > 0 ? figures.nodes : idle(span)));
-    if (runs > 0) figures.update({ ...reply, hours: Number(span.hours) });
+    if (runs > 0) figures.update(reply);
   };
   const report = polledReport(context, { load, show });
   fill(root, head, report.node, body);
@@ -107,6 +110,7 @@ function figuresView(/** @type {Context} */ context) {
   const tiles = h("ul", { class: "tiles measure-tiles", aria: { label: "Figures" } });
   const comparison = h("div", { class: "stack" });
   const extremes = h("div", { class: "columns measure-pair" });
+  const partialWaits = h("p", { class: "footnote" }, PARTIAL_WAITS);
   const charts = measureCharts();
   const histogram = histogramPanel(context);
   const update = (/** @type {NamePerformance} */ reply) => {
@@ -119,6 +123,7 @@ function figuresView(/** @type {Context} */ context) {
       runsTile(reply),
       Object.keys(MEASURES).map((measure) => measureTile(reply, measure)),
     );
+    partialWaits.hidden = !reply.partial_waits;
     charts.update(reply, why);
     histogram.update(reply, why);
     refill(comparison, [reply.compared, reply.regression], () => releaseComparison(reply));
@@ -128,7 +133,7 @@ function figuresView(/** @type {Context} */ context) {
     ]);
   };
   const pair = h("div", { class: "columns measure-pair" }, histogram.node, comparison);
-  return { nodes: [regression, tiles, charts.node, pair, extremes], update };
+  return { nodes: [regression, tiles, partialWaits, charts.node, pair, extremes], update };
 }
 
 function tile(name, value, notes, tone = "") {
@@ -155,6 +160,10 @@ function measureTile(/** @type {NamePerformance} */ reply, measure) {
   const rise = reply.regression?.changes.find((each) => each.measure === measure);
   const lately = rise && h("strong", { class: "warn" }, `lately ${words(rise.after)} a run`);
   const coverage = figures.samples < reply.runs && `known for ${count(figures.samples)} of the runs`;
+  if (measure === "wait_s" && reply.partial_waits) {
+    const lacking = `${plural(reply.partial_waits, "run")} without the queue`;
+    return tile(label, `≥ ${words(figures.median)}`, ["median", lacking, coverage]);
+  }
   return measure === "kept_bytes"
     ? tile(label, words(figures.mean), ["mean of a run", lately, coverage])
     : tile(label, words(figures.median), ["median", `95 % within ${words(figures.p95)}`, lately, coverage]);

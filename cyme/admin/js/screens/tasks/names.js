@@ -32,7 +32,8 @@ export function taskNames(/** @type {Context} */ { api, signal }, { chosen }) {
         render: (row) => (row.failed ? `${count(row.failed)} (${percent(row.failed / row.ended)})` : "0"),
       }),
       figureColumn("retried", "Retried", (row) => row.retried, count, { hide: "medium", card: "none" }),
-      figureColumn("waited", "Waited", (row) => mean(row.wait_s, row.waits), duration, { card: "none" }),
+      // A wait includes the queue only if an event reported the sending.
+      figureColumn("waited", "Waited at least", (row) => mean(row.wait_s, row.waits), duration, { card: "none" }),
       figureColumn("ran", "Ran", (row) => mean(row.run_s, row.runs), duration),
       figureColumn("longest", "Longest", (row) => row.run_s_max || null, duration, { hide: "narrow", card: "none" }),
     ],
