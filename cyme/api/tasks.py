@@ -14,11 +14,12 @@ from cyme.api.history.missing_periods import note_missing_periods
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.errors import InvalidRequest
 from cyme.http.problems import StillWaiting
 from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
-from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter, state_of
+from cyme.monitoring.task_filter import LIMIT_MAX, SCHEDULED, TaskFilter, only_scheduled, state_of
 from cyme.service.service import Service
 from cyme.text.masking import masked_text, masked_value
 from cyme.text.words import listed
@@ -99,6 +100,12 @@ class TaskCountReply(msgspec.Struct, frozen=True):
     is_exact: bool
 
 
+class StateCountReply(TaskCountReply, frozen=True):
+    """The tasks in one state. A ``SCHEDULED`` task also counts as pending or as received."""
+
+    state: str
+
+
 class TaskStateReply(msgspec.Struct, frozen=True):
     """The state of a task."""
 
@@ -120,7 +127,10 @@ class TaskResultReply(msgspec.Struct, frozen=True):
 
 
 class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A task as its events show it, without arguments or result. Unreported fields are null."""
+    """A task as its events show it, without arguments or result. Unreported fields are null.
+
+    ``due_at`` is its ETA, or the time of its retry. Its wait counts from then.
+    """
 
     uuid: str
     name: str
@@ -136,6 +146,7 @@ class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
     release: str | None
     retries: int
     sent_at: datetime | None
+    due_at: datetime | None
     received_at: datetime | None
     started_at: datetime | None
     ended_at: datetime | None
@@ -252,6 +263,18 @@ class TasksResource(Resource):
         )
 
     @operation(
+        "Count the recorded tasks in each state",
+        "GET /cluster/tasks/states",
+        takes=TaskFilterParameters,
+    )
+    def count_states(self, req: ApiRequest) -> Sequence[StateCountReply]:
+        wanted = wanted_tasks(req, self._service)
+        if wanted.states:
+            raise InvalidRequest.of("state", "cannot be chosen, because every state is counted")
+        counts = self._service.task_reports.count_states(wanted)
+        return [reply(StateCountReply, each, state=state) for state, each in counts.items()]
+
+    @operation(
         "Show which arguments a search covers",
         "GET /cluster/tasks/arguments",
         takes=ArgumentSearchParameters,
@@ -281,6 +304,10 @@ class TasksResource(Resource):
 def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
     """Return the filter of a request. Viewers cannot search arguments: a match reveals them."""
     selection = task_filter(req.given, service.events.now())
+    if selection.due_after is not None and req.method not in {"GET", "HEAD"}:
+        raise InvalidRequest.of(
+            "state", "scheduled only filters lists; name the tasks by their ids"
+        )
     is_asked = req.given.get("arguments")
     if is_asked is None:
         is_asked = req.method in {"GET", "HEAD"}
@@ -311,6 +338,10 @@ def _argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:
 def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
     """Return the filter for the parameters of a request."""
     states = given.get("state")
+    if SCHEDULED in (named := {word.upper() for word in states or ()}):
+        if len(named) > 1:
+            raise InvalidRequest.of("state", "scheduled cannot be combined with another state")
+        return only_scheduled(task_filter({**given, "state": None}, now), now)
     return TaskFilter(
         apps=given.get("app"),
         instances=given.get("instance"),

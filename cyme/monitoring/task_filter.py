@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from operator import attrgetter
 from typing import Any, Final
@@ -19,6 +19,9 @@ LIMIT_MAX: Final = 500
 
 #: A branch counts at most this many tasks.
 COUNTED_MAX: Final = 100_000
+
+#: Filters and counts use this for a task whose ETA has not come. Its own state stays Celery's.
+SCHEDULED: Final = "SCHEDULED"
 
 #: The fields of a filter that match an attribute of a task. The attributes lack the plural ``s``.
 _PLURALS: Final = ("states", "names", "queues", "workers", "releases")
@@ -45,6 +48,7 @@ class TaskFilter:
         root: The first task of the workflow that it belongs to.
         failure: The id of a group of failures. ``TaskReports`` applies it; ``matcher`` does not.
         cursor: The position of the last task of the previous page, from ``position_of``.
+        due_after: Its ETA is later than this time.
     """
 
     apps: tuple[str, ...] | None = None
@@ -63,6 +67,7 @@ class TaskFilter:
     cursor: int | None = None
     in_arguments: bool = False
     failure: str | None = None
+    due_after: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,9 @@ class TaskCount:
 
     count: int = 0
     is_exact: bool = True
+
+    def __add__(self, other: TaskCount) -> TaskCount:
+        return TaskCount(self.count + other.count, self.is_exact and other.is_exact)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +108,16 @@ def state_of(word: str) -> str:
     return state
 
 
+def only_scheduled(wanted: TaskFilter, now: float) -> TaskFilter:
+    return replace(wanted, states=("PENDING", "RECEIVED"), due_after=now)
+
+
+def by_state(wanted: TaskFilter, now: float) -> dict[str, TaskFilter]:
+    """Return a filter for each state, with the other criteria of ``wanted``."""
+    filters = {each: replace(wanted, states=(each,), due_after=None) for each in STATES.values()}
+    return filters | {SCHEDULED: only_scheduled(wanted, now)}
+
+
 def matcher(
     wanted: TaskFilter, locate: Callable[[str], WorkerLocation]
 ) -> Callable[[SeenTask | TaskSighting], bool]:
@@ -117,6 +135,8 @@ def matcher(
         checks.append(lambda task: root in (task.root, task.uuid))
     if (group := wanted.group) is not None:
         checks.append(lambda task: task.group == group)
+    if (due_after := wanted.due_after) is not None:
+        checks.append(lambda task: (task.due_at or 0.0) > max(due_after, task.sent_at or 0.0))
     if wanted.since is not None or wanted.until is not None or wanted.cursor is not None:
         first, end = bounds_of(wanted)
         checks.append(lambda task: first <= position_of(task.at, task.uuid) < end)

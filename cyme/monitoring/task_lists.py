@@ -95,7 +95,7 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
 def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
     """Return one page of matching tasks from the results of several branches."""
     # Branches of earlier versions do not know these filters, so apply them again.
-    newer = TaskFilter(releases=wanted.releases, group=wanted.group)
+    newer = TaskFilter(releases=wanted.releases, group=wanted.group, due_after=wanted.due_after)
     matches = matcher(newer, lambda _node: NOWHERE)
     latest: dict[str, tuple[int, TaskSighting]] = {}
     whole_to = 0

@@ -249,12 +249,18 @@ class TaskMonitor:
         written = self._written(wanted, limit, in_memory.keys(), timeout_s=timeout_s)
         return nlargest(limit, [*map(self.sighting, latest), *written], _position)
 
-    def count(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
-        """Count the tasks that ``search`` finds."""
+    def counts(self, filters: Sequence[TaskFilter], *, timeout_s: float) -> list[TaskCount]:
+        """Count the tasks that ``search`` finds with each filter."""
         in_memory = self._newer_than_written()
-        latest = sum(map(matcher(wanted, self.locate), in_memory.values()))
-        written = self.history.count(wanted, list(in_memory), timeout_s=timeout_s)
-        return replace(written, count=written.count + latest)
+        in_state: dict[str, list[SeenTask]] = {}
+        for task in in_memory.values():
+            in_state.setdefault(task.state, []).append(task)
+        latest = []
+        for wanted in filters:
+            tasks = chain(*(in_state.get(each, ()) for each in set(wanted.states or in_state)))
+            latest.append(TaskCount(sum(map(matcher(wanted, self.locate), tasks))))
+        written = self.history.counts(filters, list(in_memory), timeout_s=timeout_s)
+        return [one + other for one, other in zip(latest, written, strict=True)]
 
     def tied(
         self, ties: Ties, cursor: int, limit: int, *, timeout_s: float

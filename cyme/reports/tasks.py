@@ -27,7 +27,7 @@ from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
-from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, matcher
+from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, by_state, matcher
 from cyme.monitoring.task_lists import (
     PAGE_MAX,
     FoundTasks,
@@ -134,7 +134,18 @@ class TaskReports(UseCases):
 
     def count(self, wanted: TaskFilter) -> TaskCount:
         """Count the matching tasks."""
-        parts = list(self._ask_all(self.count_tasks_here, wanted=wanted))
+        return self._total(wanted, list(self._ask_all(self.count_tasks_here, wanted=wanted)))
+
+    def count_states(self, wanted: TaskFilter) -> dict[str, TaskCount]:
+        """Count the tasks of each state that match the other criteria of a filter."""
+        filters = by_state(wanted, self._clock.wall())
+        parts = list(self._ask_all(self.task_counts_here, filters=tuple(filters.values())))
+        return {
+            state: self._total(each, [part[at] for part in parts])
+            for at, (state, each) in enumerate(filters.items())
+        }
+
+    def _total(self, wanted: TaskFilter, parts: Sequence[TaskCount]) -> TaskCount:
         is_exact = len(parts) > len(self._peers.others()) and all(each.is_exact for each in parts)
         count = sum(each.count for each in parts)
         if count and self._telemetry.copies.has_several_volumes():
@@ -174,7 +185,13 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def count_tasks_here(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
-        return self._telemetry.count(wanted, timeout_s=timeout_s)
+        return self._telemetry.counts([wanted], timeout_s=timeout_s)[0]
+
+    @remote(writes=False)
+    def task_counts_here(
+        self, filters: tuple[TaskFilter, ...], *, timeout_s: float
+    ) -> tuple[TaskCount, ...]:
+        return tuple(self._telemetry.counts(filters, timeout_s=timeout_s))
 
     def keeps_arguments(self) -> bool:
         """Return whether any task's arguments are recorded. Searching them is slow."""

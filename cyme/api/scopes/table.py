@@ -87,7 +87,7 @@ _TABLE: Final = {
     "TaskFailures": {"list_failures": _FILTERED},
     "Tasks": {
         "show_state show_result wait": Rule(checks.no_foreign_task),
-        "list_seen count_seen show_argument_search": _FILTERED,
+        "list_seen count_seen count_states show_argument_search": _FILTERED,
         "show_seen": _TASK,
     },
     "TaskActions": {"list_types send limit": _BY_PATH, "retry cancel": _TASK},

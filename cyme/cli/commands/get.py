@@ -31,7 +31,8 @@ _STATES = (
     "backoff", "disabled", "pending", "running", "starting", "stopped", "stopping", "unknown",
     "unresponsive",
     "alive", "failed", "leaving", "left", "suspect",
-    "FAILURE", "LOST", "PENDING", "RECEIVED", "RETRY", "REVOKED", "STARTED", "SUCCESS",
+    "FAILURE", "LOST", "PENDING", "RECEIVED", "RETRY", "REVOKED", "SCHEDULED", "STARTED",
+    "SUCCESS",
 )  # fmt: skip
 
 #: Kinds for which a name selects a subject, so one name may match several rows.

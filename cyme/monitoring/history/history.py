@@ -327,11 +327,14 @@ class TaskHistory:
         parts, _ = self._read(workflows.tally, ties, left_out, timeout_s=timeout_s)
         return list(chain(*parts))
 
-    def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
-        """Count the matching written tasks, except those with the ids in ``left_out``."""
-        parts, is_whole = self._read(search.count, wanted, left_out, timeout_s=timeout_s)
-        is_exact = is_whole and all(each.is_exact for each in parts)
-        return TaskCount(sum(each.count for each in parts), is_exact)
+    def counts(
+        self, filters: Sequence[TaskFilter], left_out: Sequence[str], *, timeout_s: float
+    ) -> list[TaskCount]:
+        """Count the written tasks of each filter, except those with the ids in ``left_out``."""
+        parts, is_whole = self._read(search.counts, filters, left_out, timeout_s=timeout_s)
+        return [
+            sum((part[at] for part in parts), TaskCount(0, is_whole)) for at in range(len(filters))
+        ]
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
         """Return the full records of tasks, including those that are not written yet."""

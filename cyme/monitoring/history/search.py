@@ -18,7 +18,7 @@ from typing import Final
 
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, packed_id, sighting
-from cyme.monitoring.positions import moment_at
+from cyme.monitoring.positions import ID_BITS, moment_at
 from cyme.monitoring.task_filter import COUNTED_MAX, TaskCount, TaskFilter, bounds_of, has_argument
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask
@@ -36,12 +36,17 @@ _STEPS: Final = 20_000
 
 #: CROSS JOIN makes ``tasks`` the outer table. Otherwise SQLite would sort all tasks of some labels.
 _FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
+_FROM_LABELS: Final = "FROM labels CROSS JOIN tasks ON labels.id = tasks.labels"
 
 #: The fields of a filter that are columns of ``labels``. The column names lack the plural ``s``.
 _LABELS: Final = ("names", "queues", "workers", "instances", "apps", "states", "releases")
 
-#: The fields of a filter that select related tasks, and their conditions. Each has an index.
-_RELATED: Final = {"root": "(root = :root OR uuid = :root)", "group": "in_group = :group"}
+#: The fields of a filter that select few tasks, and their conditions. None of them scans the tasks.
+_RELATED: Final = {
+    "root": "(root = :root OR uuid = :root)",
+    "group": "in_group = :group",
+    "due_after": f"position IN (SELECT task FROM due_times WHERE (task >> {ID_BITS}) - due > :due)",
+}
 
 _LIKE: Final = "LIKE :text ESCAPE '\\'"
 _LABELS_FIT: Final = f"(name {_LIKE} OR queue {_LIKE} OR worker {_LIKE} OR labels.release {_LIKE})"
@@ -121,10 +126,19 @@ def tied(
         return [(row[0], schema.workflow_task(row)) for row in rows.fetchall()]
 
 
-def count(path: Path, wanted: TaskFilter, left_out: Sequence[str], timeout_s: float) -> TaskCount:
-    """Count the matching tasks, except those in ``left_out``. Raises like ``search``."""
+def counts(
+    path: Path, filters: Sequence[TaskFilter], left_out: Sequence[str], timeout_s: float
+) -> list[TaskCount]:
+    """Count the tasks of each filter, except those in ``left_out``. Raises like ``search``."""
     with reading(path, timeout_s) as db:
-        return _Search(db, wanted, COUNTED_MAX).count(left_out)
+        db.create_function("packed_id", 1, packed_id)
+        db.execute("BEGIN")  # all counts see the same rows
+        db.execute(
+            "CREATE TEMP TABLE left_out AS SELECT position AS id FROM tasks"
+            " WHERE uuid IN (SELECT packed_id(value) FROM json_each(?))",
+            (json.dumps(left_out),),
+        )
+        return [_Search(db, each, COUNTED_MAX).count() for each in filters]
 
 
 def conditions_of(db: sqlite3.Connection, wanted: TaskFilter) -> tuple[str, dict[str, object]]:
@@ -156,6 +170,7 @@ class _Search:
         self._values: dict[str, object] = {
             "text": f"%{escaped}%",
             "loose": "%" + "".join(each if each.isascii() else "_" for each in escaped) + "%",
+            "due": 1000 * (wanted.due_after or 0),
             "plain": wanted.text,
             "uuid": packed_id(wanted.text or ""),
             "root": packed_id(wanted.root or ""),
@@ -202,22 +217,17 @@ class _Search:
             ).fetchall()
         return sorted(positions, reverse=True)[: self._limit]
 
-    def count(self, left_out: Sequence[str]) -> TaskCount:
+    def count(self) -> TaskCount:
         fits = _FITS if self._wanted.text else "true"
         if self._wanted.text and self._wanted.in_arguments:
             fits = f"({fits} OR {_ARGUMENTS_FIT})"
         where = f"{self._chosen} AND {fits} AND position >= :first AND position < :until"
         values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
-        query = f"SELECT count(*) FROM (SELECT 1 {_FROM} WHERE {where} LIMIT :limit)"
-        (matches,) = self._db.execute(query, values).fetchone()
-        if matches >= self._limit:
-            return TaskCount(matches, is_exact=False)
-        self._db.execute("CREATE TEMP TABLE left_out (id)")
-        self._db.executemany(
-            "INSERT INTO left_out VALUES (?)", [(packed_id(id_),) for id_ in left_out]
-        )
-        query = f"SELECT count(*) {_FROM} WHERE uuid IN (SELECT id FROM left_out) AND {where}"
-        return TaskCount(matches - self._db.execute(query, values).fetchone()[0])
+        # The index of labels reaches the tasks of a rare state without reading the others.
+        source = _FROM_LABELS if self._wanted.states and not self._is_related else _FROM
+        query = f"SELECT 1 {source} WHERE {where} AND position NOT IN left_out LIMIT :limit"
+        (matches,) = self._db.execute(f"SELECT count(*) FROM ({query})", values).fetchone()
+        return TaskCount(matches, is_exact=matches < self._limit)
 
     def _by_indexes(self, until: int, limit: int) -> list[int]:
         """Return the newest matching tasks before a position, merged from several indexes."""

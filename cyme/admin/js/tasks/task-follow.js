@@ -11,7 +11,7 @@ import { performanceOf } from "../performance/address.js";
 import { usageFacts } from "../performance/measures.js";
 import { href } from "../router.js";
 import { taskTimeline } from "./task-timeline.js";
-import { isFinal, progressText, resultView, taskBadge } from "./task-view.js";
+import { isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
 import { pause } from "../widgets/waiting.js";
 
 /** A request waits only briefly for the result, as all tabs share six connections. */
@@ -117,7 +117,7 @@ export class TaskFollow {
   }
 
   #draw() {
-    fill(this.badge, taskBadge(this.state));
+    fill(this.badge, taskBadge(shownState(this.state, this.sighting?.due_at)));
     if (this.sighting) this.timeline.update(this.sighting);
     fill(this.story, this.#facts());
     this.changed(this.state);
@@ -150,6 +150,7 @@ export class TaskFollow {
         !seen.instance && seen.worker && seen.state !== "PENDING" ? ["Worker", seen.worker] : null,
         seen.release ? ["Release", seen.release] : null,
         seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
+        seen.due_at ? ["Due", time(seen.due_at)] : null,
         ["Last event", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         ...usageFacts(seen),

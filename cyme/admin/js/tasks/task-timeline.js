@@ -1,4 +1,4 @@
-/* A stacked bar of a task's time in the queue, at the worker, and running.
+/* A stacked bar of a task's time until its ETA, in the queue, at the worker, and running.
 
    const line = taskTimeline();   line.node   line.update(task) */
 
@@ -27,12 +27,18 @@ export function taskTimeline() {
 
 function partsOf(/** @type {Schema.TaskDetailsReply} */ task) {
   const isOver = Boolean(task.ended_at);
-  return PARTS.flatMap(([name, from, to, tone = taskTone(task.state)]) => {
-    const began = millis(task[from]);
-    const ended = task[to] ? millis(task[to]) : isOver ? NaN : Date.now();
+  const due = task.due_at ? millis(task.due_at) : -Infinity;
+  const part = (name, began, ended, tone) => {
     // The phases after the current one have no start, and are skipped.
     if (Number.isNaN(began) || Number.isNaN(ended) || ended < began) return [];
     const seconds = (ended - began) / 1000;
     return [{ name, value: Math.max(seconds, 0.001), text: duration(seconds), tone }];
-  });
+  };
+  const last = isOver ? millis(task.ended_at) : Date.now();
+  return [
+    ...part("Scheduled", millis(task.sent_at ?? task.received_at), Math.min(due, last), "info"),
+    ...PARTS.flatMap(([name, from, to, tone = taskTone(task.state)]) =>
+      part(name, Math.max(due, millis(task[from])), task[to] || isOver ? millis(task[to]) : last, tone),
+    ),
+  ];
 }

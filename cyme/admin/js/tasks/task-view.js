@@ -1,7 +1,7 @@
 /* Shows the state and the result of a task. */
 
 import { h } from "../dom.js";
-import { count } from "../format.js";
+import { count, millis } from "../format.js";
 import { badge, code } from "../parts.js";
 
 const TEXT_CHARS_MAX = 200_000;
@@ -11,6 +11,7 @@ const STATES = {
   PENDING: ["waiting", "idle"],
   SENT: ["sent", "info"],
   RECEIVED: ["received", "info"],
+  SCHEDULED: ["scheduled", "idle"],
   STARTED: ["running", "info"],
   SUCCESS: ["done", "ok"],
   SUCCEEDED: ["done", "ok"],
@@ -33,6 +34,11 @@ export function progressText(
 ) {
   const parts = [`${count(succeeded)} of ${count(total)} done`, failed && `${count(failed)} failed`];
   return [...parts, notSent && `${count(notSent)} not sent`].filter(Boolean).join(", ");
+}
+
+/** Celery has no state for a task whose ETA has not come. */
+export function shownState(state, dueAt) {
+  return ["PENDING", "RECEIVED"].includes(state) && millis(dueAt) > Date.now() ? "SCHEDULED" : state;
 }
 
 /** The state of a task as a badge. */

@@ -30,6 +30,7 @@ const STATES = [
   ["", "All states"],
   ["PENDING", "Waiting"],
   ["RECEIVED", "Received"],
+  ["SCHEDULED", "Scheduled"],
   ["STARTED", "Running"],
   ["SUCCESS", "Done"],
   ["FAILURE", "Failed"],
@@ -111,6 +112,7 @@ class TaskList {
     const guard = guarded(this.context.session);
     this.trouble = h("div", { class: "trouble" });
     this.selects = h("div", { class: "filter-selects" });
+    this.states = select({ label: "State", options: STATES, run: (state) => this.#set({ state, failure: "" }) });
     this.pause = button("Pause", {
       icon: "pause",
       small: true,
@@ -202,13 +204,9 @@ class TaskList {
     // With a filter the list comes first. Move the figures, so that the list keeps the focus.
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
+    this.states.input.value = this.filters.state;
     refill(this.selects, [apps, queues, this.filters, this.hours, this.past], () => [
-      select({
-        label: "State",
-        value: this.filters.state,
-        options: STATES,
-        run: (state) => this.#set({ state, failure: "" }),
-      }),
+      this.states,
       choice("app", "App", "All apps", apps),
       choice("queue", "Queue", "All queues", queues),
       this.filters.name ? choice("name", "Task", "All tasks", []) : null,
@@ -326,6 +324,7 @@ class TaskList {
         const number = count(Math.max(total.count, this.rows.length));
         write(this.total, `${total.is_exact ? "" : "At least "}${number} tasks, newest first`);
       }
+      if (isThorough) await this.#countStates({ ...others, state: "" }, signal);
     } catch (error) {
       if (signal.aborted) return;
       fill(
@@ -335,6 +334,16 @@ class TaskList {
     } finally {
       this.looksUnderWay -= 1;
     }
+  }
+
+  /** Writes into the options, so that an open menu stays open. A search is too slow to repeat for each state. */
+  async #countStates(query, signal) {
+    const counts = query.q ? [] : await this.context.api.get("/cluster/tasks/states/", { query, signal });
+    STATES.forEach(([state, label], index) => {
+      const known = counts.find((each) => each.state === state && (each.is_exact || each.count));
+      const number = known ? ` (${count(known.count)}${known.is_exact ? "" : "+"})` : "";
+      write(this.states.input.options[index], label + number);
+    });
   }
 
   #show(before, /** @type {{ data: Schema.SeenTaskReply[], headers: Headers }} */ { data, headers }) {

@@ -4,11 +4,13 @@ import { h } from "../../dom.js";
 import { duration, NOTHING } from "../../format.js";
 import { link, time } from "../../parts.js";
 import { createTable } from "../../table/table.js";
-import { taskBadge } from "../../tasks/task-view.js";
+import { shownState, taskBadge } from "../../tasks/task-view.js";
 import { figureColumn } from "../../table/columns.js";
 
 const ID_CHARS = 8;
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
+
+const stateOf = (/** @type {Schema.SeenTaskReply} */ row) => shownState(row.state, row.due_at);
 
 export function taskTable(/** @type {Context} */ { href, go }, empty) {
   const address = (/** @type {Schema.SeenTaskReply} */ row) => href("tasks", row.app || "-", row.uuid);
@@ -24,7 +26,7 @@ export function taskTable(/** @type {Context} */ { href, go }, empty) {
         first: "down",
         render: (row) => time(row.at),
       },
-      { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },
+      { id: "state", label: "State", value: stateOf, render: (row) => taskBadge(stateOf(row)) },
       {
         id: "name",
         label: "Task",
