@@ -61,7 +61,7 @@ class Ties:
     roots: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
 
-    def matcher(self) -> Callable[[SeenTask], bool]:
+    def matcher(self) -> Callable[[SeenTask | WorkflowTask], bool]:
         uuids, roots, groups = set(self.uuids), set(self.roots), set(self.groups)
         return lambda task: (
             task.uuid in uuids

@@ -101,8 +101,24 @@ def listed(house, state=None, **wanted):
     raise AssertionError("the pages do not end")
 
 
+def test_a_page_is_full_behind_many_plain_tasks_and_takes_few_reads(town, monkeypatch):
+    monkeypatch.setattr(keeping.workflows, "WINDOW_ROWS", 100)
+    monkeypatch.setattr(keeping.workflows, "SCAN_S", 0.0)  # as on a busy machine
+    monkeypatch.setattr(keeping.search, "tied", reads := Mock(wraps=keeping.search.tied))
+    leader, other = collector(town)
+    for number in range(400):
+        run(leader, f"t{number}", at=WALL_S + number, group=f"G{number // 2}" * (number < 80))
+    leader.service.telemetry.history.write()
+    page = other.service.workflow_lists.page(TaskFilter(limit=25), None)
+    rows = [(each.uuid, each.progress.total) for each in page.workflows]
+    assert rows == [(f"G{number}", 2) for number in range(39, 14, -1)]
+    assert reads.call_count < 10
+
+
+@pytest.mark.parametrize("tasks_max", [10, 1000])
 @pytest.mark.parametrize("is_written", [False, True])
-def test_workflows_are_listed_by_state_page_by_page(town, monkeypatch, is_written):
+def test_workflows_are_listed_by_state_page_by_page(town, monkeypatch, is_written, tasks_max):
+    monkeypatch.setattr(facts, "TASKS_MAX", tasks_max)
     monkeypatch.setattr(keeping.workflows, "WINDOW_ROWS", 3)
     monkeypatch.setattr(keeping.workflows, "SCAN_S", 0.0)
     monkeypatch.setattr(listing, "ARRANGED_MAX", 5)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import Final
@@ -60,11 +60,11 @@ class Gathered:
 class _Leads:
     """The ids that tasks have named, and that the branches are still to be asked for."""
 
-    def __init__(self, uuid: str) -> None:
+    def __init__(self, uuids: Sequence[str]) -> None:
         self._named: dict[str, set[str]] = {"uuids": set(), "roots": set(), "groups": set()}
         self._open: dict[str, list[str]] = {kind: [] for kind in self._named}
         for kind in self._named:
-            self.add(kind, [uuid])
+            self.add(kind, uuids)
 
     def add(self, kind: str, ids: Iterable[str]) -> None:
         new = set(ids) - self._named[kind] - {""}
@@ -90,19 +90,52 @@ class WorkflowFacts(UseCases):
         Args:
             among: The branches to ask; None for all.
         """
+        return self._gather([uuid], limit, timeout_s, among)
+
+    def gather_each(
+        self, keys: Sequence[str], *, timeout_s: float, among: Iterable[BranchId]
+    ) -> dict[str, Gathered]:
+        """Gather several workflows with the calls of one; none of them if not all are whole."""
+        every = self._gather(keys, TASKS_MAX, timeout_s, among)
+
+        def tasks_of(ties: Ties) -> list[WorkflowTask]:
+            return list(filter(ties.matcher(), every.tasks.values()))
+
+        return {key: self._follow([key], TASKS_MAX, tasks_of) for key in keys if every.is_whole}
+
+    def _gather(
+        self, uuids: Sequence[str], limit: int, timeout_s: float, among: Iterable[BranchId] | None
+    ) -> Gathered:
         deadline = self._deadlines.after(timeout_s)
-        branches = set(self._telemetry.copies.needed() if among is None else among)
-        by_id: dict[str, WorkflowTask] = {}
-        leads, read, is_whole = _Leads(uuid), cache(plan_in), True
-        for ties in leads:
+        asked = set(self._telemetry.copies.needed() if among is None else among)
+        answering = set(asked)
+
+        def tasks_of(ties: Ties) -> list[WorkflowTask]:
             parts = for_all(
-                branches,
-                lambda branch, ties=ties: self._tasks_of(branch, ties, limit, deadline),  # type: ignore[misc]
+                answering,
+                lambda branch: self._tasks_of(branch, ties, limit, deadline),
                 timeout_s=timeout_s,
             )
-            is_whole &= len(parts) == len(branches)
-            branches = set(parts)  # a silent branch costs its timeout only once
-            tasks = [task for part in parts.values() for task in part]
+            answering.intersection_update(parts)  # a silent branch costs its timeout only once
+            return [task for part in parts.values() for task in part]
+
+        is_spread = len(asked) > 1 or self._telemetry.copies.has_several_volumes()
+        gathered = self._follow(uuids, limit, tasks_of, is_spread=is_spread)
+        return Gathered(gathered.tasks, gathered.is_whole and answering == asked)
+
+    @staticmethod
+    def _follow(
+        uuids: Sequence[str],
+        limit: int,
+        tasks_of: Callable[[Ties], list[WorkflowTask]],
+        *,
+        is_spread: bool = False,
+    ) -> Gathered:
+        """Follow the ties from some ids until they lead to no further task."""
+        by_id: dict[str, WorkflowTask] = {}
+        leads, read = _Leads(uuids), cache(plan_in)
+        for ties in leads:
+            tasks = tasks_of(ties)
             for task in tasks:
                 earlier, later = sorted((by_id.get(task.uuid, task), task), key=_time_of)
                 by_id[task.uuid] = later if earlier is later else later.completed(earlier)
@@ -114,9 +147,9 @@ class WorkflowFacts(UseCases):
             leads.add("groups", (each for task in tasks for each in (task.group, task.outer_group)))
             leads.add("uuids", named.union(task.root for task in tasks) - by_id.keys())
             # A branch that saw only a task's end does not know its ties.
-            if len(branches) > 1 or self._telemetry.copies.has_several_volumes():
+            if is_spread:
                 leads.add("uuids", (task.uuid for task in tasks if task.state != SUCCESS))
-        return Gathered(by_id, is_whole)
+        return Gathered(by_id, is_whole=True)
 
     def _tasks_of(
         self, branch: BranchId, ties: Ties, limit: int, deadline: float

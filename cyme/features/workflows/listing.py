@@ -2,7 +2,7 @@
 
 A workflow has no record. So the branches name *leads*: tasks that belong to some workflow. The
 asked branch gathers the workflow of each lead as the timeline does, and both show the same state.
-A page ends when its time is used up, so it may be short although older workflows match.
+A page reads a bounded number of leads, so a filter may leave it short although older ones match.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from typing import Final
 import gevent
 
 from cyme.controller.use_cases import UseCases
-from cyme.features.workflows.facts import WorkflowFacts
+from cyme.errors import Unavailable
+from cyme.features.workflows.facts import Gathered, WorkflowFacts
 from cyme.features.workflows.rules import listing
 from cyme.features.workflows.rules.listing import Summary
 from cyme.features.workflows.rules.shape import FAILED, SUCCESS
@@ -31,11 +32,14 @@ from cyme.reports.tasks import YIELD_S, TaskReports
 LIMIT_DEFAULT: Final = 25
 LIMIT_MAX: Final = 200
 
-#: The tasks of a larger workflow are counted, and not arranged.
+#: The tasks of a larger workflow are only counted, unless its whole batch is small.
 ARRANGED_MAX: Final = 200
 
-#: A page begins no further work after this many seconds.
-PAGE_S: Final = 0.6
+#: The workflows of this many leads are gathered together.
+BATCH_LEADS: Final = 25
+
+#: A page begins no further gathering after this many seconds, so that its request is answered.
+PAGE_S: Final = 5.0
 
 #: Timeouts for the branches to name their leads, and for one row of the list, in seconds.
 LEADS_S: Final = 2.0
@@ -86,11 +90,22 @@ class WorkflowLists(UseCases):
         ends_at = self._clock.monotonic() + PAGE_S
         summaries: dict[str, Summary] = {}
         covered: set[str] = set()
+        ahead: dict[str, Gathered | None] = {}
         while leads_left:
             lead = leads_left.pop()
             if lead.key in covered:
                 continue
-            summary = self._summary(lead.key, list(parts), covered)
+            if lead.key not in ahead:
+                keys = [lead.key, *(each.key for each in leads_left[1 - BATCH_LEADS :])]
+                whole = self._facts.gather_each(keys, timeout_s=SUMMARY_S, among=parts)
+                ahead = {key: whole.get(key) for key in keys}
+            gathered = ahead[lead.key] or self._facts.gather(
+                lead.key, limit=ARRANGED_MAX, timeout_s=SUMMARY_S, among=parts
+            )
+            if not (gathered.tasks or gathered.is_whole):
+                raise Unavailable("The task history did not answer in time. Try again.")
+            covered.add(lead.key)
+            summary = self._summary(gathered, list(parts), covered)
             if summary and summary.progress.total > 1 and state in {None, summary.state}:
                 summaries.setdefault(summary.uuid, summary)
             if len(summaries) >= wanted.limit or self._clock.monotonic() > ends_at:
@@ -103,17 +118,18 @@ class WorkflowLists(UseCases):
             workflows=[*summaries.values()], cursor=cursor, missing_branches=missing
         )
 
-    def _summary(self, key: str, branches: list[BranchId], covered: set[str]) -> Summary | None:
+    def _summary(
+        self, gathered: Gathered, branches: list[BranchId], covered: set[str]
+    ) -> Summary | None:
         """Return the row of a lead's workflow, and add the keys of its tasks to ``covered``."""
-        gathered = self._facts.gather(key, limit=ARRANGED_MAX, timeout_s=SUMMARY_S, among=branches)
         tasks = list(gathered.tasks.values())
         ties = listing.ties_of(tasks)
-        covered.update((key,), ties.roots, ties.groups)
+        covered.update(ties.roots, ties.groups)
         if not tasks:
             return None  # the history has removed them meanwhile
         is_whole = gathered.is_whole and set(branches) >= set(self._telemetry.copies.needed())
         summary = listing.summary_of(tasks, is_whole=is_whole, now=self._clock.wall())
-        if len(tasks) <= ARRANGED_MAX:
+        if gathered.is_whole or len(tasks) <= ARRANGED_MAX:
             return summary
         parts = self._peers.ask_all(
             branches, self.workflow_tally_here, timeout_s=SUMMARY_S, ties=ties

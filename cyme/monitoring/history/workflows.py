@@ -1,7 +1,7 @@
 """Finds the tasks in the history that belong to workflows, and counts those of one workflow.
 
-No index lists them by time: it would slow down every write. The search scans the rows from the
-newest, a window at a time, and reports how far it came.
+An index lists them by time, so other tasks cost nothing. The search reads it from the newest, a
+window at a time. If a filter matches few of them, it reports how far it came.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from cyme.models.tasks import TaskState
-from cyme.monitoring.history.schema import id_text, packed_id
+from cyme.monitoring.history.schema import IS_TIED, id_text, packed_id
 from cyme.monitoring.history.search import conditions_of, reading
 from cyme.monitoring.positions import moment_at
 from cyme.monitoring.task_filter import TaskFilter, bounds_of
@@ -28,12 +28,8 @@ SCAN_S: Final = 0.4
 
 _FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
 
-#: As ``key_of``. A task that has only sent others is known by their root.
+#: As ``key_of``.
 _KEY: Final = "coalesce(outer_group, in_group, root, uuid)"
-_IS_TIED: Final = """
-(coalesce(outer_group, in_group, root, plan) IS NOT NULL
-    OR EXISTS (SELECT 1 FROM tasks AS sent WHERE sent.root = tasks.uuid))
-"""
 
 _UNDER_WAY: Final = ", ".join(f"'{each.value}'" for each in TaskState if not each.is_final)
 
@@ -51,14 +47,19 @@ def leads(path: Path, wanted: TaskFilter, only_open: bool, timeout_s: float) -> 
     with reading(path, timeout_s) as db:
         fits, values = conditions_of(db, wanted)
         db.create_function("awaits_step", 1, lru_cache(WINDOW_ROWS)(partial(_awaits_step, db)))
-        query = (
-            f"SELECT max(position), {_KEY} {_FROM} WHERE position >= :low AND position < :until"
-            f" AND {_IS_TIED} AND {fits} AND {_IS_OPEN if only_open else 'true'}"
-            " GROUP BY 2 ORDER BY 1 DESC"
-        )
+        matching = f"SELECT 1 {_FROM} WHERE {fits} AND {_IS_OPEN if only_open else 'true'}"
+        # A task that has only sent others is not in the index, so they match in its place.
+        query = f"""
+            SELECT max(position), {_KEY} FROM tasks AS tied INDEXED BY tied_tasks
+            WHERE {IS_TIED} AND position >= :low AND position < :until AND (
+                EXISTS ({matching} AND position = tied.position)
+                OR EXISTS ({matching} AND uuid = tied.root AND NOT {IS_TIED})
+            ) GROUP BY 2 ORDER BY 1 DESC LIMIT {wanted.limit:d}
+        """
         while until > first:
             row = db.execute(
-                "SELECT position FROM tasks WHERE position < ? ORDER BY 1 DESC LIMIT 1 OFFSET ?",
+                f"SELECT position FROM tasks INDEXED BY tied_tasks WHERE {IS_TIED}"
+                " AND position < ? ORDER BY 1 DESC LIMIT 1 OFFSET ?",
                 (until, WINDOW_ROWS - 1),
             ).fetchone()
             low = first if row is None else max(first, row[0])
