@@ -233,3 +233,24 @@ def test_a_search_says_which_arguments_it_cannot_find(branch):
     assert note("/cluster/tasks/") == note("/cluster/tasks/?q=4711&app=other") == ""
     assert note("/cluster/tasks/?q=4711", VIEWER).startswith("Viewers cannot")
     assert branch.client.get("/cluster/tasks/arguments/").json["unrecorded_apps"] == ["foo"]
+
+
+def test_scheduled_tasks_are_listed_and_counted_beside_their_own_state(branch, seen):
+    for uuid, eta in (("due", WALL_S - 60), ("later", WALL_S + 600)):
+        received = TaskEvent(TaskEventKind.RECEIVED, uuid, "w1@branch1", WALL_S, "mail", eta=eta)
+        branch.send_task_events("foo", received)
+    get = branch.client.get
+    (row,) = get("/cluster/tasks/?state=scheduled").json
+    assert (row["uuid"], row["state"], row["due_at"]) == (
+        "later",
+        "RECEIVED",
+        "2011-08-15T22:16:43Z",
+    )
+    counts = get("/cluster/tasks/states/?name=mail").json
+    assert {it["state"]: it["count"] for it in counts if it["count"]} == {
+        "RECEIVED": 2,
+        "SCHEDULED": 1,
+    }
+    assert get("/cluster/tasks/?state=scheduled,failed").status_code == 400
+    assert get("/cluster/tasks/states/?state=failed").status_code == 400
+    assert "only filters lists" in branch.client.post("/cluster/tasks/cancel/?state=scheduled").text

@@ -89,7 +89,7 @@ type ScheduleRow = Schema.ScheduleReply & { runs_at?: number };
 type QueueUsage = Schema.QueueVitalsReply & { limited?: number };
 
 /** The figures of a task name, with the span that was asked for, or why there are none. */
-type NamePerformance = Schema.NamePerformanceReply & { hours?: number; absence?: string };
+type NamePerformance = Schema.NamePerformanceReply & { absence?: string };
 
 /** The frames of /events/ by their names (cyme/api/streaming/rows.py). OpenAPI cannot describe them. */
 interface Frames {

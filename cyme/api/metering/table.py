@@ -212,7 +212,7 @@ _TASKS: Final = (
     ),
     _gauge(
         "cyme_task_kept_memory_bytes",
-        "The sum of what runs have kept, also in processes that have ended; a steady rise is a leak",
+        "The sum of what runs have kept, also in ended processes; a steady rise is a leak",
         "name",
     ),
     _gauge("celery_worker_up", "Whether a worker was recently seen alive", "hostname"),

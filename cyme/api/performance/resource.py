@@ -177,7 +177,7 @@ def _regression(regression: Regression) -> Members:
 
 
 def _summary(summary: Summary) -> Members:
-    members = _totals(summary.totals) | {"partial_waits": summary.partial_waits}
+    members: Members = _totals(summary.totals) | {"partial_waits": summary.partial_waits}
     for measure in DISTRIBUTED:
         if members[measure] is not None:
             members[measure]["median"] = _rounded(summary.percentile(measure, 0.5))

@@ -6,7 +6,14 @@ import pytest
 
 from cyme.monitoring.history import search
 from cyme.monitoring.positions import position_of
-from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
+from cyme.monitoring.task_filter import (
+    NOWHERE,
+    TaskCount,
+    TaskFilter,
+    WorkerLocation,
+    by_state,
+    matcher,
+)
 from tests.monitoring.history.tasks import NOW, task, writer
 
 LOCATIONS = {
@@ -86,7 +93,7 @@ def test_any_filter_finds_what_the_same_filter_finds_in_memory(tmp_path, monkeyp
         assert [each.uuid for each in found(tmp_path, limit, **wanted)] == [
             each.uuid for each in expected[:limit]
         ], wanted
-        counted = search.count(tmp_path / "tasks.sqlite", TaskFilter(**wanted), (), 5.0)
+        counted = search.counts(tmp_path / "tasks.sqlite", [TaskFilter(**wanted)], (), 5.0)[0]
         assert counted.count == len(expected), wanted
 
 
@@ -145,10 +152,21 @@ def test_tasks_are_counted_up_to_a_limit(tmp_path, monkeypatch):
     orders(tmp_path)
 
     def count(left_out=(), **wanted):
-        return search.count(tmp_path / "tasks.sqlite", TaskFilter(**wanted), left_out, 5.0)
+        return search.counts(tmp_path / "tasks.sqlite", [TaskFilter(**wanted)], left_out, 5.0)[0]
 
     assert count() == TaskCount(603)
     assert count(text="4711", in_arguments=True) == TaskCount(3)
     assert count([task(1).uuid, task(702).uuid, "other"], states=("SUCCESS",)) == TaskCount(601)
     monkeypatch.setattr(search, "COUNTED_MAX", 100)
     assert count() == TaskCount(100, is_exact=False)
+
+
+def test_a_task_is_scheduled_until_its_eta(tmp_path):
+    history, waiting = writer(tmp_path), {"state": "RECEIVED", "started_at": None, "ended_at": None}
+    tasks = [task(1, due_at=NOW + 60, **waiting), task(2, due_at=NOW + 9, **waiting)]
+    history.write([*tasks, task(3, **waiting), task(4, due_at=NOW + 60, state="REVOKED")], NOW)
+    filters = by_state(TaskFilter(), NOW + 10)
+    counts = search.counts(history.path, list(filters.values()), [task(3).uuid], 5.0)
+    found = {state: it.count for state, it in zip(filters, counts, strict=True) if it.count}
+    assert found == {"RECEIVED": 2, "SCHEDULED": 1, "REVOKED": 1}
+    assert search.search(history.path, filters["SCHEDULED"], 10, 5.0) == tasks[:1]

@@ -342,7 +342,7 @@ class TaskList {
     STATES.forEach(([state, label], index) => {
       const known = counts.find((each) => each.state === state && (each.is_exact || each.count));
       const number = known ? ` (${count(known.count)}${known.is_exact ? "" : "+"})` : "";
-      write(this.states.input.options[index], label + number);
+      write(this.states.querySelectorAll("option")[index], label + number);
     });
   }
 
