@@ -69,7 +69,9 @@ def filled(branch, ledger, monkeypatch):
     usage = LimitUsage(task="shop.add", in_use=2, waiting={"mails": 5})
     monkeypatch.setattr(branch.service.limits, "usage", lambda *_, **__: [usage])
     monkeypatch.setattr(branch.service, "leads_events_of", lambda _: True)
-    worker = InstanceVitals(name="w1", cpu=0.5, memory_bytes=100_000_000, processes=2)
+    worker = InstanceVitals(
+        name="w1", cpu=0.5, memory_bytes=100_000_000, proportional_bytes=60_000_000, processes=2
+    )
     branch.supervisor.instance_vitals = [worker]
     branch.queue_monitor.queue_vitals = (
         QueueVitals(
@@ -155,6 +157,7 @@ def test_reports_what_it_is_given(filled):
         ("cyme_broker_survey_failures_total", {"broker": KEY}, 1),
         ("cyme_database_writes_waiting", {}, 2),
         ("cyme_cluster_messages_total", {"outcome": "sent"}, 7),
+        ("cyme_instance_used_memory_bytes", {"app": "foo", "instance_name": "w1"}, 60_000_000),
         ("cyme_restarts_total", {}, 3),
     ):
         assert value(scraped, name, **labels) == expected, name

@@ -1,4 +1,4 @@
-"""Tasks are found by their arguments."""
+"""Tasks are found by their arguments and their states."""
 
 import json
 import re
@@ -86,3 +86,20 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     page.evaluate(GO, "/admin/tasks?q=470012")
     expect(page.get_by_text("Viewers cannot search arguments")).to_be_visible()
     expect(page.get_by_text("No task matches")).to_be_visible()
+
+
+@pytest.mark.rare
+@pytest.mark.timeout(240)
+def test_the_filter_counts_the_states_and_finds_a_scheduled_task(branch, open_page):
+    charge_all(branch, 1, 3, 3)
+    body = json.dumps({"name": "shop.charge", "args": [4], "countdown": 900}).encode()
+    branch.ask("POST", "/shop/tasks/", body=body, headers={"Content-Type": "application/json"})
+    eventually(lambda: branch.get("/cluster/tasks/?state=scheduled"), WORKER_MS / 1000)
+    page = open_page(branch, "/admin/tasks")
+    states = page.get_by_role("combobox", name="State")
+    expect(states).to_contain_text("Done (4)")
+    states.select_option(label="Scheduled (1)")
+    tasks = page.get_by_role("region", name="Task list")
+    expect(tasks.locator(".badge")).to_have_text(["scheduled"])
+    tasks.get_by_role("link", name="shop.charge").click()
+    expect(page.locator(".task-state")).to_have_text("scheduled")

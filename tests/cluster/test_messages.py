@@ -95,7 +95,7 @@ ORDER = {
     "CommandRun": "command branch state detail output skipped",
     "DeployedCode": "names targets digest",
     "StatusUpdate": (
-        "instance branch epoch boot seq state reason pids restarts since change is_blocked"
+        "instance branch epoch boot seq state reason pids restarts since change is_blocked crashes"
     ),
     "Statement": "branch boot incarnation state by profile has_stopped_workers gone_s",
     "Farewell": "sender nonce",

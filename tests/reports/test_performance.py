@@ -82,3 +82,13 @@ def test_a_worker_that_somebody_started_by_hand_has_figures_of_its_own(shop):
     ]
     own = reports.of_name("export", 1, "shop")
     assert (own.row.totals.run_s.largest, own.other_apps) == (0.1, [""])
+
+
+def test_a_new_task_has_the_steps_of_the_shortest_span_with_all_its_runs(shop, monkeypatch):
+    hear(shop, 1.0)
+    house = shop["b1"]
+    now = house.clock.wall()
+    for hours_later, step_hours in ((0, 1), (3, 24), (30, 168)):
+        monkeypatch.setattr(house.clock, "wall", lambda hours=hours_later: now + 3600 * hours)
+        figures = house.service.performance.of_name("export", 168)
+        assert (figures.step_hours, figures.summary.totals.runs) == (step_hours, 6)

@@ -101,3 +101,13 @@ def test_a_worker_that_finishes_its_task_beside_its_successor_still_runs(world):
     assert world.supervisor.uptimes(("w1",))["w1"] == pytest.approx(40.0, abs=3.0)
     pids = world.status("w1").pids
     assert (pids[0], pids[-1]) == (world.workers.of("w1").process.pid, former.process.pid)
+
+
+def test_a_requested_restart_is_no_crash(world):
+    world.put("w1")
+    for end in (world.supervisor.restart, world.workers.kill):
+        world.pass_time(10)
+        end("w1")
+    world.pass_time(10)
+    status = world.status("w1")
+    assert (status.restarts, status.crashes, world.supervisor.crashes) == (2, 1, 1)

@@ -6,8 +6,10 @@ from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import (
     NOWHERE,
+    TaskCount,
     TaskFilter,
     WorkerLocation,
+    by_state,
     has_argument,
     matcher,
     state_of,
@@ -105,3 +107,14 @@ def test_a_word_that_is_no_state_is_refused_with_those_that_are():
 )
 def test_an_argument_is_found_in_any_case_and_a_number_only_whole(text, is_found):
     assert has_argument(text, None, "{'order': 'A-4711', 'to': 'alice'}") is is_found
+
+
+@pytest.mark.parametrize(("now", "states"), [(49, {"RECEIVED", "SCHEDULED"}), (50, {"RECEIVED"})])
+def test_a_task_is_also_scheduled_until_its_eta(now, states):
+    seen = SeenTask("u-1", TaskEventKind.RECEIVED, due_at=50)
+    filters = by_state(TaskFilter(), now)
+    assert {state for state in filters if matcher(filters[state], LOCATIONS.get)(seen)} == states
+
+
+def test_a_sum_of_counts_is_exact_only_if_each_is():
+    assert TaskCount(1) + TaskCount(2, is_exact=False) == TaskCount(3, is_exact=False)

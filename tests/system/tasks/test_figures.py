@@ -88,7 +88,8 @@ class Audit:
     def check(self, what, shown, true, part=0.0, margin=0.0):
         line = f"{what}: shown {shown}, true {true}"
         sys.stdout.write(line + "\n")
-        if shown != pytest.approx(true, rel=part, abs=margin):
+        is_exact = true is None or not (part or margin)
+        if shown != (true if is_exact else pytest.approx(true, rel=part, abs=margin)):
             self.wrong.append(line)
 
     def scrape(self):

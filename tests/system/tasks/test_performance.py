@@ -55,6 +55,10 @@ for each in {names!r}:
 # A main process inherits the peak of its branch, which would hide that of a task.
 BULK = b"x" * 100_000_000 if "solo" in sys.argv else b""
 
+@app.task(name="borrows")
+def borrows(size=20 * 1024**2):
+    return len(b"x" * size)
+
 @app.task(name="fails")
 def fails(ballast):
     compute(0.1)
@@ -158,3 +162,13 @@ def test_a_pool_reports_only_what_it_can_attribute_to_a_failed_task(shop, pool, 
         assert figures.cpu_s is None
     else:
         assert cpu_s <= figures.cpu_s.mean < cpu_s + 0.15
+
+
+def test_a_temporary_block_is_no_kept_memory(shop):
+    shop.start("w1", min_concurrency=2, max_concurrency=2)
+    for _ in range(16):
+        shop.sender.send_task("borrows")
+    eventually(lambda: shop.runs() == 16, 60)
+    figures = shop.client.performance.task("borrows")
+    assert figures.peak_bytes.largest > 19 * MIB
+    assert figures.kept_bytes.total < 2 * MIB
