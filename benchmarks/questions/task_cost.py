@@ -108,7 +108,7 @@ class _Sides:
         self._run = run
         (self._branch,) = run.branches("one")
         self._sender = Celery(broker=run.broker, set_as_current=False)
-        self._broker = _process_at(self._sender.connection())
+        self._broker = process_at(self._sender.connection())
         self._workers: dict[str, psutil.Process] = {}
 
     def start(
@@ -183,7 +183,7 @@ def _name_of(side: str) -> str:
     return "-".join(side.lower().replace("-", "").split())
 
 
-def _process_at(connection: Any) -> psutil.Process:
+def process_at(connection: Any) -> psutil.Process:
     """Return the process that listens on the port of a broker."""
     port = connection.port or connection.transport.default_port
     if connection.hostname in {"localhost", "127.0.0.1", "::1"}:
