@@ -272,6 +272,9 @@ class EventSink(Protocol):
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         """Process events, in the order of their arrival."""
 
+    def on_backlog(self, lag_s: float, fill: float) -> None:
+        """Record how long the next events have waited, and how full their backlog is (0 to 1)."""
+
     def on_shed(self, events: int) -> None:
         """Record an estimated number of events that were dropped because of overload."""
 

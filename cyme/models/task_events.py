@@ -69,6 +69,15 @@ class TaskEventKind(StrEnum):
     __hash__ = str.__hash__  # the default hash of an enumeration is slow
 
 
+#: For code that runs at each event. Python 3.11 finds a member of an enumeration slowly.
+SENT: Final = TaskEventKind.SENT
+RECEIVED: Final = TaskEventKind.RECEIVED
+STARTED: Final = TaskEventKind.STARTED
+SUCCEEDED: Final = TaskEventKind.SUCCEEDED
+FAILED: Final = TaskEventKind.FAILED
+RETRIED: Final = TaskEventKind.RETRIED
+LOST: Final = TaskEventKind.LOST
+
 #: Events that the task's worker cannot send, because it has ended. A branch infers them; see
 #: ``lost_tasks``. Another worker may report ``requeued``, with the reason of the return.
 CONCLUDED: Final = frozenset({TaskEventKind.LOST, TaskEventKind.REQUEUED})

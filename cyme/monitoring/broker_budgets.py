@@ -12,7 +12,7 @@ from cyme.brokers.interfaces import QueueProbe
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
-from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.models.task_events import FAILED, TaskEvent
 from cyme.monitoring.queues import QueuePollers
 
 logger = logging.getLogger(__name__)
@@ -41,7 +41,7 @@ class BrokerBudgets(PeriodicTask):
         self._checks.kill(timeout=timeout_s)
 
     def note(self, _task: object, event: TaskEvent) -> None:
-        if event.kind is TaskEventKind.FAILED:
+        if event.kind is FAILED:
             self._failed_at = self._clock.monotonic()
 
     def check_due(self) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -13,15 +13,17 @@ from cyme.latest import Latest
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, WorkerEvent
+from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
 from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask
+from cyme.monitoring.successes import WAITING_MAX, Detail, Success, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.text.masking import masked_text
 
 logger = logging.getLogger(__name__)
 
 #: A new leader holds at most this many events back. Then it takes them without the former one.
-HELD_EVENTS_MAX: Final = 50_000
+HELD_EVENTS_MAX: Final = 120_000
 
 #: It skips the events that the former leader has taken for this many seconds.
 SKIPPING_S: Final = 10.0
@@ -32,11 +34,18 @@ UNNOTICED_S: Final = 60.0
 #: The last events of at most this many pairs of a node and a kind are remembered.
 LAST_EVENTS_MAX: Final = 20_000
 
+#: After an overload, so many of the tasks that waited for their ends enter the ledger at a time.
+RELEASED_MAX: Final = 1_000
+
 #: A node, a kind of event, and the time of the last such event by the node's clock.
 LastEvents = list[tuple[str, str, float]]
 
 #: Called with a task and its latest event. It must neither wait nor raise.
 TaskFollower = Callable[[SeenTask, TaskEvent], None]
+
+#: Likewise, but with only the last event of a ``Success``. It also gets the present time, and
+#: whether successes are being dropped.
+TaskRecorder = Callable[[SeenTask, TaskEvent, float, bool], None]
 
 
 @dataclass(eq=False, repr=False)
@@ -44,7 +53,7 @@ class Collected:
     """The ``EventSink`` of a broker. It keeps one ledger for all listeners of the broker.
 
     Attributes:
-        note_span: Records a time in which it has listened, and ``note_loss`` one with a drop.
+        lag_s: How long the oldest event in the backlog of its listener has waited.
         left_at: When this branch stopped listening (monotonic seconds); None while it listens.
     """
 
@@ -54,8 +63,8 @@ class Collected:
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
     secrets_of: Callable[[str], Collection[str]]
-    note_span: Callable[[Span], None]
-    note_loss: Callable[[Span], None]
+    record: TaskRecorder
+    history: TaskHistory
 
     def __post_init__(self) -> None:
         self.ledger = TaskLedger()
@@ -68,6 +77,12 @@ class Collected:
         self._skipped: dict[tuple[str, str], float] = {}
         self._skips_until = 0.0
         self._adopted: Latest[str, SeenTask] = Latest(OPEN_MAX)
+        #: The tasks that were unfinished at a drop. Each returns to the ledger at its next event.
+        self._doubted: Latest[str, SeenTask] = Latest(OPEN_MAX)
+        self._successes = Successes(self._knows)
+        self._detail = Detail.ALL
+        self._taken_until: float | None = None  # the time of the latest event
+        self.lag_s = 0.0
 
     def use(self, broker: Broker) -> None:
         """Name the broker as its newest listener reaches it."""
@@ -91,30 +106,86 @@ class Collected:
         if len(self._last) > LAST_EVENTS_MAX:  # each process that sends tasks is a node
             self._last.clear()
         self._last |= {(it.node, it.kind): it.at for it in events if isinstance(it, TaskEvent)}
-        self.enter(events)
+        # A branch that is behind lets new tasks wait for their ends, so that more are joined.
+        released_max = len(events) + RELEASED_MAX if self._detail is Detail.ALL else 0
+        self.enter(self._successes.join(events, released_max))
+        if events:
+            self._taken_until = events[-1].at
 
-    def enter(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
+    def enter(self, events: Iterable[Success | TaskEvent | WorkerEvent]) -> None:
         """Add events that no other branch has taken."""
-        now = self.clock.wall()
-        for event in map(self._masked, events):
-            if self._adopted and isinstance(event, TaskEvent) and event.uuid in self._adopted:
-                self.ledger.recents.adopt(self._adopted.pop(event.uuid))
-            task = self.ledger.take(event, now)
-            if task is not None and isinstance(event, TaskEvent):
-                for follow in self.followers:
-                    follow(task, event)
+        now, ledger = self.clock.wall(), self.ledger
+        omits_rows, is_biased = self._detail is Detail.COUNTS, self._detail is Detail.NOTHING
+        for each in events:
+            if isinstance(each, list):
+                if is_biased:
+                    ledger.note_skipped(each, now)
+                    continue
+                task = ledger.take_success(each, now)
+                # Without the row of one step, a workflow would seem stuck.
+                task.is_unlisted = omits_rows and not (task.plan or task.group or task.outer_group)
+                self._announce(task, each, now, is_biased)
+            elif isinstance(each, TaskEvent):
+                self._enter_event(each, now, is_biased)
+            else:
+                ledger.take(each, now)
+        if is_biased:
+            self._note_loss(Reason.EVENTS_DROPPED, now)
+        elif omits_rows and self.history.has_unlisted:
+            self._note_loss(Reason.ROWS_DROPPED, now)
 
-    def _masked(self, event: TaskEvent | WorkerEvent) -> TaskEvent | WorkerEvent:
-        """Mask the worker's secrets in an exception, which every caller may read."""
-        if not isinstance(event, TaskEvent) or not event.exception:
-            return event
-        exception = masked_text(event.exception, self.secrets_of(event.node))
-        return structs.replace(event, exception=exception)
+    def _enter_event(self, event: TaskEvent, now: float, is_biased: bool) -> None:
+        if event.exception:  # every caller may read it, so it must not show the worker's secrets
+            exception = masked_text(event.exception, self.secrets_of(event.node))
+            event = structs.replace(event, exception=exception)
+        for aside in (self._doubted, self._adopted):
+            if event.uuid in aside:
+                self.ledger.recents.adopt(aside.pop(event.uuid))
+        if task := self.ledger.take(event, now):
+            self._announce(task, [event], now, is_biased)
+
+    def _announce(
+        self, task: SeenTask, events: list[TaskEvent], now: float, is_biased: bool
+    ) -> None:
+        self.record(task, events[-1], now, is_biased)
+        for follow in self.followers:
+            for event in events:
+                follow(task, event)
+
+    def _knows(self, uuid: str) -> bool:
+        is_aside = uuid in self._adopted or uuid in self._doubted
+        return is_aside or self.ledger.recents.find(uuid) is not None
+
+    # --- overload -------------------------------------------------------------------------------
+
+    def on_backlog(self, lag_s: float, fill: float) -> None:
+        self.lag_s = lag_s
+        storable = Detail.COUNTS if self.history.is_crowded else Detail.ALL
+        self._detail = min(affordable_detail(lag_s, fill), storable)
+
+    def catch_up(self) -> None:
+        """Enter some of the tasks that still wait after an overload, in case no event follows."""
+        if not self.lag_s and not self.history.is_crowded:
+            self._detail = Detail.ALL
+            self.enter(self._successes.release(RELEASED_MAX))
 
     def on_shed(self, events: int) -> None:
+        """Record a gap. It may have had the end of any task, so none stays listed as unfinished."""
+        self.release()
         now = self.clock.wall()
         self.ledger.note_shed(events, now)
-        self.note_loss(Span(now - IN_FLIGHT_S, now, Reason.EVENTS_DROPPED.value, self.key))
+        self._note_loss(Reason.EVENTS_DROPPED, now)
+        self._successes.note_gap()
+        tasks = {**self._adopted, **{it.uuid: it for it in self.ledger.remove_open_tasks()}}
+        self._adopted.clear()
+        self._doubted.update(tasks)
+        self.history.remove(list(tasks))
+
+    def _note_loss(self, reason: Reason, now: float) -> None:
+        since = min(now - self.lag_s, self._taken_until or now) - IN_FLIGHT_S
+        self.history.note_loss(Span(since, now, reason.value, self.key))
+
+    # --- the connection -------------------------------------------------------------------------
 
     def on_unreadable(self, messages: int) -> None:
         self.ledger.note_unreadable(messages)
@@ -151,8 +222,9 @@ class Collected:
         return Span(self._since, until, broker=self.key)
 
     def end_span(self, until: float) -> None:
+        self.enter(self._successes.release(WAITING_MAX))
         if span := self.span(until):
-            self.note_span(span)
+            self.history.note_span(span)
         self._since = None
 
     # --- a change of the leader (``handover``) --------------------------------------------------
@@ -192,7 +264,7 @@ class Collected:
 
     def unfinished(self) -> list[SeenTask]:
         """Return the open tasks, but none from before a gap: another branch may know its end."""
-        missed_at = self.ledger.missed_at
+        missed_at = self.ledger.ends_missed_at
         heard = (it for it in self.ledger.recents if (it.heard_at or it.at) >= missed_at)
         return [it for it in (*self._adopted.values(), *heard) if not it.is_over]
 

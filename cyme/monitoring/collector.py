@@ -24,7 +24,7 @@ from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.records import PLAIN, BranchId, Broker, Record
 from cyme.models.task_events import TaskEvent
-from cyme.monitoring.collected import Collected, TaskFollower
+from cyme.monitoring.collected import Collected, TaskFollower, TaskRecorder
 from cyme.monitoring.handover import HANDOVER_TIMEOUT_S, Handover
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.leader import brokers_in_use, leader_of
@@ -101,6 +101,7 @@ class Collecting(PeriodicTask):
     peers: Peers
     clock: Clock
     default_broker: Broker
+    record: TaskRecorder
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
     secrets_of: Callable[[str], Collection[str]]
@@ -358,8 +359,8 @@ class Collecting(PeriodicTask):
                 self.followers,
                 self.shows_arguments,
                 self.secrets_of,
-                self.history.note_span,
-                self.history.note_loss,
+                self.record,
+                self.history,
             ),
         )
         collected.use(broker)
@@ -376,6 +377,7 @@ class Collecting(PeriodicTask):
         listening = self.listening()
         for key, each in self._collected.items():
             each.note_listening(key in listening, now)
+            each.catch_up()
         left = sorted((each.left_at, key) for key, each in self._collected.items() if each.left_at)
         excess = len(self._collected) - LEDGERS_MAX
         for index, (left_at, key) in enumerate(left):
@@ -404,6 +406,10 @@ class Collecting(PeriodicTask):
     def reads_files(self, key: str) -> bool:
         """Return whether the events of a ledger come from the files of workers."""
         return key in self._collected and not self._collected[key].broker.kind.carries_events
+
+    def lag_s(self, key: str) -> float:
+        """Return for how long the oldest unread event of a ledger has waited at this branch."""
+        return self._collected[key].lag_s if key in self._collected else 0.0
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""

@@ -163,7 +163,7 @@ class Handover:
             return  # they stay in this branch's history
         uuids = [each.uuid for each in tasks]
         collected.forget(uuids)
-        self._history.note_handed_over(uuids)
+        self._history.remove(uuids)
 
 
 def _packed(value: object) -> bytes:

@@ -41,6 +41,9 @@ CHECK_AFTER_SILENCE_S: Final = 3.0
 #: On a relayed broker, the last events of an ended worker may wait in files for this many seconds.
 UNREAD_S: Final = EVENTS_PERIOD_S + 3.0
 
+#: A branch that is more seconds behind concludes nothing, because a task's end may be unread.
+LAG_S_MAX: Final = 0.1
+
 CALL_TIMEOUT_S: Final = 2.0
 
 _NOBODY: Final = TaskHolders(uptime_s=None)
@@ -103,10 +106,12 @@ class LostTasks(PeriodicTask):
             left = self._without_unread_events(key, left)
             elsewhere = self._followed_elsewhere(left)
         late = self._late(left)
+        if self.collecting.lag_s(key) > LAG_S_MAX:
+            return
         for task in left:
             if now - task.heard_at <= CHECK_AFTER_SILENCE_S:
                 continue  # it had an event during the calls; the next round checks it
-            if task.heard_at < ledger.missed_at or task.uuid in elsewhere or task.is_ignored:
+            if task.heard_at < ledger.ends_missed_at or task.uuid in elsewhere or task.is_ignored:
                 ledger.recents.forget(task.uuid)
             else:
                 self.collecting.enter(key, end_of(task, now, acks_late=task.uuid in late))

@@ -81,7 +81,7 @@ class Drops:
         """Record a drop and return its period, which is ``drop`` itself if it begins a new one."""
         for index, each in enumerate(self._spans):
             is_alike = (each.reason, each.broker) == (drop.reason, drop.broker)
-            if is_alike and each.since <= drop.since <= each.until + DROPS_APART_S:
+            if is_alike and each.since - IN_FLIGHT_S <= drop.since <= each.until + DROPS_APART_S:
                 self._spans[index] = each._replace(until=max(each.until, drop.until))
                 return self._spans[index]
         self._spans = [drop, *self._spans[: PERIODS_MAX - 1]]

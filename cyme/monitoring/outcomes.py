@@ -132,6 +132,16 @@ class Outcomes:
         if task.name and (count := self._counters.get(kind)):
             count(self.by_name.get(task.name) or self._of(task.name), task, now)
 
+    def take_success(self, task: SeenTask, now: float) -> None:
+        """Record the receipt, the start and the success of a task."""
+        self.not_run.pop(task.uuid, None)
+        self.failed.pop(task.uuid, None)
+        if task.name:
+            stats = self._of(task.name)
+            self._received(stats, task, now)
+            self._started(stats, task, now)
+            self._succeeded(stats, task, now)
+
     def extend(self, earlier: Iterable[NameFigures]) -> None:
         """Add the tasks from before ``began_at`` to the references."""
         self.is_extended = True

@@ -24,7 +24,13 @@ from typing import Any, Final
 from cyme.latest import Latest
 from cyme.models.task_events import (
     CONCLUDED,
+    FAILED,
+    RECEIVED,
+    RETRIED,
+    SENT,
+    STARTED,
     STATES,
+    SUCCEEDED,
     Follower,
     TaskEvent,
     TaskEventKind,
@@ -32,10 +38,11 @@ from cyme.models.task_events import (
     Usage,
     location_in,
 )
+from cyme.monitoring.successes import Success
 from cyme.monitoring.vitals import TaskSighting
 
 #: Maximum numbers of unfinished and of finished tasks. The least recently updated task is evicted.
-OPEN_MAX: Final = 5_000
+OPEN_MAX: Final = 50_000
 ENDED_MAX: Final = 5_000
 
 #: A task remembers its first try and its latest ones, this many in all.
@@ -58,9 +65,6 @@ _MOMENTS: Final = {
     if kind is not TaskEventKind.REQUEUED
 }
 
-#: The fields that any event may set.
-_TEXTS: Final = ("name", "queue", "app", "url", "root", "parent", "group", "args", "kwargs")
-
 #: The fields of a ``TaskSighting`` that describe one try, without a try.
 _NO_TRY: Final[dict[str, Any]] = dict.fromkeys(
     ("due_at", "received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
@@ -69,7 +73,7 @@ _NO_TRY: Final[dict[str, Any]] = dict.fromkeys(
 _UNMEASURED: Final = Usage()
 
 #: After these events, a worker has the task.
-_HELD: Final = frozenset({TaskEventKind.RECEIVED, TaskEventKind.STARTED})
+_HELD: Final = frozenset({RECEIVED, STARTED})
 
 
 @dataclass(slots=True, eq=False)
@@ -90,6 +94,7 @@ class SeenTask:
         uncounted: Its events that are not counted yet, because its queue may still be reported.
         ignored_start: The start of its latest run that has raised ``Ignore``.
         overtaken: The ``run_times`` of a try whose retry was received before its own end.
+        is_unlisted: Whether the history has counted its success without a row.
     """
 
     uuid: str
@@ -140,6 +145,7 @@ class SeenTask:
     usage: Usage = _UNMEASURED
     due_at: float | None = None
     overtaken: tuple[float | None, float | None, float | None] | None = None
+    is_unlisted: bool = False
 
     @property
     def run_times(self) -> tuple[float | None, float | None, float | None]:
@@ -149,12 +155,12 @@ class SeenTask:
     @property
     def is_ignored(self) -> bool:
         """Whether it only seems to run, because it has raised ``Ignore``."""
-        return self.kind is TaskEventKind.STARTED and self.ignored_start == self.started_at
+        return self.kind is STARTED and self.ignored_start == self.started_at
 
     @property
     def state(self) -> str:
         """Its state, by Celery's name."""
-        return STATES[TaskEventKind.SENT if self.waits_again else self.kind]
+        return STATES[SENT if self.waits_again else self.kind]
 
     @property
     def is_over(self) -> bool:
@@ -167,7 +173,7 @@ class SeenTask:
             return self.kind is event.kind or bool(event.returned and event.at < self.at)
         if event.kind in _OVER and event.kind is not self.kind:
             return False
-        if event.kind is TaskEventKind.FAILED and self._was_timed_out_on(event.node):
+        if event.kind is FAILED and self._was_timed_out_on(event.node):
             return True  # Celery reports a hard time limit twice
         recorded_at: object = getattr(self, _MOMENTS[event.kind])
         return recorded_at == event.at
@@ -178,19 +184,17 @@ class SeenTask:
 
     def take(self, event: TaskEvent) -> None:
         kind, retries = event.kind, event.retries or 0
-        if kind is TaskEventKind.RECEIVED:
+        if kind is RECEIVED:
             self._take_receipt(event, retries)
-        elif kind is TaskEventKind.STARTED:
+        elif kind is STARTED:
             self.overtaken = None
-        for field in _TEXTS:
-            if value := getattr(event, field):
-                setattr(self, field, value)
-        self.starts += kind is TaskEventKind.STARTED
-        self.successes += kind is TaskEventKind.SUCCEEDED
+        self._take_texts(event)
+        self.starts += kind is STARTED
+        self.successes += kind is SUCCEEDED
         self.deliveries -= kind is TaskEventKind.PARKED  # its next receipt is no redelivery
         self.followers = event.followers or self.followers
         self.retries = max(self.retries, retries)
-        if kind is TaskEventKind.SENT:
+        if kind is SENT:
             self._take_sending(event, retries)
             return
         latest = (
@@ -207,9 +211,9 @@ class SeenTask:
         if latest:
             self.kind, self.at, self.worker, self.pid = kind, event.at, event.node, event.pid
             self.exception = event.exception
-            self.place = location_in(event.traceback)
+            self.place = event.traceback and location_in(event.traceback)
             self.usage = event.usage or _UNMEASURED
-            if kind is TaskEventKind.RECEIVED:  # a new attempt, so clear the times of the last one
+            if kind is RECEIVED:  # a new attempt, so clear the times of the last one
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
@@ -220,6 +224,30 @@ class SeenTask:
             self.due_at = max(event.at, event.eta or 0.0, self.due_at or 0.0)
         if not self.worker:
             self.at, self.has_eta = event.at, event.has_eta
+
+    def _take_texts(self, event: TaskEvent) -> None:
+        self.name = event.name or self.name
+        self.queue = event.queue or self.queue
+        self.app = event.app or self.app
+        self.url = event.url or self.url
+        self.root = event.root or self.root
+        self.parent = event.parent or self.parent
+        self.group = event.group or self.group
+        self.args = event.args or self.args
+        self.kwargs = event.kwargs or self.kwargs
+
+    def take_success(self, events: Success) -> None:
+        """Take all events of a new task, with the same result as ``take`` for each."""
+        *sent, receipt, start, end = events
+        if sent:
+            self.take(*sent)
+        self._take_texts(receipt)
+        self.plan, self.outer_group, self.call = receipt.plan, receipt.outer_group, receipt.call
+        self.group = end.group or start.group or self.group
+        self.kind, self.at, self.worker, self.pid = end.kind, end.at, end.node, end.pid
+        self.received_at, self.started_at, self.ended_at = receipt.at, start.at, end.at
+        self.runtime_s, self.usage = end.runtime_s, end.usage or _UNMEASURED
+        self.deliveries = self.starts = self.successes = 1
 
     def note_return(self, event: TaskEvent) -> None:
         self.returned, self.deaths = event.returned, event.deaths
@@ -253,7 +281,7 @@ class SeenTask:
             self.tries = self.tries_with_last(event.at, is_retry=retries > self.retries)
 
     def _take_due_time(self, receipt: TaskEvent, *, is_retry: bool) -> None:
-        runs = self.kind is TaskEventKind.STARTED
+        runs = self.kind is STARTED
         self.overtaken = self.run_times if is_retry and runs else None
         if self.waits_again:
             self.due_at = self.resent_at
@@ -271,7 +299,7 @@ class SeenTask:
             return tries
         ends = (self.ended_at, self.retried_at, until)
         ended_at = min((each for each in ends if each and each >= started_at), default=started_at)
-        state = STATES[TaskEventKind.RETRIED if is_retry else self.kind]
+        state = STATES[RETRIED if is_retry else self.kind]
         last = (self.received_at or started_at, started_at, ended_at, state)
         return (*tries[:1], *tries[1:][2 - TRIES_MAX :], last)
 
@@ -340,6 +368,18 @@ class RecentTasks:
         self._keep(task)
         return task if is_news else None
 
+    def take_success(self, events: Success) -> SeenTask:
+        task = SeenTask(events[0].uuid, events[0].kind)
+        task.take_success(events)
+        self.awaited.pop(task.uuid, None)
+        self._keep(task)
+        return task
+
+    def remove_open(self) -> list[SeenTask]:
+        """Remove the unfinished tasks, and return them."""
+        tasks, self._open = self._open, OrderedDict()
+        return list(tasks.values())
+
     def adopt(self, task: SeenTask) -> None:
         """Continue with the state that another branch has built."""
         self._open.pop(task.uuid, None)
@@ -383,7 +423,7 @@ class RecentTasks:
         """Store a task as the most recently updated among the open or the ended tasks."""
         self._heard += 1
         task.heard = self._heard
-        if task.is_over:
+        if task.kind in _OVER:
             self._ended[task.uuid] = task
             if len(self._ended) > ENDED_MAX:
                 self._ended.popitem(last=False)

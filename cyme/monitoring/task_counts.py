@@ -12,7 +12,7 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from cyme.models.task_events import TaskEventKind
+from cyme.models.task_events import FAILED, RECEIVED, SENT, TaskEventKind
 
 OTHER: Final = "other"
 
@@ -77,14 +77,14 @@ class TaskCounts:
     def add(self, key: RowKey, real_queue: str) -> None:
         """Count an event. The key has ``other`` in place of a queue beyond the limit."""
         name, worker, queue, kind, exception = key
-        if kind is not TaskEventKind.SENT:
+        if kind is not SENT:
             if (own := self.by_worker.get(worker)) is None:
                 own = self.by_worker[worker] = WorkerCounts()
             own.events += 1
-            if kind is TaskEventKind.RECEIVED:
+            if kind is RECEIVED:
                 fits = real_queue in own.received or len(own.received) < WORKER_QUEUES_MAX
                 own.received[real_queue if fits else ""] += 1
-            elif kind is TaskEventKind.FAILED:
+            elif kind is FAILED:
                 own.failures[exception] += 1
         if not self._has_workers:
             key = (name, OTHER, queue, kind, exception)
@@ -113,7 +113,7 @@ class TaskCounts:
     def received_by(self, nodes: Iterable[str]) -> list[TaskCount]:
         """Return how many tasks of any name some workers have received from each queue."""
         return [
-            TaskCount(OTHER, node, queue, TaskEventKind.RECEIVED, "", count)
+            TaskCount(OTHER, node, queue, RECEIVED, "", count)
             for node in nodes
             if node in self.by_worker
             for queue, count in self.by_worker[node].received.items()

@@ -97,7 +97,7 @@ class TaskFeed:
         self._clock = clock
         self._locate = locate
         self._branch_id = branch_id
-        self._wanted_until = float("-inf")
+        self._wanted_until: float | None = None
         self._seq = 0
         self._rate = RateLimit(PER_S_MAX, PER_S_MAX)
         self._kept: deque[Event] = deque(maxlen=KEPT_MAX)
@@ -105,11 +105,13 @@ class TaskFeed:
 
     @property
     def is_wanted(self) -> bool:
-        return self._clock.monotonic() < self._wanted_until
+        if self._wanted_until is not None and self._clock.monotonic() >= self._wanted_until:
+            self._wanted_until = None
+        return self._wanted_until is not None
 
     def put(self, task: SeenTask, event: TaskEvent) -> None:
         """Pass an event on if a client watches and the rate limit allows it."""
-        if self.is_wanted:
+        if self._wanted_until is not None and self.is_wanted:  # the first test is cheaper
             self._seq += 1
             if self._rate.take(self._clock.monotonic()):
                 self._kept.append(self._event_of(task, event))

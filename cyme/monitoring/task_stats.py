@@ -20,8 +20,12 @@ from typing import Final
 from cyme.latest import Latest
 from cyme.models.task_events import (
     CONCLUDED,
+    FAILED,
+    RECEIVED,
+    SENT,
+    STARTED,
+    SUCCEEDED,
     TaskEvent,
-    TaskEventKind,
     WorkerEvent,
     exception_class,
 )
@@ -37,6 +41,7 @@ from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask
+from cyme.monitoring.successes import Success
 from cyme.monitoring.task_counts import OTHER, TaskCount, TaskCounts
 from cyme.monitoring.throughput import TaskSeries
 from cyme.monitoring.vitals import TaskTotals
@@ -75,6 +80,7 @@ class TaskLedger:
     Attributes:
         shed: An estimate of the events that were dropped because there were too many.
         missed_at: The last time that events may have been missed, in seconds since 1970 UTC.
+        ends_missed_at: The same for the events of the tasks in ``recents``.
         waits: How long tasks waited from their sending or their ETA, if that is reported.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
@@ -85,7 +91,7 @@ class TaskLedger:
         self.shed = 0
         self.unreadable = 0
         self.interruptions = 0
-        self.missed_at = float("-inf")
+        self.missed_at = self.ends_missed_at = float("-inf")
         self.recents = RecentTasks()
         self.outcomes = Outcomes()
         self.counters = TaskCounts()
@@ -105,11 +111,17 @@ class TaskLedger:
 
     def note_gap(self, now: float) -> None:
         """Record that events may have been missed until now."""
-        self.missed_at = now
+        self.missed_at = self.ends_missed_at = now
 
     def note_shed(self, events: int, now: float) -> None:
         self.shed += events
         self.note_gap(now)
+
+    def note_skipped(self, events: Success, now: float) -> None:
+        """Record that a whole task was dropped. That leaves no doubt about any other task."""
+        self.shed += len(events)
+        self.missed_at = now
+        self._worker(events[-1].node, now)
 
     def note_unreadable(self, messages: int) -> None:
         self.unreadable += messages
@@ -124,13 +136,8 @@ class TaskLedger:
             The updated task; None for a worker event or a duplicate.
         """
         self.events += 1
-        while self._unplaced:
-            since, late = self._unplaced[0]
-            # A clock that was set back must not prolong the wait.
-            if 0 <= now - since < QUEUE_NAME_WAIT_S and len(self._unplaced) <= UNPLACED_MAX:
-                break
-            self._unplaced.popleft()
-            self._count(late)
+        if self._unplaced:
+            self._count_unplaced(now)
         if isinstance(event, WorkerEvent):
             self.clocks.note(event.node, event.at, now)
             self._take_worker(event, now)
@@ -138,7 +145,7 @@ class TaskLedger:
         task = self.recents.take(event)
         if task is not None:
             task.uncounted += (event,)
-            if task.queue or event.kind is TaskEventKind.SENT:
+            if task.queue or event.kind is SENT:
                 self._count(task)
             elif len(task.uncounted) == 1:
                 self._unplaced.append((now, task))
@@ -146,11 +153,44 @@ class TaskLedger:
             self.outcomes.take(task, event.kind, now)
             if event.kind in CONCLUDED:
                 self._record_inactive(task)
-            elif event.kind is not TaskEventKind.SENT:
+            elif event.kind is not SENT:
                 task.heard_at = now
                 self.clocks.note(event.node, event.at, now)
                 self._record_active(task, event, now)
         return task
+
+    def take_success(self, events: Success, now: float) -> SeenTask:
+        """Record all events of a new task, with the same result as ``take`` for each."""
+        self.events += len(events)
+        if self._unplaced:
+            self._count_unplaced(now)
+        task, end = self.recents.take_success(events), events[-1]
+        task.uncounted, task.heard_at = tuple(events), now
+        if task.queue:
+            self._count(task)
+        else:
+            self._unplaced.append((now, task))
+        self._series.note(SUCCEEDED, now)
+        self.outcomes.take_success(task, now)
+        self.clocks.note(end.node, end.at, now)
+        self._record_active(task, end, now)
+        return task
+
+    def remove_open_tasks(self) -> list[SeenTask]:
+        """Remove and return the unfinished tasks, because their ends may have been dropped."""
+        tasks = self.recents.remove_open()
+        for task in tasks:
+            self._record_inactive(task)
+        return tasks
+
+    def _count_unplaced(self, now: float) -> None:
+        while self._unplaced:
+            since, late = self._unplaced[0]
+            # A clock that was set back must not prolong the wait.
+            if 0 <= now - since < QUEUE_NAME_WAIT_S and len(self._unplaced) <= UNPLACED_MAX:
+                break
+            self._unplaced.popleft()
+            self._count(late)
 
     def _count(self, task: SeenTask) -> None:
         events, task.uncounted = task.uncounted, ()
@@ -158,16 +198,17 @@ class TaskLedger:
         queue = self._label("queue", task.queue, QUEUES_MAX)
         for event in events:
             exception = ""
-            if event.kind is TaskEventKind.FAILED:
+            if event.kind is FAILED:
                 exception = self._label(
                     "exception", exception_class(event.exception), EXCEPTIONS_MAX
                 )
-            self.counters.add((name, _who(event), queue, event.kind, exception), task.queue)
+            who = _sender(event.node) if event.kind is SENT else event.node
+            self.counters.add((name, who, queue, event.kind, exception), task.queue)
             if event.usage is not None:
                 self._usage_of(name).add(event.usage)
-            if event.kind is TaskEventKind.SUCCEEDED and event.runtime_s is not None:
+            if event.kind is SUCCEEDED and event.runtime_s is not None:
                 _measure(self.runtimes, (name, queue), event.runtime_s)
-            elif event.kind is TaskEventKind.STARTED and task.due_at is not None:
+            elif event.kind is STARTED and task.due_at is not None:
                 # The clocks of the sender and the worker may differ.
                 _measure(self.waits, (name, queue), max(0.0, event.at - task.due_at))
 
@@ -218,10 +259,10 @@ class TaskLedger:
         worker = self._worker(event.node, now)
         worker.online = worker.sends_events = True
         task.release = worker.release
-        if task.kind is TaskEventKind.STARTED and not task.active_on:
+        if task.kind is STARTED and not task.active_on:
             task.active_on = event.node
             worker.active += 1
-        elif task.kind is not TaskEventKind.STARTED:
+        elif task.kind is not STARTED and task.active_on:
             self._record_inactive(task)
 
     def _record_inactive(self, task: SeenTask) -> None:
@@ -255,7 +296,7 @@ class TaskLedger:
         if not worker.is_silent(now):
             return False
         if not worker.online:  # it went offline, but may still finish its running tasks
-            return task.kind is TaskEventKind.RECEIVED
+            return task.kind is RECEIVED
         # A solo worker is silent as long as it runs a task.
         return worker.heartbeat_at > task.heard_at
 
@@ -290,22 +331,22 @@ class TaskLedger:
         """
         waiting = {task.uuid: task.uncounted for _, task in self._unplaced}
         events = chain.from_iterable(waiting.values())
-        return Counter(each.node for each in events if each.kind is TaskEventKind.RECEIVED)
+        return Counter(each.node for each in events if each.kind is RECEIVED)
 
     def workers(self, now: float) -> list[HeardWorker]:
         """Return the workers that sent an event within the last hour."""
         return [each.heard(node, now) for node, each in self._workers.items()]
 
 
-def _who(event: TaskEvent) -> str:
-    """Return the name that an event is counted by.
+def _sender(node: str) -> str:
+    """Return the name that a ``sent`` event is counted by.
 
     A sender that is not a worker is named ``gen<pid>@<host>``. Such names keep changing, so it is
     counted by its host.
     """
-    name, at, host = event.node.partition("@")
+    name, at, host = node.partition("@")
     is_process = at and name.startswith("gen") and name[3:].isdecimal()
-    return host if event.kind is TaskEventKind.SENT and is_process else event.node
+    return host if is_process else node
 
 
 def _measure(durations: Durations, key: tuple[str, str], took_s: float) -> None:

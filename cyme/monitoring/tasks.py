@@ -22,7 +22,7 @@ from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker
 from cyme.models.records.tombstones import is_old
-from cyme.models.task_events import SentTask, TaskEvent, TaskEventKind
+from cyme.models.task_events import LOST, SENT, SentTask, TaskEvent
 from cyme.monitoring.collected import TaskFollower
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
@@ -137,11 +137,7 @@ class TaskMonitor:
         self.copies: HistoryCopies = HistoryCopies(self.history, peers, clock)
         self.errors = ErrorRecord()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
-        self._followers: list[TaskFollower] = [
-            self.task_feed.put,
-            self.history.note,
-            self._note_run,
-        ]
+        self._followers: list[TaskFollower] = [self.task_feed.put]
         #: The app and the release of each worker, by its node name and its pid.
         self._worker_releases: Latest[tuple[str, int | None], tuple[str, int]] = Latest(WORKERS_MAX)
         self.collecting: Collecting = Collecting(
@@ -152,6 +148,7 @@ class TaskMonitor:
             peers=peers,
             clock=clock,
             default_broker=default_broker,
+            record=self._record,
             followers=self._followers,
             shows_arguments=self._shows_arguments,
             secrets_of=self._secrets_of,
@@ -186,18 +183,21 @@ class TaskMonitor:
         """Register a callback for every task event that this branch collects."""
         self._followers.append(follower)
 
-    def _note_run(self, task: SeenTask, event: TaskEvent) -> None:
-        if event.kind is TaskEventKind.SENT:
+    def _record(self, task: SeenTask, event: TaskEvent, now: float, is_biased: bool) -> None:
+        """Enter a task into the history, and the end of its run into the figures."""
+        self.history.note(task, event)
+        if event.kind is SENT:
             return
         # A worker keeps the release of its first event, while the records go on to the next one.
         worker = event.node, event.pid
-        if worker not in self._worker_releases or event.kind is TaskEventKind.LOST:  # no pid
+        if worker not in self._worker_releases or event.kind is LOST:  # no pid
             self._worker_releases[worker] = self._present_release(event.node)
         if event.kind in ENDINGS:
             app, release = self._worker_releases[worker]
-            self.errors.take(ending_of_event(task, event, app, release), self._clock.wall())
+            if not is_biased:  # without the successes, all tasks would seem to fail
+                self.errors.take(ending_of_event(task, event, app, release), now)
             if event.kind in ENDS and task.name:
-                self.history.note_run(ended_run(task, event, task.app or app, release))
+                self.history.note_run(ended_run(task, event, task.app or app, release), task)
 
     def _present_release(self, node: str) -> tuple[str, int]:
         where = self.locate(node)

@@ -162,7 +162,8 @@ class TaskTotals:
 NO_TASKS = TaskTotals()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+# No code changes one. It is not frozen, because that takes much longer to create for each task.
+@dataclass(unsafe_hash=True, slots=True, kw_only=True)
 class TaskSighting:
     """A task as its events show it. It never contains the task's result.
 

@@ -159,3 +159,10 @@ def test_a_branch_that_listens_no_more_concludes_nothing(town):
     town.change(str(listening.records.branch_id), state=BranchState.LEAVING)
     judge(*town.houses.values())
     assert polled(listening) == ["STARTED"]
+
+
+def test_no_task_is_lost_while_its_end_may_wait_in_the_backlog(town):
+    listening = take(town, task_event("started"))
+    for lag_s, state in ((4.0, "STARTED"), (0.0, "LOST")):
+        listening.listeners.listening[BROKER.url].on_backlog(lag_s, 0.0)
+        assert polled(listening) == [state]

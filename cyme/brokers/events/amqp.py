@@ -1,21 +1,20 @@
 """Receives events through the branch's own queue, on every broker except Redis.
 
 The broker deletes the queue with the connection. The queue is bounded, so a slow branch cannot fill
-the broker. The branch reads within its time slices. If the backlog grows too large, the branch
+the broker. The branch reads into its own backlog (``intake``). If even that is too slow, the branch
 purges the queue, and the broker reports the number of messages.
 """
 
 from __future__ import annotations
 
 import time
-from collections import deque
 from typing import Any, Final
 from uuid import uuid4
 
 from kombu import Consumer, Exchange, Queue
 
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave, open_channel
-from cyme.brokers.events.decoding import Intake
+from cyme.brokers.events.intake import FINISH_S, Intake
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
 
@@ -26,20 +25,19 @@ HEARTBEAT_CHECK_PERIOD_S: Final = 5.0
 #: How long a round waits for its first message, and for each further one, in seconds. The second
 #: must be above 0: without a wait, py-amqp loses the start of an incomplete message.
 FIRST_WAIT_S: Final = 1.0
-NEXT_WAIT_S: Final = 0.001
+NEXT_WAIT_S: Final = 1e-6
 
 #: Messages that the broker sends before any of them is acknowledged.
-WINDOW: Final = 100
+WINDOW: Final = 1_000
 
-#: The limits of the queue: messages, bytes, and how long the broker keeps them.
-LENGTH_MAX: Final = 20_000
-BYTES_MAX: Final = 32 * 1024 * 1024
-TTL_S: Final = 30.0
+#: The limits of the queue. Its messages do not expire, because nobody would notice that loss.
+LENGTH_MAX: Final = 50_000
+BYTES_MAX: Final = 64 * 1024 * 1024
 EXPIRES_S: Final = 60.0
 
 #: The queue is purged if it has more messages or bytes than this, because the broker does not count
 #: the messages that it drops at the limits above. ``BACKLOG_POLL_S`` is the check's interval.
-WAITING_MAX: Final = 5_000
+WAITING_MAX: Final = 40_000
 WAITING_BYTES_MAX: Final = BYTES_MAX // 2
 BACKLOG_POLL_S: Final = 0.5
 
@@ -60,10 +58,11 @@ class EventQueue:
         self._slices = slices
         self._connection: Any = None
         self._queue: Any = None
-        self._messages: deque[Any] = deque()
+        self._unacknowledged: Any = None  # the latest such message
         self._message_bytes = 0.0  # a moving average
         self._checked_at = 0.0
         self._observed_at = 0.0
+        self._unobserved = 0  # the messages since then; a quiet queue needs no check
 
     def open(self) -> None:
         connection = connection_to(self._broker, self._name, heartbeat_s=AMQP_HEARTBEAT_S)
@@ -80,13 +79,12 @@ class EventQueue:
             durable=False,
             exclusive=True,
             auto_delete=True,
-            message_ttl=TTL_S,
             expires=EXPIRES_S,
             max_length=LENGTH_MAX,
             max_length_bytes=BYTES_MAX,
         )(channel)
         consumer = Consumer(
-            channel, [self._queue], on_message=self._messages.append, prefetch_count=WINDOW
+            channel, [self._queue], on_message=self._on_message, prefetch_count=WINDOW
         )
         consumer.consume()
         self._checked_at = time.monotonic()
@@ -95,16 +93,19 @@ class EventQueue:
         """Wait for messages, process them for one time slice, and return whether more wait."""
         self._slices.wait()
         self._check()
-        if not self._messages and not self._drain(FIRST_WAIT_S):
-            return False
+        has_more = self._drain(NEXT_WAIT_S if self._intake.has_backlog else FIRST_WAIT_S)
         with self._slices.take() as ends_at:
-            has_more = self._take(ends_at)
-        if has_more:
-            self._throw_away()
-        return has_more
+            while has_more and not self._slices.is_over(ends_at):
+                has_more = self._drain(NEXT_WAIT_S)
+        self._throw_away()
+        last, self._unacknowledged = self._unacknowledged, None
+        if last is not None:
+            last.channel.basic_ack(last.delivery_tag, multiple=True)
+        self._intake.work(self._slices)
+        return has_more or self._intake.has_backlog
 
     def close(self) -> None:
-        self._messages.clear()
+        self._unacknowledged = None
         self._queue = None
         connection, self._connection = self._connection, None
         if connection is not None:
@@ -114,27 +115,18 @@ class EventQueue:
 
     def _drain(self, timeout_s: float) -> bool:
         """Receive the next messages, and return whether any arrived."""
-        before = len(self._messages)
+        before = self._unacknowledged
         try:
             self._connection.drain_events(timeout=timeout_s)
         except TimeoutError:
             return False
-        return len(self._messages) > before
+        return self._unacknowledged is not before
 
-    def _take(self, ends_at: float) -> bool:
-        """Process messages until a time, acknowledge them together, and return whether more wait.
-
-        The time is checked after each message, because one may be a batch of a hundred events.
-        """
-        taken, has_more = 0, False
-        while not has_more and (self._messages or self._drain(NEXT_WAIT_S)):
-            last = self._messages.popleft()
-            self._intake.message(last.body, last.content_type)
-            self._message_bytes += (len(last.body) - self._message_bytes) * _LATEST
-            taken += 1
-            has_more = taken >= WINDOW or self._slices.is_over(ends_at)
-        last.channel.basic_ack(last.delivery_tag, multiple=True)
-        return has_more
+    def _on_message(self, message: Any) -> None:
+        self._unacknowledged = message
+        self._unobserved += 1
+        self._intake.put(message.body, message.content_type)
+        self._message_bytes += (len(message.body) - self._message_bytes) * _LATEST
 
     def _check(self) -> None:
         """Send a heartbeat if one is due. Raises if the broker's heartbeats have stopped."""
@@ -147,9 +139,9 @@ class EventQueue:
     def _throw_away(self) -> None:
         """Purge the queue if its backlog is too large."""
         now = time.monotonic()
-        if now - self._observed_at < BACKLOG_POLL_S:
+        if self._unobserved < WINDOW / 10 or now - self._observed_at < BACKLOG_POLL_S:
             return
-        self._observed_at = now
+        self._observed_at, self._unobserved = now, 0
         _, waiting, _ = self._queue.queue_declare(passive=True)
         if waiting > WAITING_MAX or waiting * self._message_bytes > WAITING_BYTES_MAX:
-            self._intake.shed(self._queue.purge() or 0)
+            self._intake.finish(self._slices, FINISH_S, missed=self._queue.purge() or 0)

@@ -11,14 +11,12 @@ from __future__ import annotations
 import binascii
 import math
 import re
-import time
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final, TypeVar
 
 import msgspec
 
-from cyme.brokers.task_interfaces import EventSink
 from cyme.models.task_events import (
     ARGUMENTS_CHARS_MAX,
     CONCLUDED,
@@ -44,9 +42,6 @@ from cyme.worker_protocol.commands import DESTINATION_EVENT, IGNORED_EVENT
 from cyme.worker_protocol.sessions.returns import RETURNED_EVENT
 
 T = TypeVar("T")
-
-#: The weight of the latest message in the moving average of events per message.
-_LATEST: Final = 0.05
 
 #: The maximum number of events read from one message.
 BATCH_MAX: Final = 1_000
@@ -324,36 +319,3 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
 
 def _positive(number: float | None) -> float | None:
     return number if number is not None and math.isfinite(number) and number >= 0 else None
-
-
-class Intake:
-    """Converts messages into events for a sink."""
-
-    def __init__(self, sink: EventSink, on_events: Callable[[], None] = lambda: None) -> None:
-        self.sink, self._on_events = sink, on_events
-        self._events_per_message = 1.0
-
-    def message(self, body: object, content_type: str | None) -> None:
-        """Process a message as the broker delivered it."""
-        self._take(lambda now: events_in(body, content_type, now, self.sink.shows_arguments))
-
-    def envelope(self, data: bytes) -> None:
-        """Process a message in kombu's envelope."""
-        self._take(lambda now: events_in_envelope(data, now, self.sink.shows_arguments))
-
-    def shed(self, messages: int) -> None:
-        """Report messages that were dropped unread, as an estimated number of events."""
-        if messages:
-            self.sink.on_shed(max(messages, round(messages * self._events_per_message)))
-
-    def _take(self, read: Callable[[float], list[TaskEvent | WorkerEvent]]) -> None:
-        try:
-            events = read(time.time())
-        except ValueError:
-            # Only count it: any client can send such messages and could fill the log.
-            self.sink.on_unreadable(1)
-            return
-        self._events_per_message += (len(events) - self._events_per_message) * _LATEST
-        if events:
-            self._on_events()
-            self.sink.take(events)

@@ -9,7 +9,7 @@ from typing import Final
 
 import gevent
 
-from cyme.brokers.events.decoding import Intake
+from cyme.brokers.events.intake import Intake
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.relay import EVENTS_PERIOD_S, Relay
 from cyme.greenlets.gather import for_all
@@ -28,6 +28,9 @@ BACKLOG_FILES: Final = 8
 
 #: The timeout for the branches to read or remove the event files of their workers, in seconds.
 FILES_TIMEOUT_S: Final = 3.0
+
+#: The events of one branch's files are taken within this many seconds, or dropped.
+TAKING_TIMEOUT_S: Final = 30.0
 
 #: A new leader waits this many seconds, because only one branch gets each file. The earlier leader
 #: may still be reading, and a branch that has just started leads until it finds the others.
@@ -82,15 +85,9 @@ class EventFiles:
         return bool(done)
 
     def _take(self, files: Mapping[str, bytes]) -> None:
-        left = sorted(files, reverse=True)
-        while left:
-            self._slices.wait()
-            with self._slices.take() as ends_at:
-                while left:
-                    name = left.pop()
-                    if name.startswith(DROPPED) and files[name].isdigit():
-                        self._intake.shed(int(files[name]))
-                    else:
-                        self._intake.message(files[name], "application/json")
-                    if self._slices.is_over(ends_at):
-                        break
+        for name in sorted(files):
+            if name.startswith(DROPPED) and files[name].isdigit():
+                self._intake.finish(self._slices, TAKING_TIMEOUT_S, missed=int(files[name]))
+            else:
+                self._intake.put(files[name], "application/json")
+        self._intake.finish(self._slices, TAKING_TIMEOUT_S)

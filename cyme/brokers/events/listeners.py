@@ -11,8 +11,8 @@ import gevent
 from cyme.brokers.connection.calls import reason_of
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.events.amqp import EventQueue
-from cyme.brokers.events.decoding import Intake
 from cyme.brokers.events.files import EventFiles
+from cyme.brokers.events.intake import FINISH_S, Intake
 from cyme.brokers.events.redis import RedisSubscription
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.relay import Relay
@@ -73,6 +73,7 @@ class CeleryEventListener(PeriodicTask):
         )
         intake = Intake(sink, latency_of(broker).note_event)
         self._source = source_of(broker, f"cyme-{branch_id}-events", intake, slices)
+        self._intake, self._slices = intake, slices
         self._broker = broker
         self._sink = sink
         self._gather_s = gather_s
@@ -102,4 +103,5 @@ class CeleryEventListener(PeriodicTask):
             reason = reason_of(exc, self._broker.url)
         finally:
             self._source.close()
+            self._intake.finish(self._slices, FINISH_S)
         self._sink.on_lost(reason)

@@ -1,22 +1,20 @@
 """Receives events on Redis and Valkey, through a subscription on its own connection.
 
 Redis sends a subscriber every message and counts no losses. So the branch always reads the socket
-and splits the bytes into messages, which is cheap. It decodes as many as its time slices allow, and
-drops and counts the oldest of the rest. If even that is too slow, Redis closes the connection
-(``client-output-buffer-limit pubsub``), and only events are lost.
+into its own backlog (``intake``), which is cheap. If even that is too slow, Redis closes the
+connection (``client-output-buffer-limit pubsub``), and only events are lost.
 """
 
 from __future__ import annotations
 
 import ssl
-from collections import deque
 from contextlib import suppress
 from typing import Any, Final
 
 import redis
 
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave, open_channel
-from cyme.brokers.events.decoding import Intake
+from cyme.brokers.events.intake import ENVELOPE, FINISH_S, Intake
 from cyme.brokers.events.redis_protocol import Replies
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
@@ -26,13 +24,10 @@ WRITE_TIMEOUT_S: Final = 2.0
 #: After this many seconds of silence the branch pings Redis, and waits as long for the answer.
 PING_AFTER_S: Final = 10.0
 
-#: The maximum size of the backlog. Beyond it, the oldest messages are dropped.
-WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
-
 RECEIVED_BYTES_MAX: Final = 64 * 1024
 
-#: At most this share of a time slice goes to reading the socket. The rest goes to the backlog.
-RECEIVING_PART: Final = 0.5
+#: If the connection ends after this many bytes without a pause, Redis had more that it has dropped.
+FLOOD_BYTES: Final = 128 * 1024
 
 _MESSAGE: Final = b"pmessage"
 _MESSAGE_ELEMENTS: Final = 4
@@ -51,8 +46,7 @@ class RedisSubscription:
         self._slices = slices
         self._connection: Any = None
         self._replies = Replies()
-        self._waiting: deque[bytes] = deque()
-        self._waiting_bytes = 0
+        self._unbroken_bytes = 0  # since the socket was last empty
         self._is_asked = False
 
     def open(self) -> None:
@@ -74,17 +68,18 @@ class RedisSubscription:
     def receive(self) -> bool:
         """Wait for messages, process them for one time slice, and return whether more wait."""
         self._slices.wait()
-        received = b"" if self._waiting else self._receive(PING_AFTER_S)
+        data = self._receive(0.0 if self._intake.has_backlog else PING_AFTER_S)
         with self._slices.take() as ends_at:
-            self._sort(received)
-            self._empty_socket(self._slices.part(ends_at, RECEIVING_PART))
-            self._empty_waiting(ends_at)
-        return bool(self._waiting)
+            while data:
+                self._sort(data)
+                if self._slices.is_over(ends_at):
+                    break
+                data = self._receive(0.0)
+        self._intake.work(self._slices)
+        return bool(data) or self._intake.has_backlog
 
     def close(self) -> None:
-        self._intake.shed(len(self._waiting))
-        self._waiting.clear()
-        self._waiting_bytes = 0
+        self._unbroken_bytes = 0
         self._replies = Replies()
         self._is_asked = False
         connection, self._connection = self._connection, None
@@ -107,12 +102,16 @@ class RedisSubscription:
         try:
             data: bytes = sock.recv(RECEIVED_BYTES_MAX)
         except (BlockingIOError, ssl.SSLWantReadError):
+            self._unbroken_bytes = 0
             return b""
         except TimeoutError:
             self._ask_for_life(sock)
             return b""
         if not data:
+            if self._unbroken_bytes > FLOOD_BYTES:
+                self._intake.finish(self._slices, FINISH_S, missed=1)  # Redis gives no number
             raise ConnectionError("it closed the connection")
+        self._unbroken_bytes += len(data)
         self._is_asked = False
         return data
 
@@ -123,29 +122,7 @@ class RedisSubscription:
         sock.settimeout(WRITE_TIMEOUT_S)
         sock.sendall(b"PING\r\n")
 
-    def _empty_socket(self, until: float) -> None:
-        while not self._slices.is_over(until):
-            data = self._receive(0.0)
-            if not data:
-                return
-            self._sort(data)
-
     def _sort(self, data: bytes) -> None:
-        """Append messages to the backlog, and drop the oldest if it is too large."""
         for reply in self._replies.take(data):
             if len(reply) == _MESSAGE_ELEMENTS and reply[0] == _MESSAGE:
-                self._waiting.append(reply[-1])
-                self._waiting_bytes += len(reply[-1])
-        shed = 0
-        while self._waiting_bytes > WAITING_BYTES_MAX:
-            self._waiting_bytes -= len(self._waiting.popleft())
-            shed += 1
-        self._intake.shed(shed)
-
-    def _empty_waiting(self, ends_at: float) -> None:
-        while self._waiting:
-            data = self._waiting.popleft()
-            self._waiting_bytes -= len(data)
-            self._intake.envelope(data)
-            if self._slices.is_over(ends_at):
-                return
+                self._intake.put(reply[-1], ENVELOPE)

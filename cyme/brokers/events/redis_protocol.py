@@ -7,6 +7,7 @@ parser, so even a branch with no time to decode events can skip them.
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 #: By default, Redis itself ends a subscription for a message of 32 MiB.
@@ -14,6 +15,11 @@ REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 ELEMENTS_MAX: Final = 16
 
 _END: Final = b"\r\n"
+
+#: Nearly all replies begin so: a message's pattern, its channel, and the size of its data.
+_MESSAGE_HEAD: Final = re.compile(
+    rb"\*4\r\n\$8\r\n(pmessage)\r\n\$\d+\r\n([^\r]*)\r\n\$(\d+)\r\n([^\r]*)\r\n\$(\d+)\r\n"
+)
 
 
 class Replies:
@@ -30,13 +36,23 @@ class Replies:
         """
         self._left += data
         replies, at = [], 0
-        while (parsed := _reply(self._left, at)) is not None:
+        while parsed := _message(self._left, at) or _reply(self._left, at):
             reply, at = parsed
             replies.append(reply)
         del self._left[:at]
         if len(self._left) > REPLY_BYTES_MAX:
             raise ValueError(f"a reply has more than {REPLY_BYTES_MAX} bytes")
         return replies
+
+
+def _message(data: bytearray, at: int) -> tuple[list[bytes], int] | None:
+    """Return a complete message as ``_reply`` does, but faster; else None."""
+    if head := _MESSAGE_HEAD.match(data, at):
+        kind, pattern, channel_size, channel, data_size = head.groups()
+        end = head.end() + int(data_size)
+        if len(channel) == int(channel_size) and end + len(_END) <= len(data):
+            return [kind, pattern, channel, bytes(data[head.end() : end])], end + len(_END)
+    return None
 
 
 def _reply(data: bytearray, at: int) -> tuple[list[bytes], int] | None:

@@ -9,12 +9,11 @@ from typing import Final
 
 import gevent
 
-#: The maximum share of the event loop for all listeners of a branch together. Events that do not
-#: fit are dropped and counted.
-HUB_SHARE_MAX: Final = 0.2
+#: The maximum share of the event loop for all listeners of a branch together.
+HUB_SHARE_MAX: Final = 0.9
 
 #: The length of a slice in seconds, and so the longest that it should delay other greenlets.
-SLICE_S: Final = 0.003
+SLICE_S: Final = 0.005
 
 
 class TimeSlices:
@@ -51,11 +50,6 @@ class TimeSlices:
         finally:
             now = self._now()
             self._free_at = max(self._free_at, now) + (now - began_at) * self._rest_per_work
-
-    def part(self, ends_at: float, part: float) -> float:
-        """Return the time when a fraction (0 to 1) of the slice's remainder has passed."""
-        now = self._now()
-        return now + (ends_at - now) * part
 
     def is_over(self, ends_at: float) -> bool:
         return self._now() >= ends_at

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from cyme.models.task_events import STATES, TaskEvent, TaskEventKind, call_in, unregistered_name
+from cyme.models.task_events import (
+    STATES,
+    SUCCEEDED,
+    TaskEvent,
+    TaskEventKind,
+    call_in,
+    unregistered_name,
+)
 from cyme.monitoring.errors.kinds import LOST, REJECTED
 from cyme.monitoring.errors.record import Ending
 from cyme.monitoring.performance.runs import ENDS, Series
@@ -20,6 +27,8 @@ _IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
 
 
 def ending_of_event(task: SeenTask, event: TaskEvent, app: str, release: int) -> Ending:
+    if event.kind is SUCCEEDED:
+        return Ending(Series(app, task.name, release), task.uuid, event.node, task.queue)
     state = STATES[event.kind]
     return Ending(
         Series(app, task.name or unregistered_name(event.exception), release),

@@ -135,6 +135,8 @@ class NameRecord(Struct, array_like=True):
 
     def period_at(self, now: float, release: int) -> Period:
         """Return the period that counts a run."""
+        if self.periods and (last := self.periods[-1]).last_at == now and last.release == release:
+            return last  # the runs of one batch have the same time
         if now < self.last_at:
             self._shift(now - self.last_at)  # the clock was set back
         for each in reversed(self.periods):
@@ -201,14 +203,16 @@ class ErrorRecord:
         app, name, release = ending.series
         if not name and exception_class(ending.exception) not in REFUSALS:
             return  # the event with its name was lost, so each of its errors would seem new
-        record = self._names[app, name] = self.of(app, name)
+        if (record := self._names.get((app, name))) is None:
+            record = self._names[app, name] = NameRecord(app, name)
+        self._names.move_to_end((app, name))
         self.changes += 1
         if len(record.queues) < QUEUES_MAX:
             record.queues.add(ending.queue)
         follows_success = bool(record.periods) and record.streak is None
         period = record.period_at(now, release)
         was_retried = ending.uuid in self._retrying
-        earlier = self._earlier_kind(record, ending, now)
+        earlier = self._earlier_kind(record, ending, now) if was_retried else ""
         if not ending.exception:
             period.succeeded += 1
             period.succeeded_at_retry += was_retried

@@ -27,16 +27,18 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from gevent.threadpool import ThreadPool
 from gevent.util import wrap_errors
+from msgspec import Struct
 
 from cyme.errors import Unavailable
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.latest import Latest
 from cyme.models.clock import Clock
-from cyme.models.task_events import TaskEvent
+from cyme.models.task_events import SENT, SUCCEEDED, TaskEvent
 from cyme.models.tasks import TaskState
 from cyme.monitoring.history import charts, performance, schema, search, volume_file, workflows
 from cyme.monitoring.history.bounds import SPANS_MAX
+from cyme.monitoring.history.rows import unlisted_minutes
 from cyme.monitoring.history.shelf import Shelf
 from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.writer import HistoryWriter
@@ -57,13 +59,20 @@ logger = logging.getLogger(__name__)
 
 #: Seconds between two writes, and the maximum number of tasks in a batch.
 WRITE_PERIOD_S: Final = 2.0
-BATCH_MAX: Final = 1_000
+BATCH_MAX: Final = 5_000
 
 #: An unfinished task is written only after this many rounds, so that most tasks are written once.
 ROUNDS_OPEN: Final = 5
 
-#: Maximum number of tasks that wait to be written. Beyond it, the oldest are dropped.
-UNWRITTEN_MAX: Final = 20_000
+#: Maximum number of tasks that wait to be written. Beyond it, a tenth is dropped, successes first.
+#: From half as many on, the history is *crowded*, and asks for no rows of new successes.
+UNWRITTEN_MAX: Final = 100_000
+
+#: The same while the file cannot be written, which may last for days.
+UNWRITABLE_MAX: Final = 20_000
+
+#: Maximum number of runs that wait to be counted, for each task that may wait.
+RUNS_PER_TASK: Final = 2
 
 #: Seconds between two samples of the queues.
 QUEUE_SAMPLE_PERIOD_S: Final = 60.0
@@ -77,8 +86,7 @@ UNWRITTEN_SPANS_MAX: Final = 1_000
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class _Unwritten:
+class _Unwritten(Struct, frozen=True, gc=False):
     """A task that waits to be written, the round in which it was queued, and its traceback."""
 
     task: SeenTask
@@ -111,12 +119,14 @@ class TaskHistory:
         self._spans: Latest[tuple[float, str, str], Span] = Latest(UNWRITTEN_SPANS_MAX)
         self._spans_at = float("-inf")
         self.drops = Drops()
-        self._handed_over: deque[str] = deque(maxlen=UNWRITTEN_MAX)
+        self._removed: deque[str] = deque(maxlen=UNWRITTEN_MAX)
         self._is_written = BoundedSemaphore()
         self._queues_at = float("-inf")
         self._unwritten: dict[str, _Unwritten] = {}
-        self._runs: deque[Run] = deque(maxlen=UNWRITTEN_MAX)
+        self._runs: list[Run] = []
+        self._unlisted: list[tuple[str, Run]] = []  # those without a row, and their queues
         self._round = 0
+        self._room = UNWRITTEN_MAX
         self.is_well = self.writer is not None
         self._thread: ThreadPool | None = None
         # Searches use a single thread too, because each thread keeps the memory that it allocates.
@@ -176,6 +186,10 @@ class TaskHistory:
         """Queue a task for writing after one of its events."""
         if self.writer is None:
             return
+        if task.is_unlisted:
+            if event is not None and event.kind in {SENT, SUCCEEDED}:
+                return
+            task.is_unlisted = False  # it runs again
         before = self._unwritten.get(task.uuid)
         # Always create a new entry, because the previous one may be in the middle of a write.
         self._unwritten[task.uuid] = _Unwritten(
@@ -183,10 +197,23 @@ class TaskHistory:
             self._round if before is None else before.round,
             (event and event.traceback) or (before.traceback if before is not None else ""),
         )
-        if len(self._unwritten) > UNWRITTEN_MAX:
-            dropped = self._unwritten.pop(next(iter(self._unwritten))).task
-            at = dropped.heard_at or self.clock.wall()
-            self.note_loss(Span(at - IN_FLIGHT_S, at, Reason.DROPPED.value))
+        if len(self._unwritten) > self._room:
+            self._drop_some()
+
+    @property
+    def is_crowded(self) -> bool:
+        return self.is_well and len(self._unwritten) > UNWRITTEN_MAX / 2
+
+    @property
+    def has_unlisted(self) -> bool:
+        return bool(self._unlisted)
+
+    def _drop_some(self) -> None:
+        tasks = sorted(self.unwritten(), key=lambda task: task.kind is not SUCCEEDED)
+        dropped = tasks[: len(tasks) - self._room + self._room // 10]
+        self.remove([task.uuid for task in dropped])  # an earlier row would stay unfinished
+        times = [task.heard_at or self.clock.wall() for task in dropped]
+        self.note_loss(Span(min(times) - IN_FLIGHT_S, max(times), Reason.DROPPED.value))
 
     def note_loss(self, loss: Span) -> None:
         """Record that something of a time was dropped, and log the beginning of each period."""
@@ -200,15 +227,23 @@ class TaskHistory:
         """Queue a span for writing. It replaces the one with the same beginning."""
         self._spans[span.since, span.reason, span.broker] = span
 
-    def note_handed_over(self, uuids: Sequence[str]) -> None:
-        """Remove unfinished tasks that another branch's history has now."""
-        self._handed_over += uuids
+    def remove(self, uuids: Sequence[str]) -> None:
+        """Remove tasks whose later states this history will not get."""
+        self._removed += uuids
         for uuid in uuids:
             self._unwritten.pop(uuid, None)
 
-    def note_run(self, run: Run) -> None:
-        if self.writer is not None:
-            self._runs.append(run)
+    def note_run(self, run: Run, task: SeenTask | None = None) -> None:
+        """Queue a run for the ranking, and for the charts if its task gets no row."""
+        if self.writer is None:
+            return
+        if len(self._runs) >= RUNS_PER_TASK * self._room:
+            now = self.clock.wall()
+            self.note_loss(Span(now - IN_FLIGHT_S, now, Reason.DROPPED.value))
+            return
+        self._runs.append(run)
+        if task is not None and task.is_unlisted:
+            self._unlisted.append((task.queue, run))
 
     def write(self, *, whole: bool = False) -> None:
         """Write the finished tasks, and the unfinished ones that have waited for a while."""
@@ -226,6 +261,7 @@ class TaskHistory:
             for batch in batches:
                 # A span claims that its tasks are in the file, so it goes with the last of them.
                 self.is_well = self._write(batch, spans if batch is batches[-1] else ())
+                self._room = UNWRITTEN_MAX if self.is_well else min(UNWRITTEN_MAX, UNWRITABLE_MAX)
                 if not self.is_well:
                     return
                 for each in batch:
@@ -241,7 +277,7 @@ class TaskHistory:
     def _has_other_work(self, *, is_listening: bool) -> bool:
         now = self.clock.wall()
         return (
-            bool(self._runs or self._spans or self._handed_over)
+            bool(self._runs or self._spans or self._removed)
             or not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S
             or (is_listening and not 0 <= now - self._spans_at < LISTENING_PERIOD_S)
             or (self.writer is not None and self.writer.is_behind)
@@ -251,9 +287,10 @@ class TaskHistory:
         """Write a batch, and return whether that succeeded."""
         shelf, now = self.shelf, self.clock.wall()
         assert shelf is not None
-        runs, self._runs = self._runs, deque(maxlen=UNWRITTEN_MAX)
-        batch = Batch(now=now, runs=list(runs), spans=spans, handed_over=list(self._handed_over))
-        self._handed_over.clear()
+        tasks = [each for each in tasks if each.task.uuid in self._unwritten]  # not removed since
+        runs, self._runs, unlisted, self._unlisted = self._runs, [], self._unlisted, []
+        batch = Batch(now=now, runs=runs, spans=spans, handed_over=list(self._removed))
+        self._removed.clear()
         if not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S:
             self._queues_at, batch.queues = now, [each for each in self.queues() if each.depth]
         if spans:
@@ -261,14 +298,16 @@ class TaskHistory:
 
         def write() -> None:
             batch.tasks = list(map(self._row, tasks))
+            batch.minutes = unlisted_minutes(unlisted)
             shelf.write(batch)
 
         try:
             self.in_writer(write)
         except (sqlite3.Error, OSError) as exc:
-            runs.extend(self._runs)
-            self._runs = runs
-            self._handed_over += batch.handed_over
+            most = RUNS_PER_TASK * UNWRITTEN_MAX
+            self._runs = (runs + self._runs)[:most]
+            self._unlisted = (unlisted + self._unlisted)[:most]
+            self._removed += batch.handed_over
             self._log.warn("cannot write the task history", str(exc))
             return False
         return True

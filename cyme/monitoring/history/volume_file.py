@@ -18,7 +18,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from cyme.monitoring.history import schema
+from cyme.monitoring.history import rows, schema
 from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.history.volumes import Mark, Volume
@@ -35,7 +35,9 @@ class Batch(msgspec.Struct, kw_only=True):
     """One write.
 
     Attributes:
-        handed_over: The ids of unfinished tasks that the next event leader has taken.
+        handed_over: The ids of unfinished tasks that the next event leader has taken, or whose
+            ends may have been dropped.
+        minutes: The figures of the successes that get no row.
         after: The state that it applies to, and ``mark`` the state that it leads to.
     """
 
@@ -47,6 +49,7 @@ class Batch(msgspec.Struct, kw_only=True):
     handed_over: Sequence[str] = ()
     after: Mark | None = None
     mark: Mark | None = None
+    minutes: Sequence[rows.Minute] = ()
 
     def packed(self) -> bytes:
         return zlib.compress(msgspec.msgpack.encode(self), 1)
@@ -98,8 +101,8 @@ def write_copy(writer: HistoryWriter, batch: Batch) -> Volume:
 def _advance(db: sqlite3.Connection, volume: Volume, batch: Batch) -> Volume:
     assert batch.mark is not None
     db.executemany("INSERT OR REPLACE INTO spans VALUES (?, ?, ?, ?)", batch.spans)
-    handed_over = [(schema.packed_id(each),) for each in batch.handed_over]
-    db.executemany("DELETE FROM tasks WHERE uuid = ?", handed_over)
+    rows.remove(db, batch.handed_over)
+    rows.add_minutes(db, batch.minutes)
     volume = volume._replace(mark=batch.mark, written_at=batch.now)
     _set_label(db, volume)
     return volume
@@ -137,5 +140,5 @@ def snapshot(path: Path, directory: Path) -> BinaryIO:
 def spans(path: Path, timeout_s: float) -> list[Span]:
     """Return the latest spans of a volume. Raises ``sqlite3.Error`` like a search."""
     with reading(path, timeout_s) as db:
-        rows = db.execute(f"SELECT * FROM spans ORDER BY until DESC LIMIT {SPANS_MAX}")
-        return [Span(*row) for row in rows]
+        found = db.execute(f"SELECT * FROM spans ORDER BY until DESC LIMIT {SPANS_MAX}")
+        return [Span(*row) for row in found]

@@ -1,83 +1,31 @@
 """Writes tasks into the history and applies its ``bounds``.
 
-Laws:
-
-* a task has one row, and later data replaces earlier data;
-* each end of a task is added once to the figures of its minute, so a retry does not change them;
-* a failure loses only the data that was being written.
+A failure loses only the data that was being written.
 """
 
 from __future__ import annotations
 
 import errno
-import json
 import shutil
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cyme.monitoring.history import bounds, schema
-from cyme.monitoring.history.charts import MINUTE_S, MINUTES
+from cyme.monitoring.history import bounds, rows, schema
+from cyme.monitoring.history.charts import MINUTE_S
 from cyme.monitoring.history.performance import PerformanceWriter
-from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
-from cyme.monitoring.performance.runs import RUN_S_MAX, Run
-from cyme.monitoring.positions import first_position, moment_at, position_of
-from cyme.monitoring.task_lists import completed
+from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 
 DAY_S: Final = 86_400
-
-#: Version 0.1.0 counts tasks once a minute, so its file may lack those of this many last minutes.
-MINUTES_OPEN: Final = 4
 
 #: A file that has reached this fraction of its maximum size may have lost tasks to make room.
 FULL_PART: Final = 0.5
 
 #: Bytes of the disk that the history leaves free.
 DISK_LEFT: Final = 64 * 1024 * 1024
-
-_INSERT_LABELS: Final = "INSERT OR IGNORE INTO labels VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)"
-
-_LABELS_ID: Final = """
-SELECT id FROM labels
-WHERE (name, queue, worker, instance, app, state, "release") = (?, ?, ?, ?, ?, ?, ?)
-"""
-
-_INSERT: Final = f"INSERT OR REPLACE INTO tasks VALUES ({', '.join('?' * 23)})"
-
-_INSERT_TEXT: Final = """
-INSERT INTO texts VALUES (?, ?, ?)
-ON CONFLICT DO UPDATE SET day = excluded.day WHERE day < excluded.day
-"""
-
-_AT_POSITIONS: Final = "position IN (SELECT value FROM json_each(?))"
-
-_COUNTED: Final = f"""
-SELECT position FROM tasks CROSS JOIN labels ON labels.id = tasks.labels
-WHERE {_AT_POSITIONS} AND state IN ('SUCCESS', 'FAILURE')
-"""
-
-_SUMS: Final = ("ended", "failed", "retried", "runs", "run_ms", "waits", "wait_ms")
-_MAXIMA: Final = ("run_ms_max", "wait_ms_max")
-
-_COUNT: Final = f"""
-INSERT INTO minutes {MINUTES.format(which=_AT_POSITIONS)} ON CONFLICT DO UPDATE SET
-{", ".join(f"{each} = {each} + excluded.{each}" for each in _SUMS)},
-{", ".join(f"{each} = max({each}, excluded.{each})" for each in _MAXIMA)}
-"""
-
-_CATCH_UP: Final = f"""
-INSERT INTO minutes {MINUTES.format(which="position >= ?")} ON CONFLICT DO UPDATE SET
-{", ".join(f"{each} = excluded.{each}" for each in (*_SUMS, *_MAXIMA))}
-WHERE excluded.ended > ended
-"""
-
-_KNOWN: Final = f"""
-SELECT {COLUMNS}, {DETAILS} FROM tasks JOIN labels ON labels.id = tasks.labels WHERE uuid = ?
-"""
 
 
 class HistoryWriter:
@@ -121,7 +69,7 @@ class HistoryWriter:
             target = max(self.bytes_max, bounds.used_bytes(db) - bounds.STEP_BYTES)
             first(db)
             self._performance.write(db, runs, now)
-            self._write_tasks(db, tasks)
+            rows.write(db, tasks)
             if queues is not None:
                 self._write_depths(db, now, queues)
             self._bounds.expire(db, now, self.kept_s, max(bounds.PRUNED_MIN, 2 * len(tasks)))
@@ -169,7 +117,7 @@ class HistoryWriter:
             with db:
                 db.execute("BEGIN IMMEDIATE")
                 if is_first:
-                    _catch_up(db)
+                    rows.catch_up(db)
                 yield db
             if bounds.sizes(db)[0] > self.bytes_max:
                 bounds.free_pages(db)
@@ -192,30 +140,6 @@ class HistoryWriter:
         if db is not None:
             db.close()
 
-    # --- tasks ----------------------------------------------------------------------------------
-
-    def _write_tasks(self, db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
-        whole = [_with_known(db, task) for task in tasks]
-        labels = [_labels(task) for task in whole]
-        db.executemany(_INSERT_LABELS, set(labels))
-        ids = {each: db.execute(_LABELS_ID, each).fetchone()[0] for each in set(labels)}
-        texts = {
-            (text_id(text), text, int(task.at // DAY_S))
-            for task in whole
-            for text in (task.exception, task.traceback, task.url)
-            if text
-        }
-        db.executemany(_INSERT_TEXT, texts)
-        rows = [_row(task, ids[key]) for task, key in zip(whole, labels, strict=True)]
-        positions = {row[0] for row in rows}
-        positions -= {each for (each,) in db.execute(_COUNTED, (json.dumps([*positions]),))}
-        db.executemany(_INSERT, rows)
-        due = [
-            (position_of(it.at, it.uuid), ms_before(it.at, it.due_at)) for it in whole if it.due_at
-        ]
-        db.executemany("INSERT OR REPLACE INTO due_times VALUES (?, ?)", due)
-        db.execute(_COUNT, (json.dumps([*positions]),))
-
     # --- figures --------------------------------------------------------------------------------
 
     def _write_depths(
@@ -223,13 +147,13 @@ class HistoryWriter:
     ) -> None:
         minute = int(now // MINUTE_S)
         # An empty queue needs no row. One row with empty names records that all were sampled.
-        rows: list[tuple[object, ...]] = [(minute, "", "", "", 0, 0)]
-        rows += [
+        depths: list[tuple[object, ...]] = [(minute, "", "", "", 0, 0)]
+        depths += [
             (minute, each.place(each.broker), each.name, each.app, each.depth, each.oldest_s)
             for each in queues
             if each.depth
         ]
-        db.executemany("INSERT OR REPLACE INTO depths VALUES (?, ?, ?, ?, ?, ?)", rows)
+        db.executemany("INSERT OR REPLACE INTO depths VALUES (?, ?, ?, ?, ?, ?)", depths)
 
 
 def check_room(directory: Path, needed: int = 0) -> None:
@@ -237,60 +161,3 @@ def check_room(directory: Path, needed: int = 0) -> None:
     if shutil.disk_usage(directory).free < DISK_LEFT + needed:
         why = f"its disk has less than {(DISK_LEFT + needed) // 2**20} MB left"
         raise OSError(errno.ENOSPC, why, str(directory))
-
-
-def _catch_up(db: sqlite3.Connection) -> None:
-    """Count the last tasks of a file again, in case an earlier version wrote it."""
-    (latest,) = db.execute("SELECT max(position) FROM tasks").fetchone()
-    if latest is not None:
-        first = int(moment_at(latest) // MINUTE_S) - MINUTES_OPEN
-        db.execute(_CATCH_UP, (first_position(first * MINUTE_S),))
-
-
-def _labels(task: TaskSighting) -> tuple[str, ...]:
-    """Return the values that a task shares with other tasks."""
-    labels = (task.name, task.queue, task.worker, task.instance, task.app, task.state, task.release)
-    return tuple(each or "" for each in labels)
-
-
-def _row(task: TaskSighting, labels: int) -> tuple[object, ...]:
-    at = task.at
-    return (
-        position_of(at, task.uuid),
-        packed_id(task.uuid),
-        labels,
-        ms_before(at, task.sent_at),
-        ms_before(at, task.received_at),
-        ms_before(at, task.started_at),
-        None if task.runtime_s is None else round(min(task.runtime_s, RUN_S_MAX) * 1e6),
-        task.retries or None,
-        text_id(task.exception),
-        text_id(task.traceback),
-        text_id(task.url),
-        packed_id(task.root) if task.root else None,
-        packed_id(task.parent) if task.parent else None,
-        task.args,
-        task.kwargs,
-        packed_id(task.group) if task.group else None,
-        packed_id(task.outer_group)
-        if task.outer_group and task.outer_group != task.group
-        else None,
-        task.plan,
-        json.dumps(task.tries) if task.tries else None,
-        task.returned,
-        None if task.cpu_s is None else round(task.cpu_s * 1e6),
-        None if task.peak_bytes is None else task.peak_bytes // 1024,
-        None if task.kept_bytes is None else task.kept_bytes // 1024,
-    )
-
-
-def _with_known(db: sqlite3.Connection, task: TaskSighting) -> TaskSighting:
-    """Fill the missing fields of a task from its earlier row."""
-    is_whole = task.name and (task.traceback or not task.exception)
-    row = None if is_whole else db.execute(_KNOWN, (packed_id(task.uuid),)).fetchone()
-    if row is None:
-        return task
-    earlier = sighting(row)
-    if earlier.exception == task.exception:
-        task = replace(task, traceback=task.traceback or earlier.traceback)
-    return completed(task, earlier)

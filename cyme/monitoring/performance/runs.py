@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from cyme.models.task_events import TaskEvent, TaskEventKind, Usage
+from cyme.models.task_events import FAILED, RETRIED, SUCCEEDED, TaskEvent, Usage
 from cyme.models.tasks import TaskState
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import TaskSighting
@@ -15,7 +15,7 @@ FIRST_CODE: Final = 0
 UNKNOWN_RELEASE: Final = -1
 
 #: The events that end a run.
-ENDS: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.RETRIED})
+ENDS: Final = frozenset({SUCCEEDED, FAILED, RETRIED})
 
 #: Longer run times count as this many seconds, so that their squares stay finite.
 RUN_S_MAX: Final = 1e9
@@ -67,8 +67,8 @@ def ended_run(task: SeenTask, event: TaskEvent, app: str, release: int) -> Run:
         Series(app, task.name, release),
         task.uuid,
         event.at,
-        event.kind is TaskEventKind.FAILED,
-        event.kind is TaskEventKind.RETRIED,
+        event.kind is FAILED,
+        event.kind is RETRIED,
         wait_s,
         _run_s(event.runtime_s, started_at, event.at),
         usage.cpu_s,

@@ -14,6 +14,7 @@ class Hearing:
 
     def __init__(self):
         self.events = []
+        self.fills = []
         self.shed = 0
         self.unreadable = 0
         self.connections = 0
@@ -25,6 +26,9 @@ class Hearing:
 
     def take(self, events):
         self.events += events
+
+    def on_backlog(self, lag_s, fill):
+        self.fills.append(fill)
 
     def on_shed(self, events):
         self.shed += events

@@ -7,9 +7,9 @@ import pytest
 import redis
 from gevent.event import Event
 
-from cyme.brokers.events import amqp, listeners
+from cyme.brokers.events import amqp, intake, listeners
 from cyme.brokers.events import redis as subscription
-from cyme.brokers.events.decoding import Intake
+from cyme.brokers.events.intake import Intake
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
@@ -97,7 +97,7 @@ def test_what_is_no_event_is_counted_and_passed_over(listen, new_publisher):
 
 @pytest.mark.rare
 def test_what_is_too_much_is_left_out_and_counted(listen, new_publisher, monkeypatch):
-    monkeypatch.setattr(subscription, "WAITING_BYTES_MAX", 20_000)
+    monkeypatch.setattr(intake, "BACKLOG_BYTES_MAX", 20_000)
     monkeypatch.setattr(amqp, "WAITING_MAX", 50)
     monkeypatch.setattr(amqp, "WINDOW", 5)
     monkeypatch.setattr(amqp, "BACKLOG_POLL_S", 0.0)
@@ -124,10 +124,24 @@ def test_a_backlog_of_few_large_batches_is_dropped_and_counted(rabbitmq_url, mon
     source.open()
     publisher.publish_many(10_000)
     publisher.close()
-    assert source.receive()
-    assert len(hearing.events) == 100  # a turn that is over takes no second batch
     eventually(lambda: source.receive() and hearing.shed)
+    assert hearing.uuids()[:100] == [f"u{number}" for number in range(100)]
     source.close()
+
+
+def test_a_backlog_reports_its_size_and_drops_its_oldest_messages(monkeypatch):
+    monkeypatch.setattr(intake, "BACKLOG_BYTES_MAX", 10_000)
+    monkeypatch.setattr(intake, "TAKEN_BYTES", 1)
+    hearing, slices = Hearing(), TimeSlices(slice_s=0.0)
+    backlog = Intake(hearing)
+    for number in range(100):
+        backlog.put(f'{{"type": "task-started", "uuid": "{number}"}}', None)
+    backlog.work(slices)
+    assert len(hearing.events) == 1  # the slice is over
+    backlog.finish(slices, 60.0)
+    assert hearing.uuids() == [str(number) for number in range(hearing.shed, 100)]
+    assert max(hearing.fills) > 0.7
+    assert (hearing.shed > 50, hearing.fills[-1]) == (True, 0.0)
 
 
 @pytest.mark.parametrize("fault", ["cut", "freeze"])
@@ -190,7 +204,7 @@ def test_the_queue_at_the_broker_is_bounded_and_goes_with_the_listener(rabbitmq_
     source._queue.queue_declare(passive=True)
     assert source._queue.exclusive
     assert source._queue.max_length == amqp.LENGTH_MAX
-    assert source._queue.message_ttl == amqp.TTL_S
+    assert source._queue.message_ttl is None  # nobody would count the expired events
     source.close()
     with kombu.Connection(rabbitmq_url) as connection:
         channel = connection.channel()

@@ -3,7 +3,7 @@ import time
 import gevent
 import pytest
 
-from cyme.brokers.events.time_slices import HUB_SHARE_MAX, TimeSlices
+from cyme.brokers.events.time_slices import TimeSlices
 
 
 def worked_share(slices, listeners, for_s):
@@ -28,9 +28,9 @@ def worked_share(slices, listeners, for_s):
 
 @pytest.mark.parametrize("listeners", [1, 5])
 def test_all_listeners_together_take_no_more_than_their_share(listeners):
-    shares = [worked_share(TimeSlices(), listeners, for_s=0.2) for _ in range(3)]
-    assert max(shares) <= HUB_SHARE_MAX * 1.1
-    assert max(shares) > HUB_SHARE_MAX / 4
+    shares = [worked_share(TimeSlices(0.2), listeners, for_s=0.2) for _ in range(3)]
+    assert max(shares) <= 0.2 * 1.1
+    assert max(shares) > 0.2 / 4
 
 
 def test_a_turn_that_took_longer_is_followed_by_a_longer_rest():
@@ -38,7 +38,6 @@ def test_a_turn_that_took_longer_is_followed_by_a_longer_rest():
     slices = TimeSlices(share_max=0.1, slice_s=1.0, now=lambda: now[0])
     with slices.take() as ends_at:
         assert ends_at == 101.0
-        assert slices.part(101.0, 0.5) == 100.5
         now[0] = 103.0
         assert slices.is_over(101.0)
     assert slices._free_at == pytest.approx(130.0)

@@ -7,6 +7,7 @@ import pytest
 from cyme.monitoring.history import charts, schema, search
 from cyme.monitoring.history import writer as writing
 from cyme.monitoring.history.writer import DAY_S
+from cyme.monitoring.performance.runs import RUN_S_MAX
 from cyme.monitoring.periods import minutes_of
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_charts import ChartFilter
@@ -195,7 +196,7 @@ def test_whatever_a_worker_claims_can_be_written(tmp_path):
         1, name="\0", runtime_s=1e300, sent_at=0.0, retries=10**6, exception="\U0001f600" * 99
     )
     writer(tmp_path).write([odd], NOW)
-    assert kept(tmp_path) == [replace(odd, runtime_s=writing.RUN_S_MAX)]
+    assert kept(tmp_path) == [replace(odd, runtime_s=RUN_S_MAX)]
 
 
 def test_a_write_that_fails_leaves_no_labels_behind(tmp_path):

@@ -1,0 +1,117 @@
+"""The backlog of one listener: messages that it has read from the broker and not yet decoded.
+
+Reading is cheap, so a burst waits here and not at the broker, which would drop it without a count.
+The sink learns how far it is behind, and gives up detail to catch up. The backlog drops messages
+only if that is not enough. The sink learns of each gap at its place among the events.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable
+from functools import cache
+from typing import Any, Final
+
+from cyme.brokers.events.decoding import events_in, events_in_envelope
+from cyme.brokers.events.time_slices import TimeSlices
+from cyme.brokers.task_interfaces import EventSink
+from cyme.models.task_events import TaskEvent, WorkerEvent
+
+#: The size of a full backlog. Each message counts with an overhead for its objects.
+BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
+OVERHEAD_BYTES: Final = 200
+
+#: A full backlog drops its oldest messages down to this part. Each gap cuts through some tasks, so
+#: one long gap is better than many short ones.
+KEPT_PART: Final = 0.8
+
+#: The sink gets the events of about this many bytes at once.
+TAKEN_BYTES: Final = 64 * 1024
+
+#: Before a gap and at its end, a listener works on its backlog for at most this many seconds.
+FINISH_S: Final = 1.5
+
+#: Stands for the content type of a message in kombu's envelope.
+ENVELOPE: Final = "kombu's envelope"
+
+#: The weight of the latest message in the moving average of events per message.
+_LATEST: Final = 0.05
+
+
+class Intake:
+    """Converts messages into events for a sink."""
+
+    def __init__(self, sink: EventSink, on_events: Callable[[], None] = lambda: None) -> None:
+        self._sink, self._on_events = sink, on_events
+        self._events_per_message = 1.0
+        #: Each message with its content type, its size, and when it was read.
+        self._waiting: deque[tuple[Any, str | None, int, float]] = deque()
+        self._bytes = 0
+
+    @property
+    def has_backlog(self) -> bool:
+        return bool(self._waiting)
+
+    def put(self, body: bytes | str, content_type: str | None) -> None:
+        size = OVERHEAD_BYTES + len(body)
+        self._waiting.append((body, content_type, size, time.monotonic()))
+        self._bytes += size
+        if self._bytes > BACKLOG_BYTES_MAX:
+            self._shed(self._drop_to(KEPT_PART * BACKLOG_BYTES_MAX))
+
+    def work(self, slices: TimeSlices) -> None:
+        """Pass messages to the sink for one time slice."""
+        with slices.take() as ends_at:
+            while self._waiting:
+                self._take_some()
+                if slices.is_over(ends_at):
+                    return
+
+    def finish(self, slices: TimeSlices, timeout_s: float, *, missed: int = 0) -> None:
+        """Empty the backlog. Report what is left after a time, and ``missed`` later messages."""
+        deadline = time.monotonic() + timeout_s
+        while self._waiting and time.monotonic() < deadline:
+            slices.wait()
+            self.work(slices)
+        self._shed(self._drop_to(0) + missed)
+
+    def _take_some(self) -> None:
+        sink, now, shown = self._sink, time.time(), cache(self._sink.shows_arguments)
+        events: list[TaskEvent | WorkerEvent] = []
+        left_bytes = self._bytes - TAKEN_BYTES
+        while self._waiting and self._bytes > left_bytes:
+            body, content_type, size, _ = self._waiting.popleft()
+            self._bytes -= size
+            try:
+                if content_type is ENVELOPE:
+                    some = events_in_envelope(body, now, shown)
+                else:
+                    some = events_in(body, content_type, now, shown)
+            except ValueError:
+                # Only count it: any client can send such messages and could fill the log.
+                sink.on_unreadable(1)
+                continue
+            self._events_per_message += (len(some) - self._events_per_message) * _LATEST
+            events += some
+        self._report_backlog()
+        if events:
+            self._on_events()
+            sink.take(events)
+
+    def _report_backlog(self) -> None:
+        lag_s = time.monotonic() - self._waiting[0][-1] if self._waiting else 0.0
+        self._sink.on_backlog(lag_s, self._bytes / BACKLOG_BYTES_MAX)
+
+    def _drop_to(self, kept_bytes: float) -> int:
+        before = len(self._waiting)
+        while self._bytes > kept_bytes:
+            _, _, size, _ = self._waiting.popleft()
+            self._bytes -= size
+        return before - len(self._waiting)
+
+    def _shed(self, messages: int) -> None:
+        """Report messages that were dropped unread, as an estimated number of events."""
+        if messages:
+            self._sink.on_shed(max(messages, round(messages * self._events_per_message)))
+            self._report_backlog()

@@ -1,0 +1,236 @@
+"""Writes the rows of tasks and the figures of their minutes, within the writer's transaction.
+
+Laws:
+
+* a task has one row, and later data replaces earlier data;
+* each end of a task is added once to the figures of its minute, so a retry does not change them;
+* of two tasks with one position, the second is stored a millisecond later.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from itertools import chain
+from operator import attrgetter
+from typing import Any, Final
+
+from cyme.monitoring.history.charts import MINUTE_S, MINUTES
+from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
+from cyme.monitoring.performance.runs import RUN_S_MAX, Run
+from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
+from cyme.monitoring.task_lists import completed
+from cyme.monitoring.vitals import TaskSighting
+
+#: Version 0.1.0 counts tasks once a minute, so its file may lack those of this many last minutes.
+MINUTES_OPEN: Final = 4
+
+#: The numbers of rows in one statement. They are few, so that SQLite compiles few statements.
+_ROWS_AT_ONCE: Final = (100, 10, 1)
+
+_DAY_S: Final = 86_400
+
+#: A row of the table ``minutes``.
+Minute = tuple[int | float | str, ...]
+
+#: The values that a task shares with other tasks.
+_labels_of: Final = attrgetter("name", "queue", "worker", "instance", "app", "state", "release")
+
+#: In the order of ``_row``.
+_TASK_COLUMNS: Final = (
+    *("position", "uuid", "labels", "sent", "received", "started", "run_us", "retries"),
+    *("exception", "traceback", "url", "root", "parent", "args", "kwargs", "in_group"),
+    *("outer_group", "plan", "tries", "returned", "cpu_us", "peak_kib", "kept_kib"),
+)
+
+_LABELS: Final = 'name, queue, worker, instance, app, state, "release"'
+_INSERT_LABELS: Final = f"INSERT OR IGNORE INTO labels ({_LABELS}) VALUES {{}}"
+
+_LABEL_IDS: Final = f"""
+WITH wanted (number, {_LABELS}) AS (VALUES {{}})
+SELECT json_group_array(json_array(number, id)) FROM wanted CROSS JOIN labels USING ({_LABELS})
+"""
+
+_INSERT_TEXTS: Final = """
+INSERT INTO texts VALUES {}
+ON CONFLICT DO UPDATE SET day = excluded.day WHERE day < excluded.day
+"""
+
+_AT_POSITIONS: Final = "position IN (SELECT value FROM json_each(?))"
+
+_OWNERS: Final = f"""
+SELECT position, uuid, state IN ('SUCCESS', 'FAILURE')
+FROM tasks CROSS JOIN labels ON labels.id = tasks.labels WHERE {_AT_POSITIONS}
+"""
+
+_SUMS: Final = ("ended", "failed", "retried", "runs", "run_ms", "waits", "wait_ms")
+_MAXIMA: Final = ("run_ms_max", "wait_ms_max")
+
+_OR_ADD: Final = f"""
+ON CONFLICT DO UPDATE SET
+{", ".join(f"{each} = {each} + excluded.{each}" for each in _SUMS)},
+{", ".join(f"{each} = max({each}, excluded.{each})" for each in _MAXIMA)}
+"""
+
+_COUNT: Final = f"INSERT INTO minutes {MINUTES.format(which=_AT_POSITIONS)} {_OR_ADD}"
+
+_CATCH_UP: Final = f"""
+INSERT INTO minutes {MINUTES.format(which="position >= ?")} ON CONFLICT DO UPDATE SET
+{", ".join(f"{each} = excluded.{each}" for each in (*_SUMS, *_MAXIMA))}
+WHERE excluded.ended > ended
+"""
+
+_KNOWN: Final = f"""
+SELECT {COLUMNS}, {DETAILS} FROM tasks JOIN labels ON labels.id = tasks.labels WHERE uuid = ?
+"""
+
+
+def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
+    whole = [_with_known(db, task) for task in tasks]
+    labels = list(map(_labels_of, whole))
+    ids = _label_ids(db, list(set(labels)))
+    texts = {
+        (text_id(text), text, int(task.at // _DAY_S))
+        for task in whole
+        if task.exception or task.traceback or task.url
+        for text in (task.exception, task.traceback, task.url)
+        if text
+    }
+    _execute(db, _INSERT_TEXTS, list(texts))
+    rows = [_row(task, ids[key]) for task, key in zip(whole, labels, strict=True)]
+    uncounted = _place(db, rows)
+    _insert(db, rows)
+    placed = zip(rows, whole, strict=True)
+    due = [(row[0], ms_before(task.at, task.due_at)) for row, task in placed if task.due_at]
+    _execute(db, "INSERT OR REPLACE INTO due_times VALUES {}", due)
+    db.execute(_COUNT, (json.dumps(uncounted),))
+
+
+def remove(db: sqlite3.Connection, uuids: Sequence[str]) -> None:
+    _execute(db, "DELETE FROM tasks WHERE uuid IN ({})", [(packed_id(each),) for each in uuids])
+
+
+def add_minutes(db: sqlite3.Connection, minutes: Sequence[Minute]) -> None:
+    _execute(db, f"INSERT INTO minutes VALUES {{}} {_OR_ADD}", minutes)
+
+
+def unlisted_minutes(successes: Iterable[tuple[str, Run]]) -> list[Minute]:
+    """Return the figures of successful first tries, which come with their queues."""
+    groups: defaultdict[Minute, list[Run]] = defaultdict(list)
+    for queue, run in successes:
+        groups[int(run.at // MINUTE_S), run.series.app, queue, run.series.name].append(run)
+    return [
+        (*key, len(runs), 0, 0, *_sums_ms(runs, "run_s"), *_sums_ms(runs, "wait_s"))
+        for key, runs in groups.items()
+    ]
+
+
+def _sums_ms(runs: Sequence[Run], measure: str) -> tuple[int, float, float]:
+    values = [each for each in map(attrgetter(measure), runs) if each is not None]
+    return len(values), 1000 * sum(values), 1000 * max(values, default=0)
+
+
+def _insert(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> None:
+    """Insert tasks without the columns that none of them has, because each null takes time."""
+    columns = zip(_TASK_COLUMNS, zip(*rows, strict=True), strict=False)
+    used = {name: values for name, values in columns if values.count(None) < len(rows)}
+    statement = f"INSERT OR REPLACE INTO tasks ({', '.join(used)}) VALUES {{}}"
+    _execute(db, statement, list(zip(*used.values(), strict=True)))
+
+
+def _execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[object]]) -> list[Any]:
+    """Execute a statement with many rows in place of its ``{}``, and return its results.
+
+    ``executemany`` would wait for Python's global lock after each row, while the branch is busy.
+    """
+    done, results = 0, []
+    for count in _ROWS_AT_ONCE:
+        while len(rows) - done >= count:
+            marks = ",".join([f"({','.join('?' * len(rows[0]))})"] * count)
+            values = [*chain.from_iterable(rows[done : done + count])]
+            results += db.execute(statement.format(marks), values).fetchall()
+            done += count
+    return results
+
+
+def _label_ids(db: sqlite3.Connection, labels: Sequence[Any]) -> dict[object, int]:
+    """Return the id of each set of labels, and store the new ones."""
+    numbered = [(number, *(it or "" for it in each)) for number, each in enumerate(labels)]
+    _execute(db, _INSERT_LABELS, [each[1:] for each in numbered])
+    found = (json.loads(ids) for (ids,) in _execute(db, _LABEL_IDS, numbered))
+    return {labels[number]: id_ for number, id_ in chain.from_iterable(found)}
+
+
+def _place(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> list[int]:
+    """Give each row a position that no other task has; return those that are not counted yet."""
+    owners: dict[int, bytes | str] = {}
+    placed, counted = set(), set()
+    while rows:
+        wanted = json.dumps([row[0] for row in rows])
+        for position, uuid, has_ended in db.execute(_OWNERS, (wanted,)):
+            owners[position] = uuid
+            if has_ended:
+                counted.add(position)
+        displaced = []
+        for row in rows:
+            if owners.setdefault(row[0], row[1]) == row[1]:
+                placed.add(row[0])
+            else:
+                row[0] += 1 << ID_BITS
+                displaced.append(row)
+        rows = displaced
+    return sorted(placed - counted)
+
+
+def catch_up(db: sqlite3.Connection) -> None:
+    """Count the last tasks of a file again, in case an earlier version wrote it."""
+    (latest,) = db.execute("SELECT max(position) FROM tasks").fetchone()
+    if latest is not None:
+        first = int(moment_at(latest) // MINUTE_S) - MINUTES_OPEN
+        db.execute(_CATCH_UP, (first_position(first * MINUTE_S),))
+
+
+def _row(task: TaskSighting, labels: int) -> list[Any]:
+    at = task.at
+    return [
+        position_of(at, task.uuid),
+        packed_id(task.uuid),
+        labels,
+        ms_before(at, task.sent_at),
+        ms_before(at, task.received_at),
+        ms_before(at, task.started_at),
+        None if task.runtime_s is None else round(min(task.runtime_s, RUN_S_MAX) * 1e6),
+        task.retries or None,
+        text_id(task.exception),
+        text_id(task.traceback),
+        text_id(task.url),
+        packed_id(task.root) if task.root else None,
+        packed_id(task.parent) if task.parent else None,
+        task.args,
+        task.kwargs,
+        packed_id(task.group) if task.group else None,
+        packed_id(task.outer_group)
+        if task.outer_group and task.outer_group != task.group
+        else None,
+        task.plan,
+        json.dumps(task.tries) if task.tries else None,
+        task.returned,
+        None if task.cpu_s is None else round(task.cpu_s * 1e6),
+        None if task.peak_bytes is None else task.peak_bytes // 1024,
+        None if task.kept_bytes is None else task.kept_bytes // 1024,
+    ]
+
+
+def _with_known(db: sqlite3.Connection, task: TaskSighting) -> TaskSighting:
+    """Fill the missing fields of a task from its earlier row."""
+    is_whole = task.name and (task.traceback or not task.exception)
+    row = None if is_whole else db.execute(_KNOWN, (packed_id(task.uuid),)).fetchone()
+    if row is None:
+        return task
+    earlier = sighting(row)
+    if earlier.exception == task.exception:
+        task = replace(task, traceback=task.traceback or earlier.traceback)
+    return completed(task, earlier)

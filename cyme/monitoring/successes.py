@@ -1,0 +1,119 @@
+"""Joins the events of each task that simply succeeds, so that the ledger handles the task once.
+
+Most tasks are received, started and ended by one worker at their first try. Such a *success* is
+also what a branch gives up first when it falls behind: it can drop the whole task, and leaves no
+task half recorded. All other events pass unchanged, and those of one task keep their order.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Iterator
+from enum import IntEnum
+from typing import Final
+
+from cyme.models.task_events import RECEIVED, SENT, STARTED, SUCCEEDED, TaskEvent, WorkerEvent
+
+#: At most this many tasks wait for their ends. Beyond that, the oldest passes as single events.
+WAITING_MAX: Final = 50_000
+
+#: The events of a success: its ``sent`` if it has one, then its receipt, its start and its end.
+Success = list[TaskEvent]
+
+
+class Detail(IntEnum):
+    """What a branch keeps of a success."""
+
+    NOTHING = 0
+    COUNTS = 1
+    ALL = 2
+
+
+#: A branch keeps only this much once its backlog is so many seconds old, or so full.
+_LIMITS: Final = ((Detail.NOTHING, 10.0, 0.75), (Detail.COUNTS, 5.0, 0.5))
+
+
+def affordable_detail(lag_s: float, fill: float) -> Detail:
+    for detail, lag_s_max, fill_max in _LIMITS:
+        if lag_s > lag_s_max or fill > fill_max:
+            return detail
+    return Detail.ALL
+
+
+class Successes:
+    """Keeps the first events of new tasks until their ends, or until ``release``.
+
+    Args:
+        is_known: Returns whether an earlier event of a task has passed.
+    """
+
+    def __init__(self, is_known: Callable[[str], object]) -> None:
+        self._is_known = is_known
+        self._waiting: OrderedDict[str, list[TaskEvent]] = OrderedDict()
+        self._before_gap: dict[str, list[TaskEvent]] = {}
+
+    def join(
+        self, events: Iterable[TaskEvent | WorkerEvent], released_max: int
+    ) -> Iterator[Success | TaskEvent | WorkerEvent]:
+        """Yield successes and other events. Up to ``released_max`` unfinished tasks pass too."""
+        waiting = self._waiting
+        for event in events:
+            if isinstance(event, WorkerEvent):
+                # A heartbeat counts the running tasks, so it must not overtake their starts.
+                released = min(released_max, len(waiting))
+                released_max -= released
+                yield from self.release(released)
+                yield from waiting.pop(event.ignored, ())
+                yield event
+                continue
+            uuid, kind = event.uuid, event.kind
+            earlier = waiting.get(uuid)
+            if earlier is None and uuid in self._before_gap:
+                earlier = waiting[uuid] = self._before_gap.pop(uuid)
+            if earlier is None:
+                is_first = (kind is RECEIVED or kind is SENT) and _is_first_try(event)
+                if is_first and not self._is_known(uuid):
+                    waiting[uuid] = [event]
+                else:
+                    yield event
+            elif not _extend(earlier, event):
+                yield from waiting.pop(uuid)
+                yield event
+            elif kind is SUCCEEDED and self._is_known(uuid):  # a branch has reported its sending
+                yield from waiting.pop(uuid)
+            elif kind is SUCCEEDED:
+                yield waiting.pop(uuid)
+        yield from self.release(max(released_max, len(waiting) - WAITING_MAX))
+
+    def release(self, tasks_max: int) -> Iterator[TaskEvent]:
+        """Yield the events of the tasks that have waited longest."""
+        for _ in range(min(tasks_max, len(self._waiting))):
+            yield from self._waiting.popitem(last=False)[1]
+
+    def note_gap(self) -> None:
+        """Let the waiting tasks pass only with a further event, because their ends may be lost."""
+        if len(self._before_gap) + len(self._waiting) > WAITING_MAX:
+            self._before_gap.clear()
+        self._before_gap.update(self._waiting)
+        self._waiting.clear()
+
+
+def _is_first_try(event: TaskEvent) -> bool:
+    return not (event.retries or event.has_eta)
+
+
+def _extend(events: list[TaskEvent], event: TaskEvent) -> bool:
+    """Add an event to those of its task if they can still become a success."""
+    last, kind = events[-1], event.kind
+    if kind is STARTED or kind is SUCCEEDED:
+        is_next = last.kind is (RECEIVED if kind is STARTED else STARTED)
+        fits = is_next and event.node == last.node and event.at >= last.at
+        fits = fits and not (event.name or event.exception)
+    elif kind is SENT and events[0].kind is not SENT and _is_first_try(event):
+        events.insert(0, event)  # a worker may report sooner than the sender
+        return True
+    else:
+        fits = kind is RECEIVED and last.kind is SENT and _is_first_try(event)
+    if fits:
+        events.append(event)
+    return fits

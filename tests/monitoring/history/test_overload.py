@@ -1,0 +1,97 @@
+"""A branch that falls behind gives up detail before counts, and names what it lacks."""
+
+import pytest
+
+from cyme.monitoring import positions
+from cyme.monitoring.history import history as keeping
+from cyme.monitoring.missing_periods import Reason
+from cyme.monitoring.task_charts import ChartFilter
+from cyme.monitoring.task_filter import TaskFilter
+from tests.controller.house import BROKER
+from tests.monitoring.collecting import task_event
+from tests.monitoring.history.test_copies import open_town  # noqa: F401 - a fixture
+
+
+@pytest.fixture
+def town(request):
+    return request.getfixturevalue("open_town")()
+
+
+@pytest.fixture
+def sink(town):
+    return town.leader.listeners.listening[BROKER.url]
+
+
+def run(town, uuid, end="succeeded", **more):
+    town.publish("received", uuid, name="add", queue="q", **more)
+    town.publish("started", uuid)
+    if end:
+        town.publish(end, uuid, runtime_s=0.5)
+
+
+def listed(town):
+    town.settle()
+    tasks = town.leader.service.task_reports.recent(TaskFilter(limit=500))
+    assert all(each.name for each in tasks)
+    return {each.uuid: each.state for each in tasks}
+
+
+def reasons(town):
+    return [reason for _, _, reason in town.missing()]
+
+
+def test_the_rows_of_successes_go_first_and_their_counts_reach_the_copy(town, sink, caplog):
+    run(town, "earlier", end=None)
+    town.leader.service.telemetry.history.write(whole=True)
+    sink.on_backlog(6.0, 0.1)
+    for uuid in "abc":
+        run(town, uuid)
+    town.publish("sent", "c", name="add", queue="q")
+    run(town, "bad", "failed")
+    run(town, "step", group="g")
+    town.publish("succeeded", "earlier")
+    assert listed(town) == {"earlier": "SUCCESS", "bad": "FAILURE", "step": "SUCCESS"}
+    assert (town.counts(), reasons(town)) == ({3, 6}, [Reason.ROWS_DROPPED])
+    assert caplog.text.count("counted but not listed") == 1
+    town.lose(town.leader)
+    town.settle()
+    assert sum(each.ended for each in town.leader.service.task_reports.series(ChartFilter())) == 6
+
+
+def test_failures_outlast_the_counts_and_do_not_look_like_an_outage(town, sink):
+    sink.on_backlog(0.5, 0.9)
+    run(town, "good")
+    run(town, "bad", "failed")
+    run(town, "long", end=None)
+    sink.on_backlog(0.0, 0.0)
+    assert listed(town) == {"bad": "FAILURE", "long": "STARTED"}
+    assert reasons(town) == [Reason.EVENTS_DROPPED]
+    assert list(town.leader.service.telemetry.errors) == []
+
+
+def test_no_task_stays_started_after_a_gap_and_one_that_goes_on_returns(town, sink):
+    run(town, "written", end=None)
+    run(town, "long", end=None)
+    town.leader.service.telemetry.history.write(whole=True)
+    run(town, "unwritten", end=None)
+    sink.on_shed(100)
+    assert listed(town) == {}
+    town.publish("failed", "long")
+    assert (listed(town), reasons(town)) == ({"long": "FAILURE"}, [Reason.EVENTS_DROPPED])
+
+
+def test_a_slow_disk_costs_only_the_rows_of_successes(town, sink, monkeypatch):
+    monkeypatch.setattr(keeping, "UNWRITTEN_MAX", 4)
+    for uuid in "abcdefg":
+        sink.on_backlog(0.0, 0.0)
+        run(town, uuid)
+    assert set(listed(town)) == set("abc")
+    assert (town.counts(), reasons(town)) == ({3, 7}, [Reason.ROWS_DROPPED])
+
+
+def test_tasks_with_one_position_keep_their_rows_and_count_once(town, sink, monkeypatch):
+    monkeypatch.setattr(positions, "_ID_MASK", 0)
+    for kind, uuids in (("succeeded", "ab"), ("succeeded", "c"), ("sent", "cba")):
+        sink.take([task_event(kind, uuid, name="add", queue="q") for uuid in uuids])
+        town.settle()
+    assert town.counts() == {3}

@@ -1,0 +1,97 @@
+"""Joining the events of a task changes nothing but the cost."""
+
+from dataclasses import asdict
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from cyme.models.task_events import TaskEvent, TaskEventKind, Usage, WorkerEvent
+from cyme.monitoring import successes
+from cyme.monitoring.successes import Detail, Successes, affordable_detail
+from cyme.monitoring.task_stats import TaskLedger
+
+LIFE = ("received", "started", "succeeded")
+BEAT = WorkerEvent("w1", 9.0, online=True, active=1)
+
+
+def life(kinds=LIFE, uuid="u", **more):
+    first = {"name": "add", "args": "[1]", "root": "r", "parent": "p", "plan": "[]", "call": 3}
+    fields = {
+        "sent": first | more,
+        "received": first | {"outer_group": "o"} | more,
+        "started": {"group": "g"},
+        "succeeded": {"runtime_s": 0.5, "usage": Usage(0.1, 1024, 0)},
+    }
+    return [
+        TaskEvent(TaskEventKind(kind), uuid, "w1", at, pid=7, **fields.get(kind, {}))
+        for at, kind in enumerate(kinds, 1)
+    ]
+
+
+def state_after(events, *, is_joined):
+    ledger = TaskLedger()
+    for each in Successes(ledger.recents.find).join(events, 99) if is_joined else events:
+        (ledger.take_success if isinstance(each, list) else ledger.take)(each, 10.0)
+    ledger.take(WorkerEvent("w2", 20.0, online=True), 20.0)
+    return (
+        {each.uuid: asdict(each) | {"heard": 0} for each in ledger.recents},
+        set(ledger.counts()),
+        ledger.totals(20.0),
+        ledger.workers(20.0),
+        [(it.arrivals, it.succeeded, it.run_s) for it in ledger.outcomes.by_name.values()],
+        [each.up_to() for each in ledger.runtimes.values()],
+    )
+
+
+@pytest.mark.parametrize("more", [{}, {"queue": "q"}, {"name": ""}, {"retries": 1}], ids=str)
+@given(kinds=st.lists(st.sampled_from([*LIFE, "sent", "failed", "retried"]), max_size=6))
+@example(kinds=LIFE)
+@example(kinds=("sent", *LIFE))
+@example(kinds=("received", "sent", "started", "succeeded", *LIFE))
+@example(kinds=("received", "started", "failed"))
+def test_the_ledger_is_the_same_with_joined_events(more, kinds):
+    events = life(uuid="first", **more) + life(kinds, **more)
+    assert state_after(events, is_joined=True) == state_after(events, is_joined=False)
+
+
+def test_a_task_waits_for_its_end_only_while_none_is_released():
+    joining, events = Successes(lambda _: False), life()
+    assert list(joining.join([*events[:2], BEAT], 0)) == [BEAT]
+    assert list(joining.join(events[2:], 0)) == [events]
+    assert list(joining.join([*events[:2], BEAT], 9)) == [*events[:2], BEAT]
+
+
+def test_a_task_that_became_known_meanwhile_is_not_joined():
+    known, events = set(), life()
+    joining = Successes(known.__contains__)
+    assert list(joining.join(events[:2], 0)) == []
+    known.add("u")
+    assert list(joining.join(events[2:], 0)) == events
+
+
+def test_after_a_gap_only_a_further_event_lets_a_task_pass(monkeypatch):
+    monkeypatch.setattr(successes, "WAITING_MAX", 2)
+    joining = Successes(lambda _: False)
+    a, b, c, d, e = (life(uuid=each) for each in "abcde")
+    assert list(joining.join([a[0], b[0], c[0]], 0)) == [a[0]]
+    joining.note_gap()
+    assert list(joining.join(b[1:], 9)) == [b]
+    assert list(joining.join([d[0], e[0]], 0)) == []
+    joining.note_gap()
+    assert list(joining.join(c[1:], 9)) == c[1:]
+
+
+def test_only_an_unread_gap_leaves_a_doubt_about_other_tasks():
+    ledger = TaskLedger()
+    ledger.take(*life(["started"]), 1.0)
+    ledger.note_skipped(life(uuid="other"), 2.0)
+    assert (ledger.shed, ledger.missed_at, ledger.ends_missed_at) == (3, 2.0, float("-inf"))
+    assert [each.uuid for each in ledger.remove_open_tasks()] == ["u"]
+    assert (len(ledger.recents), ledger.workers(2.0)[0].active) == (0, 0)
+
+
+def test_the_detail_falls_with_the_age_or_the_size_of_the_backlog():
+    falling = [Detail.ALL, Detail.COUNTS, Detail.NOTHING]
+    assert [affordable_detail(lag_s, 0.0) for lag_s in (4, 6, 11)] == falling
+    assert [affordable_detail(0.0, fill) for fill in (0.4, 0.6, 0.8)] == falling
