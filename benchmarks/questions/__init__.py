@@ -7,6 +7,7 @@ from benchmarks.questions import (
     branch,
     cluster,
     dev,
+    fleets,
     growth,
     limits,
     memory,
@@ -56,6 +57,8 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "Cyme in all, % beside Flower in all, %": "median <= 0.2",
         "tasks that Cyme missed": "max <= 0",
     },
+    fleets.departed: fleets.BARS,
+    fleets.departed_tenfold: fleets.BARS,
     task_cost.cost: {
         "Cyme, us beside plain -E -l INFO, us": "median <= 1.05",
         "Cyme lean, us beside plain -E, us": "median <= 1",

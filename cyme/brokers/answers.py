@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
 
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
@@ -126,9 +127,14 @@ def tasks_begun(stats: object) -> dict[str, int]:
     return {name: count for name, count in pairs if isinstance(count, int)}
 
 
-def registered_tasks(reply: object) -> dict[str, str]:
+def registered_tasks(reply: object) -> Mapping[str, str]:
     """Return the tasks in an answer to ``registered``, each with its rate limit if it has one."""
-    matches = (_REGISTERED.match(str(each)) for each in (reply if isinstance(reply, list) else ()))
+    return _registered(tuple(map(str, reply)) if isinstance(reply, list) else ())
+
+
+@lru_cache(maxsize=32)  # most workers of a fleet have the same tasks, and then share the names
+def _registered(lines: tuple[str, ...]) -> Mapping[str, str]:
+    matches = map(_REGISTERED.match, lines)
     return {each["name"]: each["limit"] or "" for each in matches if each}
 
 

@@ -14,11 +14,9 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Set
-from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Final, NamedTuple
 
-from cyme.latest import Latest
 from cyme.models.unmanaged_workers import Presence, WorkerProfile
 from cyme.monitoring.heard_workers import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
 
@@ -30,6 +28,8 @@ _VANISHED_MAX: Final = 8
 
 #: The most counts of deliveries that are remembered.
 _COUNTS_MAX: Final = 120
+
+_NO_PROFILE: Final = WorkerProfile()
 
 
 class Life(NamedTuple):
@@ -52,8 +52,7 @@ def _precedes(life: Life, later: Life) -> bool:
     return is_other and life.ended_at - later.began_at <= _SAME_START_S
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WorkerPast:
+class WorkerPast(NamedTuple):
     """All that is known of one node name. Moments are seconds since 1970 UTC.
 
     Attributes:
@@ -75,7 +74,7 @@ class WorkerPast:
     processes: tuple[Life, ...] = ()
     misses: int = 0
     missed_at: float = -inf
-    vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
+    vanished: Mapping[str, tuple[float, ...]] = {}
     unvisited: Set[str] = frozenset()
     deliveries: tuple[Deliveries, ...] = ()
 
@@ -108,8 +107,12 @@ class WorkerPast:
         needed = 2 if self.is_solo else 1
         return self.misses >= needed and self.missed_at >= self.seen_at and self.left_at is None
 
+    @property
+    def has_ended(self) -> bool:
+        return self.left_at is not None or self.is_lost
+
     def presence(self, now: float) -> Presence:
-        if self.left_at is not None or self.is_lost:
+        if self.has_ended:
             return Presence.GONE
         heard = self.heard
         has_stopped = heard is not None and heard.beats and self.asked_at < heard.overdue_at <= now
@@ -120,7 +123,7 @@ class WorkerPast:
         """Whether only its connection can show that it still runs."""
         heard = self.heard
         is_heard = heard is not None and heard.is_up and (heard.beats or self.profile is None)
-        return not (self.answers or is_heard or self.is_lost or self.left_at is not None)
+        return not (self.answers or is_heard or self.has_ended)
 
     @property
     def deaths(self) -> tuple[Life, ...]:
@@ -153,31 +156,47 @@ class Roster:
 
     Attributes:
         surveyed_at: When the latest survey began; None if another one is needed at once.
+        answers: How many workers answered that survey.
         awaits_load: Whether that survey was not sent, because an application is still loading.
     """
 
     def __init__(self) -> None:
         self.surveyed_at: float | None = None
         self.surveys = 0
+        self.answers = 0
         self.awaits_load = False
-        self._known: Latest[str, WorkerPast] = Latest(WORKERS_MAX)
+        self._known: dict[str, WorkerPast] = {}
+        self._surveyed: Set[str] = frozenset()
         self._work: dict[str, object] = {}
         self._vanished: dict[str, tuple[float, ...]] = {}
         self._followed: Set[str] = frozenset()
         self._unvisited: Set[str] = frozenset()
         self._deliveries: tuple[Deliveries, ...] = ()
 
+    def known(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
+        """Return the workers by name, without the findings about their queues."""
+        for node, each in heard.items():
+            past = self._known.get(node) or WorkerPast(node=node)
+            if past.heard is not each:
+                self._known[node] = past._replace(heard=each)
+        for node in self._known.keys() - heard.keys():
+            if (past := self._known[node]).heard is None:
+                continue
+            # The ledger has forgotten it. Without its events, a shutdown would look like a death.
+            if past.has_ended or not (past.answers or past.is_solo):
+                del self._known[node]
+            else:
+                self._known[node] = past._replace(heard=None)
+        return [self._known[node] for node in sorted(self._known)]
+
     def pasts(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
-        return [
-            replace(
-                self._known.get(node) or WorkerPast(node=node),
-                heard=heard.get(node),
-                vanished=self._vanished,
-                unvisited=self._unvisited,
-                deliveries=self._deliveries,
-            )
-            for node in sorted(heard.keys() | self._known.keys())
-        ]
+        """Return the workers by name. Those that have queues get the findings about queues."""
+        return [self._with_findings(it) if it.profile else it for it in self.known(heard)]
+
+    def _with_findings(self, past: WorkerPast) -> WorkerPast:
+        return past._replace(
+            vanished=self._vanished, unvisited=self._unvisited, deliveries=self._deliveries
+        )
 
     def expire(self) -> None:
         """Note that another survey is needed at once."""
@@ -192,20 +211,25 @@ class Roster:
         *,
         awaits_load: bool = False,
     ) -> None:
-        self.awaits_load = awaits_load
+        self.awaits_load, self.answers = awaits_load, len(profiles)
         self.surveyed_at, self.surveys = began_at, self.surveys + 1
-        for past in self.pasts(heard):
-            self._known[past.node] = replace(past, answers=False)
+        for past in self.known(heard):
+            if past.answers:
+                self._known[past.node] = past._replace(answers=False)
             is_old = past.heard is None and now - past.seen_at > WORKER_KEPT_S
             if is_old and not (past.is_solo and past.is_quiet):  # its task may take longer
                 del self._known[past.node]
         for node, profile in profiles.items():
             past = self._known.get(node) or WorkerPast(node=node)
             self._known[node] = past.answered(profile, began_at, now)
+        unheard = sorted(self._known.keys() - heard.keys(), key=lambda it: self._known[it].asked_at)
+        for node in unheard[:-WORKERS_MAX]:
+            del self._known[node]
+        self._surveyed = frozenset(self._known)
 
     def quiet(self, heard: Mapping[str, HeardWorker]) -> list[str]:
         """Return the workers that may have ended, the one that most probably runs first."""
-        quiet = (each for each in self.pasts(heard) if each.is_quiet)
+        quiet = (each for each in self.known(heard) if each.is_quiet)
         return [it.node for it in sorted(quiet, key=lambda it: (not it.is_solo, -it.seen_at))]
 
     def note_connections(
@@ -215,7 +239,7 @@ class Roster:
         for past in filter(None, map(self._known.get, quiet)):
             is_there = past.is_solo if connected is None else past.node in connected
             misses = 0 if is_there else past.misses + 1
-            self._known[past.node] = replace(past, misses=misses, missed_at=now)
+            self._known[past.node] = past._replace(misses=misses, missed_at=now)
 
     def note_work(self, heard: Mapping[str, HeardWorker], events: Mapping[str, int]) -> Set[str]:
         """Return the queues whose workers have all answered, and done nothing since the last call.
@@ -226,14 +250,14 @@ class Roster:
         before, self._work = self._work, {}
         idle: set[str] = set()
         others: set[str] = set()
-        for past in self.pasts(heard):
-            profile = past.profile or WorkerProfile()
+        for past in self.known(heard):
+            profile = past.profile or _NO_PROFILE
             work = self._work[past.node] = profile.pid, profile.taken, events.get(past.node, 0)
             if work != before.get(past.node):
                 others.update(profile.queues)
             elif past.answers:
                 idle.update(profile.lasting_queues)
-            elif not past.is_lost and past.left_at is None:
+            elif not past.has_ended:
                 others.update(profile.queues)
         idle -= others
         self._followed, self._unvisited = idle & self._vanished.keys(), frozenset()
@@ -264,8 +288,10 @@ class Roster:
         if (since := self.surveyed_at) is None:
             return True
         return any(
-            (each.heard is not None and since < each.heard.changed_at(now))
-            or (each.heard is not None and each.heard.is_up and each.node not in self._known)
-            or (each.misses and each.is_quiet)
-            for each in self.pasts(heard)
+            since < each.changed_at(now) or (each.is_up and node not in self._surveyed)
+            for node, each in heard.items()
+        ) or any(
+            each._replace(heard=heard.get(node)).is_quiet
+            for node, each in self._known.items()
+            if each.misses and not each.is_lost
         )

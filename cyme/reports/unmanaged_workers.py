@@ -12,8 +12,9 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from itertools import chain
+from math import sqrt
 from typing import Final
 
 from gevent.lock import BoundedSemaphore
@@ -24,13 +25,15 @@ from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.use_cases import UseCases
 from cyme.errors import AWAIT_LOAD, CymeError
 from cyme.greenlets.gather import for_all
+from cyme.models.inspection import Holding
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
-from cyme.monitoring.heard_workers import HeardWorker
+from cyme.monitoring.heard_workers import WORKERS_MAX, HeardWorker
 from cyme.monitoring.queues import brokers_and_queues
 from cyme.monitoring.roster import Roster, WorkerPast
+from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
@@ -51,7 +54,17 @@ WORKER_SURVEY_TIMEOUT_S: Final = 6.0
 SURVEY_PERIOD_S: Final = 60.0
 
 AT_A_TIME: Final = 16
-WORKERS_MAX: Final = 200
+
+#: A fleet with more workers than this is *large*. Its pauses and timeouts grow with its size, and a
+#: request for its list causes no survey.
+SMALL_FLEET_MAX: Final = 100
+#: A worker that comes or goes causes a survey of a large fleet at most this often, in seconds.
+NEWS_PAUSE_S: Final = 3.0
+
+#: A list has at most this many workers that have ended.
+GONE_MAX: Final = 200
+#: The broker is asked for the connections of this many workers at a time.
+CONNECTIONS_AT_A_TIME: Final = 100
 MISSING_TASKS_MAX: Final = 20
 RUNNING_MAX: Final = 8
 
@@ -115,7 +128,8 @@ class UnmanagedWorkers(UseCases):
         plans = self._plans()
         asked = self._leaders.asked_about(plan.broker for plan in plans)
         plans = [plan for plan in plans if plan.broker in asked]
-        for_all(plans, self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
+        due = [plan for plan in plans if not self._is_large(plan) or self._is_changed(plan)]
+        for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
         return self._known(plans)
 
     def known_here(self, broker: Broker) -> tuple[UnmanagedWorker, ...]:
@@ -136,17 +150,24 @@ class UnmanagedWorkers(UseCases):
         namespace_of, broker = self._namespace_of, self.watched_broker
         if self._watched_app is None or namespace_of(key) != namespace_of(broker_key(broker)):
             return {}
-        return {each.node: frozenset(each.queues) for each in self.known_here(broker)}
+        return {node: frozenset(each.queues) for node, each in self.watched_profiles().items()}
+
+    def watched_profiles(self) -> Mapping[str, WorkerProfile]:
+        """Return the last answer of each watched worker that has not ended, without waiting."""
+        pasts = chain.from_iterable(map(self._pasts, filter(self._is_of_watched, self._plans())))
+        return {each.node: each.profile for each in pasts if each.profile and not each.has_ended}
 
     def watched_tasks(self, broker: Broker) -> Set[str]:
         """Return the names of the tasks that the watched workers on a broker have registered."""
         profiles = (each.profile for each in self.watched_pasts(broker) if each.answers)
-        return {name for each in filter(None, profiles) for name in each.registered}
+        return set[str]().union(*{each.registered for each in filter(None, profiles)})
 
     def watched_pasts(self, broker: Broker) -> Sequence[WorkerPast]:
         """Return the watched workers on a broker, also those that have ended, without waiting."""
-        plans = self._plans() if self.is_watched(broker) else ()
-        return next((self._pasts(each) for each in plans if each.is_of(broker)), ())
+        for plan in self._plans() if self.is_watched(broker) else ():
+            if plan.is_of(broker):
+                return self._unmanaged(self._roster(plan).pasts(self._heard(plan)))
+        return ()
 
     def watched_app_on(self, broker: Broker) -> str:
         """Return the app of the watched workers if they use a broker; else an empty string."""
@@ -168,7 +189,9 @@ class UnmanagedWorkers(UseCases):
         self._rosters = {each: it for each, it in self._rosters.items() if each in brokers}
         used = (it for it in plans if it.queues or self._is_of_watched(it) or self._pasts(it))
         due = [plan for plan in used if self._is_due(plan)]
-        for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=WORKER_SURVEY_TIMEOUT_S)
+        workers = max((len(self._up(plan)) for plan in due), default=0)
+        timeout_s = _timeout_s(WORKER_SURVEY_TIMEOUT_S, workers)
+        for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=timeout_s)
 
     def expire(self, broker: Broker) -> None:
         """Let the next ``refresh`` survey a broker, because one of its workers has changed."""
@@ -191,8 +214,20 @@ class UnmanagedWorkers(UseCases):
         if self._is_of_watched(plan):
             self._coverage.forget_others(self._up(plan))
             period_s = self._coverage.pause_s
-        is_recent = 0 <= now - (roster.surveyed_at or 0.0) < period_s
-        return not is_recent or roster.has_news(self._heard(plan), now)
+        period_s *= _size(roster.answers)
+        age_s = now - (roster.surveyed_at or 0.0)
+        if not 0 <= age_s < period_s:
+            return True
+        if self._is_large(plan) and age_s < NEWS_PAUSE_S * _size(roster.answers):
+            return False
+        return roster.has_news(self._heard(plan), now)
+
+    def _is_large(self, plan: BrokerPlan) -> bool:
+        return self._roster(plan).answers > SMALL_FLEET_MAX
+
+    def _is_changed(self, plan: BrokerPlan) -> bool:
+        """Return whether a command has changed a worker since the latest survey."""
+        return self._roster(plan).surveyed_at is None
 
     def survey(self, plan: BrokerPlan) -> None:
         """Survey the workers on a broker now. An unreachable broker yields no answers."""
@@ -206,16 +241,15 @@ class UnmanagedWorkers(UseCases):
                 self._survey(plan, self._ask_watched)
 
     def _ask_unmanaged(self, broker: Broker, heard: Set[str]) -> _Answers:
-        responders = self._surveys.nodes(broker, wait_s=PING_TIMEOUT_S)
+        responders = self._surveys.nodes(broker, wait_s=_timeout_s(PING_TIMEOUT_S, len(heard)))
         return responders, self._profiles(broker, heard | responders)
 
     def _ask_watched(self, broker: Broker, heard: Set[str]) -> _Answers:
         """Ask with as few commands as possible, because a worker may log an error for each."""
         coverage, began_at = self._coverage, self._clock.monotonic()
         answered_before = set(filter(coverage.has_answered, heard)) - coverage.deaf.keys()
-        call = self._surveys.enable_events(
-            broker, wait_s=FIRST_PING_S if heard - answered_before else PING_TIMEOUT_S
-        )
+        wait_s = FIRST_PING_S if heard - answered_before else PING_TIMEOUT_S
+        call = self._surveys.enable_events(broker, wait_s=_timeout_s(wait_s, len(heard)))
         responders = call.nodes
         profiles = self._profiles(broker, answered_before | responders)
         answered = {node for node in responders if not self.is_managed(node)} | profiles.keys()
@@ -227,7 +261,8 @@ class UnmanagedWorkers(UseCases):
 
     def _profiles(self, broker: Broker, nodes: Set[str]) -> Mapping[str, WorkerProfile]:
         asked = sorted(node for node in nodes if not self.is_managed(node))[:WORKERS_MAX]
-        return self._surveys.profiles(broker, asked, timeout_s=PROFILE_S) if asked else {}
+        timeout_s = _timeout_s(PROFILE_S, len(asked))
+        return self._surveys.profiles(broker, asked, timeout_s=timeout_s) if asked else {}
 
     def _survey(self, plan: BrokerPlan, ask: Callable[[Broker, Set[str]], _Answers]) -> None:
         began_at, roster = self._clock.wall(), self._roster(plan)
@@ -239,11 +274,14 @@ class UnmanagedWorkers(UseCases):
             roster.note_answers(self._heard(plan), {}, began_at, now, awaits_load=awaits_load)
             return
         roster.note_answers(self._heard(plan), profiles, began_at, self._clock.wall())
-        if quiet := [each for each in roster.quiet(self._heard(plan)) if each not in responders]:
-            with suppress(CymeError):  # the next survey asks again
-                others = len(responders | profiles.keys())
-                connected = self._surveys.connected(plan.broker, quiet, others=others)
-                roster.note_connections(quiet, connected, self._clock.wall())
+        quiet = [each for each in roster.quiet(self._heard(plan)) if each not in responders]
+        others = len(responders | profiles.keys())
+        with suppress(CymeError):  # the next survey asks again
+            for first in range(0, len(quiet), CONNECTIONS_AT_A_TIME):
+                some = quiet[first : first + CONNECTIONS_AT_A_TIME]
+                connected = self._surveys.connected(plan.broker, some, others=others)
+                roster.note_connections(some, connected, self._clock.wall())
+                others += len(connected or ())
         if self._is_of_watched(plan):
             self._follow_idle_queues(plan)
             self._count_deliveries(plan)
@@ -270,36 +308,51 @@ class UnmanagedWorkers(UseCases):
         return self._rosters.setdefault(plan.broker, Roster())
 
     def _pasts(self, plan: BrokerPlan) -> Sequence[WorkerPast]:
-        pasts = self._roster(plan).pasts(self._heard(plan))
-        return [each for each in pasts if not self.is_managed(each.node)]
+        return self._unmanaged(self._roster(plan).known(self._heard(plan)))
+
+    def _unmanaged(self, pasts: Sequence[WorkerPast]) -> Sequence[WorkerPast]:
+        return [each for each in pasts if each.heard or not self.is_managed(each.node)]
 
     # --- descriptions ----------------------------------------------------------------------------
 
     def known_on(self, plan: BrokerPlan) -> Sequence[UnmanagedWorker]:
         if not (pasts := self._pasts(plan)):
             return ()
-        failures = {node: it.failures for node, it in self._ledger(plan).counters.by_worker.items()}
-        workers = (self._described(plan, each, failures.get(each.node)) for each in pasts)
+        ledger, is_watched = self._ledger(plan), self.is_watched(plan.broker)
+        failures = {node: each.failures for node, each in ledger.counters.by_worker.items()}
         # A worker that has ended stays in the list only as the explanation of failures.
-        return [each for each in workers if each.state is not Presence.GONE or each.failures]
+        gone = [each for each in pasts if failures.get(each.node) and each.has_ended]
+        shown = {each.node for each in sorted(gone, key=lambda each: each.seen_at)[-GONE_MAX:]}
+        pasts = [each for each in pasts if each.node in shown or not each.has_ended]
+        if self._is_large(plan):
+            pasts = _with_reported_tasks(pasts, ledger, self._clock.wall())
+        described = partial(
+            self._described, is_watched=is_watched, is_backed_off=self.is_backed_off(plan.broker)
+        )
+        return [described(plan, each, failures.get(each.node), ledger) for each in pasts]
 
     def _described(
-        self, plan: BrokerPlan, past: WorkerPast, failures: Mapping[str, int] | None
+        self,
+        plan: BrokerPlan,
+        past: WorkerPast,
+        failures: Mapping[str, int] | None,
+        ledger: TaskLedger,
+        *,
+        is_watched: bool,
+        is_backed_off: bool,
     ) -> UnmanagedWorker:
         """Describe a worker; ``failures`` is None if it has sent no task event."""
         now, heard = self._clock.wall(), past.heard
         state = past.presence(now)
         profile = past.profile if past.profile and state is not Presence.GONE else WorkerProfile()
-        is_watched = self.is_watched(plan.broker)
-        is_old = self.is_backed_off(plan.broker) and now - past.asked_at > WORKER_SURVEY_TIMEOUT_S
+        is_old = is_backed_off and now - past.asked_at > WORKER_SURVEY_TIMEOUT_S
         if is_old or state is Presence.SILENT:
             profile = replace(profile, running=None)  # those tasks may have ended long ago
         running = sorted(profile.running or (), key=lambda task: task.began_at or 0.0)
         shared = tuple(queue for queue in profile.queues if queue in plan.queues)
         apps = sorted({app for queue in shared for app in plan.queues[queue]})
-        missing = {name for app in apps for name in plan.tasks[app]} - set(profile.registered)
-        missing_tasks = sorted(name for name in missing if not is_built_in(name))
-        listened_s = past.asked_at - self._ledger(plan).missed_at
+        missing = _missing(tuple(frozenset(plan.tasks[app]) for app in apps), profile.registered)
+        listened_s = past.asked_at - ledger.missed_at
         ran_unreported = bool(profile.taken) and (profile.uptime_s or 0.0) < listened_s
         is_quiet = ran_unreported or (heard is not None and heard.is_up and not heard.is_heard)
         is_quiet &= not is_watched  # its events were off only until the branch switched them on
@@ -311,7 +364,7 @@ class UnmanagedWorkers(UseCases):
             queues=profile.queues,
             apps=tuple(apps),
             shared_queues=shared,
-            missing_tasks=tuple(missing_tasks[:MISSING_TASKS_MAX]),
+            missing_tasks=missing,
             failures=dict(failures or {}),
             sends_events=True if failures is not None else False if is_quiet else None,
             slots=profile.slots,
@@ -330,7 +383,8 @@ class UnmanagedWorkers(UseCases):
         return self._watched_app is not None and plan.is_of(self.watched_broker)
 
     def _up(self, plan: BrokerPlan) -> set[str]:
-        return {node for node, each in self._heard(plan).items() if each.is_up}
+        workers = self._ledger(plan).workers(self._clock.wall())
+        return {each.node for each in workers if each.is_up and not self.is_managed(each.node)}
 
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
         workers = self._ledger(plan).workers(self._clock.wall())
@@ -353,3 +407,40 @@ class UnmanagedWorkers(UseCases):
 
     def _led(self) -> Sequence[BrokerPlan]:
         return [plan for plan in self._plans() if self._leaders.is_here(plan.broker)]
+
+
+def _size(workers: int) -> float:
+    """Return how many times larger than a small one a fleet is, at least 1."""
+    return max(1.0, workers / SMALL_FLEET_MAX)
+
+
+def _timeout_s(usual_s: float, workers: int) -> float:
+    """Workers answer side by side and the branch reads in series, so a timeout grows slowly."""
+    return usual_s * sqrt(_size(workers))
+
+
+@lru_cache(maxsize=32)  # most workers of a fleet have the same tasks
+def _missing(of_apps: tuple[frozenset[str], ...], registered: tuple[str, ...]) -> tuple[str, ...]:
+    missing = set[str]().union(*of_apps).difference(registered)
+    return tuple(sorted(name for name in missing if not is_built_in(name))[:MISSING_TASKS_MAX])
+
+
+def _with_reported_tasks(
+    pasts: Sequence[WorkerPast], ledger: TaskLedger, now: float
+) -> list[WorkerPast]:
+    """Bring the running tasks of the last answers up to date with the events since."""
+    by_node = workers_seen(ledger.recents.held(), now)
+
+    def current(past: WorkerPast) -> WorkerPast:
+        if past.profile is None or now - past.asked_at <= WORKER_SURVEY_TIMEOUT_S:
+            return past
+        running = None
+        if past.heard is not None and past.heard.is_heard and ledger.missed_at < past.asked_at:
+            held = by_node[past.node].tasks if past.node in by_node else ()
+            begun = [each for each in held if each.holding is Holding.ACTIVE]
+            # A task that began before the branch listened is only in the answer.
+            older = [it for it in past.profile.running or () if not ledger.recents.find(it.uuid)]
+            running = (*begun, *older[: max(0, past.heard.active - len(begun))])
+        return past._replace(profile=replace(past.profile, running=running))
+
+    return [*map(current, pasts)]

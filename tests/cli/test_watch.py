@@ -8,8 +8,8 @@ import pytest
 
 from cyme.cli.exits import Exit
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
-from cyme.models.inspection import HeldTask
-from cyme.models.task_events import WorkerEvent
+from cyme.models.inspection import HeldTask, WorkerAnswer
+from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.service.service import Service
 
@@ -210,3 +210,39 @@ def test_the_status_names_plain_workers_beside_instances(watching, url, cli):
     watching.admin.instances.put("shop", "w1", {})
     instances, workers = cli("status", code=None).lines[1:3]
     assert (instances.split()[:2], "celery@box" in workers) == (["instances", "1"], True)
+
+
+@pytest.fixture
+def fleet(watching):
+    """Return a function that delivers the heartbeats of 500 watched workers, and other events."""
+    nodes, service = [f"celery@{number}" for number in range(500)], watching.service
+    watching.surveys.workers = dict.fromkeys(nodes, replace(PLAIN, running=()))
+    watching.inspections.answers = dict.fromkeys(nodes, WorkerAnswer(queues=("orders",), slots=4))
+    service.telemetry.collecting.judge()
+
+    def step(*events):
+        watching.clock.advance(ENABLE_EVENTS_PERIOD_S)
+        beats = (WorkerEvent(node, watching.clock.wall(), online=True) for node in nodes)
+        watching.listeners.deliver(service.parts.default_broker, *beats, *events)
+        service.watching.step()
+
+    step()
+    return step
+
+
+def test_all_workers_of_a_large_fleet_are_listed_and_well(watching, fleet, url, cli):
+    fleet(*(WorkerEvent(f"pod@{n}", watching.clock.wall(), online=False) for n in range(3000)))
+    assert "500 running" in cli("status").out
+    assert "300 more workers (only 200 were asked)" in cli("why").out
+
+
+def test_a_large_fleet_is_seldom_surveyed_and_its_list_follows_the_events(watching, fleet):
+    before = watching.surveys.pings
+    for _ in range(10):
+        fleet()
+    fleet(TaskEvent(TaskEventKind.STARTED, "t", "celery@7", watching.clock.wall()))
+    busy = {each.node: each.busy for each in watching.service.unmanaged_workers.list()}
+    assert (busy["celery@7"], busy["celery@8"], watching.surveys.pings) == (1, 0, before)
+    for number in range(6):
+        fleet(WorkerEvent(f"pod@{number}", watching.clock.wall(), online=False))
+    assert watching.surveys.pings - before == 2

@@ -89,11 +89,11 @@ class Watching(UseCases):
 
     def nodes(self, queue: str | None = None) -> list[str]:
         """Return the known workers of a queue, or of any, without waiting."""
-        workers = self._unmanaged_workers.known_here(self._unmanaged_workers.watched_broker)
-        return [each.node for each in workers if each.queues and queue in {None, *each.queues}]
+        workers = self._unmanaged_workers.watched_profiles().items()
+        return [node for node, each in workers if each.queues and queue in {None, *each.queues}]
 
     def _declare_queues(self, app: str) -> None:
-        workers = self._unmanaged_workers.known_here(self._unmanaged_workers.watched_broker)
+        workers = self._unmanaged_workers.watched_profiles().values()
         for name in sorted({name for each in workers for name in each.lasting_queues}):
             if self._records.queue(app, name) is None:
                 try:

@@ -9,11 +9,17 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import QueueProgress
 from cyme.features.diagnosis.rules.seen import stranded
-from cyme.features.diagnosis.rules.watched import leaving, left_behind, watched_workers
+from cyme.features.diagnosis.rules.watched import (
+    leaving,
+    left_behind,
+    most_doubtful_first,
+    watched_workers,
+)
 from cyme.models.broker import REDIS
 from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.monitoring import roster
 from cyme.monitoring.roster import Roster
 from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -264,3 +270,32 @@ def test_the_task_of_a_killed_worker_is_stranded_or_noted(successor):
     (found,) = account(watch).findings
     assert (found.cause, found.is_certain) == (Cause.TASKS_STRANDED, True)
     assert account(watch, acks_late=False).notes[0].startswith("c@a ended 70 s ago")
+
+
+def test_a_shutdown_that_the_ledger_has_forgotten_does_not_become_a_death():
+    watch = Watch().start("c@a").start("c@b").wait(10).end("c@a").wait(5)
+    watch.roster.pasts(watch.heard())
+    assert [(each.node, each.heard) for each in watch.roster.pasts({})] == [("c@b", None)]
+
+
+def test_the_roster_keeps_only_the_latest_of_the_workers_without_events(monkeypatch):
+    monkeypatch.setattr(roster, "WORKERS_MAX", 1)
+    watch = Watch(beats=False).start("c@b").wait(5).end("c@b").start("c@a").wait(5)
+    assert [each.node for each in watch.roster.pasts({})] == ["c@a"]
+
+
+def test_a_silent_worker_is_asked_first_and_an_idle_one_only_if_tasks_wait():
+    watch = Watch().start("a@idle").start("b@busy").start("c@silent").wait(5)
+    watch.silent.add("c@silent")
+    watch.wait(10).ledger.take(TaskEvent(TaskEventKind.STARTED, "t", "b@busy", NOW), watch.now)
+    known = watch.roster.pasts(watch.heard()), workers_seen(watch.ledger.recents, watch.now)
+    assert most_doubtful_first(*known, set(), watch.now) == ["c@silent", "b@busy", "a@idle"]
+    assert most_doubtful_first(*known, {"orders"}, watch.now) == ["c@silent", "a@idle", "b@busy"]
+
+
+@pytest.mark.parametrize("beats", [True, False])
+def test_the_heartbeats_of_a_worker_that_was_not_asked_are_evidence(beats):
+    watch = Watch(beats=beats).start("c@a").wait(30)
+    (worker,) = watched_workers("shop", watch.roster.pasts(watch.heard()), {}, {}, watch.now)
+    known = facts(replace(worker, is_asked=False), depth=0, watched_app="shop")
+    assert is_well(diagnose(known)) == beats

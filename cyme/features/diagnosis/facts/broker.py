@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -39,7 +39,12 @@ from cyme.features.diagnosis.rules.inputs import (
     TroubledTask,
     WorkerFacts,
 )
-from cyme.features.diagnosis.rules.watched import leaving, left_behind, watched_workers
+from cyme.features.diagnosis.rules.watched import (
+    leaving,
+    left_behind,
+    most_doubtful_first,
+    watched_workers,
+)
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.latest import Latest
 from cyme.models.alerts import Alert
@@ -55,7 +60,6 @@ from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.tasks import TaskReports
-from cyme.reports.unmanaged_workers import WORKERS_MAX as WATCHED_MAX
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.scaling import mark_of
 from cyme.supervisor.interfaces import Machine
@@ -64,6 +68,7 @@ from cyme.worker_protocol.additions import KEEPING_ADDITIONS
 
 #: Maximum number of workers that are inspected.
 WORKERS_MAX: Final = 100
+WATCHED_MAX: Final = 200
 
 #: The fraction of the timeout that may be spent on gathering facts.
 GATHER_PART: Final = 0.75
@@ -127,7 +132,8 @@ class BrokerFactFinder(UseCases):
         concerned = [each for each in instances if asked.concerns(each.name)]
         askable = [each for each in concerned if states[each.name] in ASKABLE]
         running = [each for each in concerned if states[each.name] is InstanceState.RUNNING]
-        watched = self._watched_to_ask(asked)
+        readers = self._watched_to_ask(asked, ledger)
+        watched = readers[:WATCHED_MAX]
 
         # These sources run side by side, while this greenlet reads the queues.
         inspecting = sources.spawn(self._inspect, asked, askable[:WORKERS_MAX], watched)
@@ -156,7 +162,8 @@ class BrokerFactFinder(UseCases):
         inspected = {asked.name_of(node) for node in (*nodes[:WORKERS_MAX], *watched)}
         unasked = everyone - inspected
         facts = self._of_workers(asked, ledger, instances, inspection, queues, unasked=unasked)
-        facts = replace(facts, gaps=(*self._gaps_without_leader(asked), *_gaps(nodes, inspection)))
+        gaps = (*_gaps(nodes, inspection), *_unasked(len(readers), WATCHED_MAX))
+        facts = replace(facts, gaps=(*self._gaps_without_leader(asked), *gaps))
         reading = sources.spawn(self._stack_facts.stacks, facts, deadline - time.monotonic())
         workers = self._history_facts.workers(asked, facts, timeout_s=deadline - time.monotonic())
         sources.join(timeout=max(0.0, deadline - time.monotonic()))
@@ -237,7 +244,7 @@ class BrokerFactFinder(UseCases):
             drops=self._drops_after(asked, inspection.redis, queues),
             missed_at=ledger.missed_at,
             rabbitmq_version=inspection.rabbitmq_version,
-            queues=tuple(_with_done(asked, each, workers, by_node, now) for each in queues),
+            queues=tuple(_with_done(asked, queues, workers, by_node, now)),
             instances=asked.instances,
             workers=tuple(workers),
             tasks=self._not_cancelled(seen.troubled(tasks, now, name_of)),
@@ -271,7 +278,7 @@ class BrokerFactFinder(UseCases):
         applications = filter(None, (self._find_application(None, each) for each in apps))
         names = {name for each in applications for name in each.tasks}
         names |= self._unmanaged_workers.watched_tasks(asked.broker)
-        names |= {name for each in workers for name in each.registered}
+        names |= set[str]().union(*{each.registered for each in workers})
         return frozenset(names)
 
     def _app_sizes(self) -> Counter[str]:
@@ -326,14 +333,16 @@ class BrokerFactFinder(UseCases):
         there = filter(None, map(self._records.instance, asked.there.consumers))
         return sorted(there, key=lambda each: (not asked.concerns(each.name), each.name))
 
-    def _watched_to_ask(self, asked: Asked) -> list[str]:
+    def _watched_to_ask(self, asked: Asked, ledger: TaskLedger) -> list[str]:
         """Return the watched workers that can read a question. The others log an error for each."""
         if self._unmanaged_workers.has_deaf_worker:
             return []
         now = self._clock.wall()
         pasts = self._unmanaged_workers.watched_pasts(asked.broker)
         present = [it for it in pasts if it.profile and it.presence(now) is not Presence.GONE]
-        return [each.node for each in present if asked.concerns(each.node)][:WATCHED_MAX]
+        concerned = [each for each in present if asked.concerns(each.node)]
+        by_node = workers_seen(ledger.recents.held(), now)
+        return most_doubtful_first(concerned, by_node, self._queue_facts.backlogged(), now)
 
     def _inspect(
         self, asked: Asked, instances: Iterable[Instance], watched: Sequence[str]
@@ -385,20 +394,20 @@ class BrokerFactFinder(UseCases):
 
 def _with_done(
     asked: Asked,
-    queue: QueueFacts,
-    workers: Iterable[WorkerFacts],
+    queues: Iterable[QueueFacts],
+    workers: Sequence[WorkerFacts],
     by_node: Mapping[str, WorkerSeen],
     now: float,
-) -> QueueFacts:
-    """Return a queue with its count of finished tasks, including those of an unknown queue."""
-    names = {name for each in workers if queue.name in each.queues for name in each.names}
-    began = [
-        moment
-        for node, each in by_node.items()
-        if asked.name_of(node) in names
-        for moment in each.done_of(queue.name)
-    ]
-    return replace(queue, done_lately=len(began), per_minute=per_minute(began, now))
+) -> Iterator[QueueFacts]:
+    """Yield each queue with its count of finished tasks, including those of an unknown queue."""
+    by_name: dict[str, list[WorkerSeen]] = {}
+    for node, events in by_node.items():
+        by_name.setdefault(asked.name_of(node), []).append(events)
+    for queue in queues:
+        names = {name for each in workers if queue.name in each.queues for name in each.names}
+        of_workers = (each for name in names for each in by_name.get(name, ()))
+        began = [moment for each in of_workers for moment in each.done_of(queue.name)]
+        yield replace(queue, done_lately=len(began), per_minute=per_minute(began, now))
 
 
 def _gaps(nodes: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
@@ -408,8 +417,9 @@ def _gaps(nodes: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
         names = listed([node.partition("@")[0] for node in silent])
         why = "the application is still loading" if inspection.is_loading else "no answer in time"
         gaps.append(f"the state of {names} ({why})")
-    if len(nodes) > WORKERS_MAX:
-        gaps.append(
-            f"the state of {len(nodes) - WORKERS_MAX} more workers (only {WORKERS_MAX} were asked)"
-        )
-    return tuple(gaps)
+    return (*gaps, *_unasked(len(nodes), WORKERS_MAX))
+
+
+def _unasked(workers: int, most: int) -> Iterator[str]:
+    if workers > most:
+        yield f"the state of {workers - most} more workers (only {most} were asked)"

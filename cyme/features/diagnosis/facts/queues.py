@@ -64,6 +64,10 @@ class QueueFactFinder(UseCases):
         self._remembered: Latest[tuple[str, str], None] = Latest(REMEMBERED_MAX)
         self._pasts: Latest[object, StrayPasts] = Latest(LISTENERS_MAX)
 
+    def backlogged(self) -> set[str]:
+        """Return the names of the queues in which tasks waited at the last poll."""
+        return {row.name for row in self._queue_monitor.known() if row.waiting}
+
     def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
         """Return the facts of the queues, by default with the direct queues of ``stopped``.
 

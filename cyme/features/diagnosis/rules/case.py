@@ -54,12 +54,7 @@ class Case:
 
     @classmethod
     def of(cls, facts: Facts, queue: QueueFacts) -> Case:
-        workers = (
-            each
-            for each in facts.workers
-            if queue.name in each.queues or (each.answer and queue.name in each.answer.queues)
-        )
-        return cls(facts, queue, tuple(workers))
+        return cls(facts, queue, tuple(facts.workers_by_queue.get(queue.name, ())))
 
     @cached_property
     def running(self) -> tuple[WorkerFacts, ...]:

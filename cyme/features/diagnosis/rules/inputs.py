@@ -6,7 +6,7 @@ An unknown value is None, never 0.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
@@ -456,7 +456,7 @@ class DueStep:
     is_open: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Facts:
     """The facts about one broker, its queues and their workers.
 
@@ -549,6 +549,15 @@ class Facts:
     periodic: frozenset[str] = frozenset()
     timed: Mapping[str, float] = field(default_factory=dict)
     piles: Mapping[str, Pile] = field(default_factory=dict)
+
+    @cached_property
+    def workers_by_queue(self) -> Mapping[str, Sequence[WorkerFacts]]:
+        """The workers whose record or whose own answer names each queue."""
+        by_queue: dict[str, list[WorkerFacts]] = {}
+        for each in self.workers:
+            for queue in {*each.queues, *(each.answer.queues if each.answer else ())}:
+                by_queue.setdefault(queue, []).append(each)
+        return by_queue
 
     @property
     def concerned(self) -> list[WorkerFacts]:

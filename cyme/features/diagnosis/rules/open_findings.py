@@ -97,7 +97,8 @@ def _lasts(earlier: _Open, facts: Facts, fresh: Collection[Finding]) -> bool:
     finding = earlier.finding
     if earlier.is_of_outage or _is_replaced(finding, fresh):
         return False
-    silent = {it.instance for it in facts.workers if it.runs and not (it.answer or it.is_silent)}
+    awaited = (it for it in facts.workers if it.is_asked or not it.is_heard)
+    silent = {it.instance for it in awaited if it.runs and not (it.answer or it.is_silent)}
     if facts.failure or silent & earlier.answered:
         return True
     queue = next((each for each in facts.queues if each.name == finding.queue), None)

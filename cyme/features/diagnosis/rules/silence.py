@@ -44,4 +44,6 @@ def _is_mute(facts: Facts, worker: WorkerFacts) -> bool:
         return any(
             it.name == UNREPORTED and facts.age(it.began_at) > limit_s for it in worker.active
         )
+    if worker.is_heard and not worker.is_asked:  # as in a large fleet; its events are the evidence
+        return False
     return worker.is_watched  # a supervisor polls its own worker, and reports it as unresponsive

@@ -14,9 +14,11 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from bisect import bisect_right, insort_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from math import inf
+from operator import itemgetter
 from typing import Final
 
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
@@ -42,15 +44,31 @@ SUCCESSOR_DELAY_S: Final = 10.0
 #: A shutdown may take this many seconds after the last task.
 USUAL_SHUTDOWN_S_MAX: Final = 60.0
 
+_NO_PROFILE: Final = WorkerProfile()
 _DIED: Final = "has ended without a shutdown, or has lost the broker"
 _GONE: Final = frozenset(InstanceState) - {InstanceState.RUNNING, InstanceState.STARTING}
 
 
 def watched_queues(past: WorkerPast, answer: WorkerAnswer | None = None) -> frozenset[str]:
     """Return the queues of a worker that outlive it."""
-    profile = past.profile or WorkerProfile()
+    profile = past.profile or _NO_PROFILE
     own = set(profile.queues) - set(profile.lasting_queues)
     return frozenset((answer or profile).queues) - own
+
+
+def most_doubtful_first(
+    pasts: Iterable[WorkerPast], by_node: Mapping[str, WorkerSeen], backlogged: Set[str], now: float
+) -> list[str]:
+    """Return node names in the order in which a diagnosis needs answers, if it cannot ask all."""
+
+    def rank(past: WorkerPast) -> tuple[bool, float]:
+        is_heard = past.heard is not None and past.heard.is_heard
+        began = [it.began_at for it in by_node.get(past.node, WorkerSeen()).tasks if it.began_at]
+        # An idle worker needs an explanation only if tasks wait for it.
+        if_idle = inf if backlogged.isdisjoint(watched_queues(past)) else -inf
+        return is_heard and past.presence(now) is Presence.RUNNING, min(began, default=if_idle)
+
+    return [each.node for each in sorted(pasts, key=rank)]
 
 
 def watched_workers(
@@ -164,11 +182,12 @@ def _families(pasts: Sequence[WorkerPast]) -> list[list[WorkerPast]]:
     for past in sorted(pasts, key=lambda each: each.began_at):
         key = watched_queues(past)
         if past.profile is None:
-            before = (each for each in ends if 0 <= past.began_at - each[0] < LATELY_S)
-            _, key = max(before, key=lambda each: each[0], default=(0.0, key))
+            before = bisect_right(ends, past.began_at, key=itemgetter(0))
+            if before and past.began_at - ends[before - 1][0] < LATELY_S:
+                key = ends[before - 1][1]
         families.setdefault(key, []).append(past)
-        if past.is_lost or past.left_at is not None:
-            ends.append((past.left_at or past.seen_at, key))
+        if past.has_ended:
+            insort_left(ends, (past.left_at or past.seen_at, key), key=itemgetter(0))
     return list(families.values())
 
 
@@ -184,7 +203,7 @@ def _in_a_row(lives: Sequence[Life]) -> list[Life]:
 def _facts(
     app: str, past: WorkerPast, answer: WorkerAnswer | None, events: WorkerSeen, now: float
 ) -> WorkerFacts:
-    profile = past.profile or WorkerProfile()
+    profile = past.profile or _NO_PROFILE
     worker = WorkerFacts(
         instance=past.node,
         app=app,
