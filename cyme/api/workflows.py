@@ -80,7 +80,10 @@ class WorkflowRowReply(Struct, frozen=True, kw_only=True):
 
 
 class WorkflowReply(Struct, frozen=True, kw_only=True):
-    """A workflow. It is not whole if it has over 50,000 tasks, or if a branch did not answer."""
+    """A workflow. Its state is ``UNKNOWN`` if the events of its open steps may have been dropped.
+
+    It is not whole if it has over 50,000 tasks, if a branch did not answer, or after such a drop.
+    """
 
     uuid: str
     state: str

@@ -91,10 +91,10 @@ def print_rows(
         usual = f"There are no {'such ' if is_part else ''}{kind.plural}{of_app}."
         session.info("The recorded periods have no match." if missing else nothing or usual)
     if missing and form.name not in {"json", "yaml"}:
-        _warn_of_periods(session, missing)
+        warn_of_periods(session, missing)
 
 
-def _warn_of_periods(session: Session, periods: Sequence[Row]) -> None:
+def warn_of_periods(session: Session, periods: Sequence[Row]) -> None:
     for each in periods[-PERIODS_SHOWN_MAX:]:
         since, until = date_time(each["since"]), date_time(each["until"])
         session.warn(f"The time from {since} to {until} may be missing: {each['detail']}.")

@@ -30,7 +30,7 @@ def lines_of(session: Session, uuid: str) -> Iterator[str]:
     with suppress(ClientError):
         workflow = session.patient_client.workflow(uuid)
         if workflow["progress"]["total"] > 1:
-            part = "" if workflow["is_whole"] else " (some tasks are missing)"
+            part = "" if workflow["is_whole"] else " (some tasks may be missing)"
             yield f"workflow: {progress_text(workflow['progress'])}{part}"
             rows = [_row(each, uuid) for each in workflow["rows"]]
             yield from table(session, _COLUMNS, rows, indent="  ")

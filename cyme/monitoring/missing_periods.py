@@ -8,6 +8,7 @@ missing, whatever the cause. A loss that the writer notices is a span with a rea
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -69,6 +70,16 @@ class Span(NamedTuple):
     def lacks_counts(self) -> bool:
         """Whether counts and failures may be missing, and not only rows of successful tasks."""
         return self.reason not in {"", Reason.ROWS_DROPPED}
+
+    @property
+    def lacks_events(self) -> bool:
+        """Whether the ledger lacks something too, and not only the history."""
+        return self.reason == Reason.EVENTS_DROPPED
+
+    @property
+    def period(self) -> str:
+        since, until = (datetime.fromtimestamp(each, UTC) for each in (self.since, self.until))
+        return f"from {since:%H:%M:%S} to {until:%H:%M:%S} UTC"
 
 
 class Drops:

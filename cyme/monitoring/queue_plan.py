@@ -37,22 +37,25 @@ class Consumption:
     Attributes:
         taken: How many messages they took since some moment in the past; None if not known.
         unassigned: How many more they took since then whose queue is not known.
+        shed: How many events were dropped since then.
     """
 
     nodes: frozenset[str] = frozenset()
     taken: int | None = None
     unassigned: int = 0
+    shed: int = 0
 
     def taken_since(self, before: Consumption) -> int | None:
         """Return how many messages were taken meanwhile; None if that is not known."""
         if self.taken is None or before.taken is None or self.taken < before.taken:
             return None  # a count that fell was reset
         is_comparable = (self.nodes, self.unassigned) == (before.nodes, before.unassigned)
-        return self.taken - before.taken if is_comparable else None
+        return self.taken - before.taken if is_comparable and self.shed == before.shed else None
 
     def at_most(self) -> Consumption:
         """Return this as if all tasks whose queue is not known had come from this queue."""
-        return Consumption(self.nodes, None if self.taken is None else self.taken + self.unassigned)
+        taken = None if self.taken is None else self.taken + self.unassigned
+        return Consumption(self.nodes, taken, shed=self.shed)
 
 
 def queues_by_broker(

@@ -299,4 +299,5 @@ class QueueMonitor(PeriodicTask):
         by_node, ledger = self._by_node(key, queues), self._ledger(key)
         heard = {each.node for each in ledger.workers(self.clock.wall()) if each.is_heard}
         counts, unplaced = ledger.counters.received_by(by_node), ledger.unplaced()
-        return consumption_of(queues.queues, by_node, counts, unplaced, heard)
+        by_queue = consumption_of(queues.queues, by_node, counts, unplaced, heard)
+        return {queue: replace(each, shed=ledger.shed) for queue, each in by_queue.items()}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 import msgspec
@@ -11,6 +11,7 @@ from cyme.application.launch import broker_of
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotSupported
+from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import BrokerUse, Reason, Span, explained, uncovered, within
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
@@ -18,6 +19,11 @@ from cyme.reports.tasks import TASK_QUERY_TIMEOUT_S
 
 #: A span that still lasts is reported as this much longer, in seconds, because clocks differ.
 AHEAD_S: Final = 3600.0
+
+#: The timeout for branches to name their drops, in seconds.
+DROPS_TIMEOUT_S: Final = 1.0
+
+_OF_OVERLOAD: Final = frozenset({Reason.DROPPED, Reason.ROWS_DROPPED, Reason.EVENTS_DROPPED})
 
 
 class _Coverage(msgspec.Struct):
@@ -54,18 +60,47 @@ class MissingPeriods(UseCases):
             causes.append(Span(0.0, now, Reason.TURNED_OFF))
         kept_since = now - min((each.kept_s for each in parts if each.kept_s), default=now)
         gaps = (explained(gap, causes) for use in uses for gap in uncovered(use, spans, now))
-        periods = within([*gaps, *(each for each in spans if each.reason)], kept_since, now)
+        losses = self._of_brokers(spans, uses)
+        periods = within([*gaps, *losses], kept_since, now)
+        if kept_since == now:  # without a history, the lists still have the recent tasks
+            periods += losses
         if since is not None or until is not None:
             periods += [Span(each.created_at, kept_since, Reason.EXPIRED) for each in uses]
         periods = within(periods, since or 0.0, now if until is None else until)
         # A question for exactly the time that is kept was asked a moment ago.
         return [it for it in periods if it.reason != Reason.EXPIRED or it.until - it.since > 1]
 
+    def drops(self, among: Iterable[BranchId] | None = None) -> list[Span]:
+        """Return the periods that the history lacks because tasks came too fast."""
+        asked = list(self._telemetry.copies.needed() if among is None else among)
+        answers = self._peers.ask_all(asked, self.history_spans_here, timeout_s=DROPS_TIMEOUT_S)
+        parts = (msgspec.msgpack.decode(each, type=_Coverage) for each in answers.values())
+        return [each for part in parts for each in part.spans if each.reason in _OF_OVERLOAD]
+
+    def recent_drops(self, app: str, *, since: float) -> list[Span]:
+        """Return the drops that the event leaders remember of an app. That reads no disk."""
+        sources = sorted(self._telemetry.collecting.sources() & {*self._peers.present()})
+        answers = self._peers.ask_all(
+            sources, self.drops_here, since=since, timeout_s=DROPS_TIMEOUT_S
+        )
+        parts = (msgspec.msgpack.decode(each, type=list[Span]) for each in answers.values())
+        drops = [each for part in parts for each in part]
+        return self._of_brokers(drops, self._uses([app])) if drops else []
+
+    @remote(writes=False)
+    def drops_here(self, since: float) -> bytes:
+        return msgspec.msgpack.encode(self._telemetry.history.drops.since(since))
+
+    def _of_brokers(self, spans: Iterable[Span], uses: Iterable[BrokerUse]) -> list[Span]:
+        """Return the losses, without those of a broker that only other apps use."""
+        others = {each.broker for each in self._uses(None)} - {each.broker for each in uses}
+        return [each for each in spans if each.reason and each.broker not in others]
+
     @remote(writes=False)
     def history_spans_here(self, *, timeout_s: float) -> bytes:
         history = self._telemetry.history
         if history.writer is None:
-            return msgspec.msgpack.encode(_Coverage([], 0.0))
+            return msgspec.msgpack.encode(_Coverage(history.drops.since(0.0), 0.0))
         lasting = [each._replace(until=each.until + AHEAD_S) for each in history.listening()]
         spans, _ = history.spans(timeout_s=timeout_s)
         return msgspec.msgpack.encode(_Coverage([*spans, *lasting], history.writer.kept_s))

@@ -297,8 +297,12 @@ class Service:
         self._workflow_facts = facts = WorkflowFacts(context, reports, telemetry)
         self._chords = Chords(context, facts, applications, gateway)
         self.task_retries = TaskRetries(context, self._chords, retry_facts, telemetry, gateway)
-        self.workflow_lists = WorkflowLists(context, facts, reports, telemetry)
-        self.workflows = Workflows(context, facts, self.task_retries, self._chords, cancelled)
+        self.workflow_lists = WorkflowLists(
+            context, facts, reports, telemetry, self.missing_periods
+        )
+        self.workflows = Workflows(
+            context, facts, self.task_retries, self._chords, cancelled, self.missing_periods
+        )
         self.retries_by_id = RetriesById(
             context, self.task_retries, retry_facts, self.workflows, reports, cancelled
         )
@@ -407,6 +411,7 @@ class Service:
             brokers,
             parts.gateway,
             machine,
+            self.missing_periods,
         )
         self._release_facts = facts = ReleaseFacts(context, reports, parts.supervisor, brokers)
         self.release_checks = checks = ReleaseChecks(
@@ -416,7 +421,9 @@ class Service:
             context, self.limits, reports, parts.browser, self.unmanaged_workers
         )
         self._stand_ins = stand_ins = StandIns(context, self.branches, self.instances)
-        tasks = TrialTasks(context, facts, reports, brokers, self.error_reports)
+        tasks = TrialTasks(
+            context, facts, reports, brokers, self.error_reports, self.missing_periods
+        )
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
             context,

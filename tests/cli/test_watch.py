@@ -246,3 +246,13 @@ def test_a_large_fleet_is_seldom_surveyed_and_its_list_follows_the_events(watchi
     for number in range(6):
         fleet(WorkerEvent(f"pod@{number}", watching.clock.wall(), online=False))
     assert watching.surveys.pings - before == 2
+
+
+def test_status_why_and_the_lists_name_a_period_of_dropped_events(watching, fleet, url, cli):
+    watching.listeners.listening[watching.service.parts.default_broker.url].on_shed(7)
+    assert "some tasks from" in cli("why", code=Exit.UNREACHABLE).out
+    assert "counts are too low" in cli("status", code=Exit.FAILED).out
+    assert "counts are too low" in cli("get tasks").err
+    for _ in range(20):
+        fleet()
+    assert "but Cyme dropped task events from" in cli("status").out

@@ -194,3 +194,17 @@ def test_a_retry_by_filter_reopens_the_chords_that_it_can(town, refusal):
     eventually(lambda: retries.retries()[0].ended_at)
     assert (kept.sent, retries.retries()[0].in_chord) == ({"m0"}, bool(refusal))
     assert any(house.tasks.reopened for house in town) is (refusal is None)
+
+
+def test_a_workflow_whose_callback_may_be_dropped_is_not_listed_as_running(town):
+    leader, other = collector(town)
+    run(leader, "m", at=WALL_S - 30, group="G", plan=IN_CHORD)
+    page = other.service.workflow_lists.page
+    assert len(page(TaskFilter(), "STARTED").workflows) == 1
+    leader.listeners.listening[BROKER.url].on_shed(3)
+    assert page(TaskFilter(), "STARTED").workflows == []
+    (listed,), shown = (
+        page(TaskFilter(), None).workflows,
+        other.service.workflows.show("G", members=3),
+    )
+    assert (listed.state, shown.state, shown.is_whole) == ("UNKNOWN", "UNKNOWN", False)

@@ -21,9 +21,10 @@ from cyme.cli.cells import when
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
-from cyme.cli.printing import form_of, print_rows, table
+from cyme.cli.printing import form_of, print_rows, table, warn_of_periods
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import vitals
+from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
@@ -153,6 +154,7 @@ def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool
             raise
         return False
     performance.warn_of_missing(session, rows[0])
+    warn_of_periods(session, read_missing_periods(session, RowFilter(since=hours * 3600.0)) or ())
     if not form_of(session).is_table:
         print_rows(session, performance.NAMES, rows, single=len(rows) == 1)
         return True

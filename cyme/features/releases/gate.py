@@ -1,6 +1,7 @@
 """Runs the gate of a release on its first worker.
 
-A gate shows nothing about the release if the broker was down meanwhile, so it is then repeated.
+A gate shows nothing about the release if the broker was down meanwhile, so it is then repeated. The
+same goes for a gate without an outcome whose events may have been dropped.
 """
 
 from __future__ import annotations
@@ -35,6 +36,8 @@ from cyme.models.records import (
     Release,
 )
 from cyme.models.tasks import TaskOutcome, TaskRequest, TaskState
+from cyme.monitoring.missing_periods import Span
+from cyme.reports.missing_periods import MissingPeriods
 from cyme.reports.tasks import TaskReports
 from cyme.supervisor.interfaces import Machine
 from cyme.worker_protocol.local_channel import RUN_COMMAND
@@ -49,6 +52,10 @@ GATE_POLL_S = 0.5
 RESEND_S = 10.0
 GATES_MAX = 3
 
+#: A gate is repeated once no event has been dropped for ``RESEND_S``. Cyme gives up when the
+#: drops have lasted this many seconds.
+BLIND_S_MAX = 300.0
+
 #: A failure counts after this many checks, by which the branch has noticed a broker that is down.
 CONFIRMING_POLLS = 4
 
@@ -62,6 +69,7 @@ class Gate(UseCases):
     _brokers: Brokers
     _gateway: TaskGateway
     _machine: Machine
+    _missing_periods: MissingPeriods
 
     def runs(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
         """Send the gate to a worker, and yield its progress until it has ended."""
@@ -90,6 +98,8 @@ class Gate(UseCases):
             yield GateRun(has_ended=True, error=f"it cannot be sent: {exc.detail}")
 
     def _follow(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
+        since = self._clock.wall()
+        drop: Span | None = None
         ids = [self._send(app, release, instance)]
         sent_at = free_at = self._clock.monotonic()
         while True:
@@ -101,6 +111,14 @@ class Gate(UseCases):
                     yield GateRun(has_ended=True, error=why)
                     return
             now = self._clock.monotonic()
+            if drop := self._last_drop(app, since) or drop:
+                if drop.until - max(since, drop.since) > BLIND_S_MAX:
+                    yield GateRun(has_ended=True, error=_unseen(drop))
+                    return
+                if self._clock.wall() - drop.until >= RESEND_S:
+                    return
+                yield GateRun()
+                continue
             has_begun = TaskState.STARTED in states
             tasks = self._workers.running_tasks(instance.name, app.name)
             is_idle = tasks is not None and not tasks.count
@@ -112,6 +130,10 @@ class Gate(UseCases):
                 ids.append(self._send(app, release, instance))
                 sent_at = now
             yield GateRun(runs_s=now - free_at)
+
+    def _last_drop(self, app: App, since: float) -> Span | None:
+        drops = self._missing_periods.recent_drops(app.name, since=since)
+        return max(drops, key=lambda each: each.until, default=None)
 
     def _send(self, app: App, release: Release, instance: Instance) -> str:
         """Send the gate to one instance. The new code sends it, as the old may lack the task."""
@@ -153,6 +175,13 @@ class Gate(UseCases):
             if outcome.state.is_final:
                 return outcome.state, _error_of(outcome)
         return state, ""
+
+
+def _unseen(drop: Span) -> str:
+    return (
+        f"Cyme cannot tell how it ended, because its record lacks tasks {drop.period}. With a "
+        "result backend, a gate needs no events"
+    )
 
 
 def _error_of(outcome: TaskOutcome) -> str:

@@ -19,6 +19,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.releases.facts import ReleaseFacts
 from cyme.features.releases.rules import errors, pace
+from cyme.features.releases.rules.dropped_events import despite
 from cyme.features.releases.rules.fleet import Fleet
 from cyme.features.releases.rules.task_comparison import (
     COMPARED_MAX,
@@ -48,10 +49,12 @@ from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.kinds import EPISODE_S
+from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance import worker_releases
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.errors import ErrorReports
+from cyme.reports.missing_periods import MissingPeriods
 from cyme.reports.tasks import TaskReports
 
 #: Tasks are compared this often, in seconds.
@@ -91,6 +94,7 @@ class _Memory:
     #: By instance, the names of which its new worker has ended a task, by its own count.
     counted: dict[str, set[str]] = field(default_factory=dict)
     counted_at: float = -inf
+    drops: list[Span] = field(default_factory=list)  # kept, because their branch may fall silent
     comparison: Comparison = field(default_factory=Comparison)
     compared_step: Release | None = None
     compared_at: float = 0.0
@@ -110,6 +114,7 @@ class TrialTasks(UseCases):
     _task_reports: TaskReports
     _brokers: Brokers
     _error_reports: ErrorReports
+    _missing_periods: MissingPeriods
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -119,9 +124,11 @@ class TrialTasks(UseCases):
         self._memories.pop(app, None)
 
     def default_watch_s(self, app: str) -> float:
-        lately = TaskFilter(apps=(app,), since=self._clock.wall() - EARLIER_S)
+        since = self._clock.wall() - EARLIER_S
+        lately = TaskFilter(apps=(app,), since=since)
         tasks = self._task_reports.count(lately)
         is_quiet = tasks.is_exact and tasks.count < QUIET_TASKS
+        is_quiet = is_quiet and not self._missing_periods.recent_drops(app, since=since)
         return QUIET_WATCH_S if is_quiet else releases.WATCH_S
 
     def compared(self, release: Release, fleet: Fleet) -> Comparison:
@@ -135,7 +142,10 @@ class TrialTasks(UseCases):
             comparison = self._confirmed(fleet, comparison, memory)
             # The next comparison uses the counts. By then the events of those tasks have come.
             self._count(release, fleet, comparison, memory)
-            memory.comparison = replace(comparison, errors=self._errors(release, fleet))
+            comparison = replace(comparison, errors=self._errors(release, fleet))
+            drops = self._missing_periods.recent_drops(release.app, since=release.created_at)
+            memory.drops = within([*memory.drops, *drops], release.created_at, inf)
+            memory.comparison = despite(comparison, memory.drops, self._clock.wall())
             memory.compared_step = release
             memory.compared_at = self._clock.monotonic()
         return memory.comparison

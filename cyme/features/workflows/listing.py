@@ -21,12 +21,14 @@ from cyme.features.workflows.rules import listing
 from cyme.features.workflows.rules.listing import Summary
 from cyme.features.workflows.rules.shape import FAILED, SUCCESS
 from cyme.models.records import BranchId
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.positions import moment_at, position_of
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.task_lists import PAGE_MAX, task_list
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, key_of
 from cyme.peers.remote import remote
+from cyme.reports.missing_periods import MissingPeriods
 from cyme.reports.tasks import YIELD_S, TaskReports
 
 LIMIT_DEFAULT: Final = 25
@@ -71,6 +73,7 @@ class WorkflowLists(UseCases):
     _facts: WorkflowFacts
     _task_reports: TaskReports
     _telemetry: TaskMonitor
+    _missing_periods: MissingPeriods
 
     def page(self, wanted: TaskFilter, state: str | None) -> WorkflowList:
         """Return the workflows in a state that have a matching task."""
@@ -87,6 +90,7 @@ class WorkflowLists(UseCases):
         cursor = max((each.cursor for each in parts.values() if each.cursor), default=None)
         leads = chain.from_iterable(each.leads for each in parts.values())
         leads_left = sorted(each for each in leads if each.position >= (cursor or 0))
+        drops = self._missing_periods.drops(parts) if leads_left else []
         ends_at = self._clock.monotonic() + PAGE_S
         summaries: dict[str, Summary] = {}
         covered: set[str] = set()
@@ -105,7 +109,7 @@ class WorkflowLists(UseCases):
             if not (gathered.tasks or gathered.is_whole):
                 raise Unavailable("The task history did not answer in time. Try again.")
             covered.add(lead.key)
-            summary = self._summary(gathered, list(parts), covered)
+            summary = self._summary(gathered, list(parts), covered, drops)
             if summary and summary.progress.total > 1 and state in {None, summary.state}:
                 summaries.setdefault(summary.uuid, summary)
             if len(summaries) >= wanted.limit or self._clock.monotonic() > ends_at:
@@ -119,7 +123,7 @@ class WorkflowLists(UseCases):
         )
 
     def _summary(
-        self, gathered: Gathered, branches: list[BranchId], covered: set[str]
+        self, gathered: Gathered, branches: list[BranchId], covered: set[str], drops: list[Span]
     ) -> Summary | None:
         """Return the row of a lead's workflow, and add the keys of its tasks to ``covered``."""
         tasks = list(gathered.tasks.values())
@@ -130,11 +134,12 @@ class WorkflowLists(UseCases):
         is_whole = gathered.is_whole and set(branches) >= set(self._telemetry.copies.needed())
         summary = listing.summary_of(tasks, is_whole=is_whole, now=self._clock.wall())
         if gathered.is_whole or len(tasks) <= ARRANGED_MAX:
-            return summary
+            return listing.with_drops(summary, tasks, drops)
         parts = self._peers.ask_all(
             branches, self.workflow_tally_here, timeout_s=SUMMARY_S, ties=ties
         )
-        return listing.with_tallies(summary, chain.from_iterable(parts.values()))
+        tallies = [*chain.from_iterable(parts.values())]
+        return listing.with_drops(listing.with_tallies(summary, tallies), tasks, drops, tallies)
 
     @remote(writes=False)
     def workflow_leads_here(

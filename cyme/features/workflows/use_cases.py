@@ -19,7 +19,7 @@ from cyme.features.retrying.rules import TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
 from cyme.features.workflows.chords import CONTINUE_TIMEOUT_S, WORKFLOW_TIMEOUT_S, Chords
 from cyme.features.workflows.facts import WorkflowFacts
-from cyme.features.workflows.rules import continuing
+from cyme.features.workflows.rules import continuing, gaps
 from cyme.features.workflows.rules.drawing import Row, period_of, rows_of
 from cyme.features.workflows.rules.relatives import Relatives, relatives_of
 from cyme.features.workflows.rules.shape import Progress, Shape, progress_of, shape_of
@@ -29,6 +29,7 @@ from cyme.models.tasks import KeptDetails
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import workflow_task
 from cyme.peers.remote import remote
+from cyme.reports.missing_periods import MissingPeriods
 from cyme.reports.tasks import SELECTED_MAX
 
 #: The details of one task count this many of its relatives, because the page polls them.
@@ -75,19 +76,26 @@ class Workflows(UseCases):
     _retries: TaskRetries
     _chords: Chords
     _cancelled: CancelledTasks
+    _missing_periods: MissingPeriods
 
     def show(self, uuid: str, *, members: int) -> Workflow:
         """Return the workflow of a task or a group, with at most ``members`` of each group."""
         shape, is_whole = self._shape(uuid)
         now, progress = self._clock.wall(), progress_of(shape.steps.values())
         began_at, ended_at = period_of(shape.steps.values(), now) or (now, now)
+        tasks = [
+            *(step.task for step in shape.steps.values() if step.task),
+            *shape.unlocks.values(),
+        ]
+        drops = self._missing_periods.drops()
+        is_unknown = gaps.may_have_ended(progress.state, tasks, drops)
         return Workflow(
             uuid=uuid,
-            state=progress.state,
+            state=gaps.UNKNOWN if is_unknown else progress.state,
             began_at=began_at,
             ended_at=ended_at,
             progress=progress,
-            is_whole=is_whole,
+            is_whole=is_whole and not (is_unknown or gaps.may_lack_tasks(tasks, drops)),
             may_continue=continuing.may_continue(shape),
             rows=rows_of(shape, focus=uuid, members=members, now=now),
         )

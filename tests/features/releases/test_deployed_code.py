@@ -9,12 +9,14 @@ import pytest
 from cyme.application.locations import targets_of
 from cyme.application.released import wanted_spec
 from cyme.errors import WorkerStartFailed
+from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.releases import gate
 from cyme.models.application import Application
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import ReleaseState
 from cyme.models.releases import OPEN, CodeLocation, RolloutOptions
 from cyme.models.workers import FinishingTask, WorkerProgress
+from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.vitals import TaskSighting
 from tests.controller.town import Town
 from tests.waiting import eventually
@@ -315,6 +317,49 @@ def test_a_gate_is_repeated_if_its_broker_was_down(shop, monkeypatch):
     monkeypatch.setattr(house.tasks, "send_by_application", send)
     monkeypatch.setattr(house.service.task_reports, "find", find)
     assert (shop.end().state, len(sent)) == ("done", 2)
+
+
+def drop_events(shop, for_s=1.0):
+    """Let the event leader drop events from now on, and let that time pass."""
+    for house in shop.town:
+        now, telemetry = house.clock.wall(), house.service.telemetry
+        if house.records.branch_id in telemetry.collecting.leaders():
+            telemetry.history.note_loss(Span(now, now + for_s, Reason.EVENTS_DROPPED.value))
+        house.clock.advance(for_s)
+
+
+@pytest.mark.parametrize(("is_strict", "state"), [(False, "done"), (True, "reverted")])
+def test_dropped_events_are_a_doubt_of_a_deploy(shop, is_strict, state):
+    shop.deploy("v2", is_strict=is_strict)
+    drop_events(shop)
+    for house in shop.town:
+        house.service.diagnoses.of_app = lambda _: Diagnosis()
+    release = shop.end()
+    assert (release.state, "could not compare all tasks" in release.doubts[0]) == (state, True)
+
+
+@pytest.mark.parametrize(
+    ("for_s", "words"), [(60.0, "passed the gate"), (400.0, "cannot tell how it ended")]
+)
+def test_a_gate_is_repeated_when_events_are_no_longer_dropped(shop, monkeypatch, for_s, words):
+    monkeypatch.setattr(gate, "GATE_POLL_S", 0.001)
+    shop.deploy("v2", gate="selftest")
+    house = shop.town[f"b{shop.until(ReleaseState.FIRST).first[1]}"]
+    sent = []
+
+    def find(uuid):
+        return TaskSighting(uuid=uuid, state="STARTED" if uuid == sent[0] else "SUCCESS")
+
+    monkeypatch.setattr(house.tasks, "send_by_application", lambda _, it, **__: sent.append(it.id))
+    monkeypatch.setattr(house.service.task_reports, "find", find)
+    for each in shop.town:
+        each.service.diagnoses.of_app = lambda _: Diagnosis()
+    eventually(lambda: shop.step() and sent, 10)
+    drop_events(shop, for_s)
+    gevent.sleep(0.05)
+    assert len(sent) == 1
+    house.clock.advance(gate.RESEND_S)
+    assert words in shop.end().reason
 
 
 def test_a_release_names_the_task_that_keeps_a_worker_from_restarting(shop):

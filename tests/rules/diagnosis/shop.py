@@ -4,6 +4,7 @@ import random
 from collections import Counter, deque
 from dataclasses import dataclass, field, replace
 from itertools import count
+from math import inf
 
 from cyme.features.diagnosis.rules import accounts, piles, seen, timed
 from cyme.features.diagnosis.rules.backlog import Backlog
@@ -16,6 +17,7 @@ from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
 from cyme.monitoring.errors.record import ErrorRecord
+from cyme.monitoring.missing_periods import Drops, Reason, Span
 from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.seen_workers import per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -58,6 +60,7 @@ class Shop:
         self._errors = ErrorRecord()
         self._open, self._ids, self._taken = OpenFindings(), count(), 0
         self.schedules, self._other_queues = {}, ()
+        self.drops, self._dropped = None, Drops()  # a function that chooses the tasks to drop
 
     def ran_in(self, queue, name, run_s, times):
         """Report tasks that the worker of another queue has run."""
@@ -91,7 +94,7 @@ class Shop:
             for worker in self.workers:
                 self._work(worker)
             if (self.now - BEGIN) % 5 == 0:
-                is_heard = all(each.is_heard for each in self.workers)
+                is_heard = all(each.is_heard for each in self.workers) and not self.drops
                 self._history.note(self.now, len(self.queue), self._taken if is_heard else None)
                 self._taken = 0
             if (self.now - BEGIN) % look_every_s == 0:
@@ -133,11 +136,14 @@ class Shop:
         self._report(worker, task, task.end, runtime_s=task.run_s, **more)
 
     def _report(self, worker, task, kind, **more):
-        if worker.is_heard:
+        if self.drops and self.drops(task):
+            self._ledger.note_shed(1, self.now)
+            self._dropped.add(Span(self.now - 2, self.now, Reason.EVENTS_DROPPED))
+        elif worker.is_heard:
             node = f"{worker.name}@b1"
             event = TaskEvent(TaskEventKind(kind), task.uuid, node, self.now, task.name, **more)
             known = self._ledger.take(event, self.now)
-            if known and event.kind in ENDINGS:
+            if known and event.kind in ENDINGS and not self.drops:
                 self._errors.take(ending_of_event(known, event, "shop", 0), self.now)
 
     def _look(self):
@@ -181,7 +187,9 @@ class Shop:
                 it.name: it.outcomes.run_s.usual.typical for it in names if it.name in longest_s
             },
             longest_s=longest_s,
-            missed_at=BEGIN,
+            missed_at=self._ledger.missed_at,
+            dropped=tuple(self._dropped.since(self.now - 600)),
+            dropped_at=max((each.until for each in self._dropped.since(0)), default=-inf),
             periodic=frozenset(self.schedules),
         )
         self._backlog = self._backlog.after(self.now, Case.of(facts, queue).waiting)

@@ -173,3 +173,8 @@ ONE, OTHERS = frozenset({"w1"}), frozenset({"w1", "w2"})
 )
 def test_what_was_taken_meanwhile_is_known_if_the_same_workers_reported_all(before, now, taken):
     assert Consumption(*now).taken_since(Consumption(*before)) is taken
+
+
+def test_no_rate_spans_dropped_events():
+    after = Consumption(taken=9, shed=4).at_most()
+    assert [after.taken_since(Consumption(taken=2, shed=each)) for each in (0, 4)] == [None, 7]

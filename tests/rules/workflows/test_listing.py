@@ -3,7 +3,14 @@
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.workflows.rules.listing import state_named, summary_of, ties_of, with_tallies
+from cyme.features.workflows.rules.listing import (
+    state_named,
+    summary_of,
+    ties_of,
+    with_drops,
+    with_tallies,
+)
+from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Tally, Ties, key_of
 from tests.rules.workflows.tasks import NOW, member, plan, task, unlock
@@ -46,3 +53,21 @@ def test_a_state_has_the_words_of_the_page_and_of_celery():
     assert state_named("failed") == state_named("FAILURE") == "FAILURE"
     with pytest.raises(InvalidRequest, match="running, failed or done"):
         state_named("RETRY")
+
+
+@pytest.mark.parametrize(
+    ("second", "drop", "expected"),
+    [
+        (None, Span(15, 16, Reason.EVENTS_DROPPED), ("UNKNOWN", False)),
+        (None, Span(1, 2, Reason.EVENTS_DROPPED), ("STARTED", True)),
+        (None, Span(15, 16, Reason.ROWS_DROPPED), ("STARTED", True)),
+        ("STARTED", Span(15, 16, Reason.EVENTS_DROPPED), ("STARTED", False)),
+        ("SUCCESS", Span(50, 60, Reason.EVENTS_DROPPED), ("SUCCESS", True)),
+    ],
+)
+def test_a_workflow_does_not_count_as_running_if_its_end_may_be_dropped(second, drop, expected):
+    tasks = [task("a", plan=plan(("b", ".")))]
+    if second:
+        tasks.append(task("b", 20, second, root="a"))
+    found = with_drops(row(*tasks), tasks, [drop])
+    assert (found.state, found.is_exact) == expected

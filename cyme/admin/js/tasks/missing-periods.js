@@ -23,7 +23,9 @@ function draw(node, /** @type {Schema.MissingPeriodsReply} */ { missing_periods:
     .slice(-SHOWN_MAX)
     .map((each) => `${moment(each.since)} to ${moment(each.until)}: ${each.detail}.`);
   const latest = periods.length > SHOWN_MAX ? "; these are the latest" : "";
-  const title = `The history may lack the tasks of ${plural(periods.length, "period")}${latest}`;
+  const hasCounts = periods.every((each) => each.reason === "rows-dropped");
+  const lacks = hasCounts ? "The lists lack successful tasks of" : "The history may lack the tasks of";
+  const title = `${lacks} ${plural(periods.length, "period")}${latest}`;
   refill(node, [title, lines], () => [
     lines.length > 0 && notice({ kind: "warn", title, body: lines.map((line) => h("p", {}, line)) }),
   ]);

@@ -9,6 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from math import inf
 from typing import Final
 
 import gevent
@@ -33,6 +34,7 @@ from cyme.features.diagnosis.facts.stacks import StackFactFinder
 from cyme.features.diagnosis.rules import seen
 from cyme.features.diagnosis.rules.doubled_runs import succeeded_again
 from cyme.features.diagnosis.rules.drops import Drops
+from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import (
     Facts,
     QueueFacts,
@@ -55,6 +57,7 @@ from cyme.models.stacks import Thread
 from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.collector import LISTENERS_MAX
+from cyme.monitoring.missing_periods import ANY_BROKER
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -236,6 +239,11 @@ class BrokerFactFinder(UseCases):
         unmanaged = [
             each for each in others if not each.is_watched and asked.includes_any(each.queues)
         ]
+        drops = [
+            it
+            for it in self._telemetry.history.drops.since(0)
+            if it.broker in {ANY_BROKER, asked.key}
+        ]
         return Facts(
             now=now,
             broker=asked.broker.masked_url,
@@ -243,6 +251,8 @@ class BrokerFactFinder(UseCases):
             kind=asked.broker.kind,
             drops=self._drops_after(asked, inspection.redis, queues),
             missed_at=ledger.missed_at,
+            dropped=tuple(each for each in drops if now - each.until < LATELY_S),
+            dropped_at=max((each.until for each in drops if each.lacks_events), default=-inf),
             rabbitmq_version=inspection.rabbitmq_version,
             queues=tuple(_with_done(asked, queues, workers, by_node, now)),
             instances=asked.instances,

@@ -63,6 +63,7 @@ from cyme.text.words import counted, duration
 
 #: A rule that yields a ``Fallback`` stands after the rules that can explain it.
 RULES: Final[tuple[Rule[Facts], ...]] = (
+    silence.dropped_events,
     # Queues
     consuming.paused,
     for_each_queue(
@@ -153,7 +154,7 @@ def diagnose(facts: Facts) -> Diagnosis:
     if trouble is not None:
         gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
         return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
-    made = statements(RULES, facts)
+    made = [it for it in statements(RULES, facts) if not silence.rests_on_gap(facts, it)]
     whole = together([_summed_up(facts, made), *map(_of_queue, cases_of(facts))])
     whole = _of_task(facts, whole) if facts.task else without_effects(whole)
     advised = (piles.with_schedule(facts, for_watched(facts, each)) for each in whole.findings)
@@ -170,7 +171,13 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
     return Diagnosis(
         findings=findings,
         ruled_out=tuple(each.text for each in made if isinstance(each, RuledOut)),
-        unknown=(*facts.gaps, *filter(None, doubts), *asked, *consuming.unread(facts.queues)),
+        unknown=(
+            *facts.gaps,
+            *filter(None, doubts),
+            *silence.dropped_periods(facts),
+            *asked,
+            *consuming.unread(facts.queues),
+        ),
         state=" ".join((*states, *additions.additions_disabled(facts))),
         is_whole=not doubts,
         notes=tuple(each.text for each in made if isinstance(each, Note)),
@@ -248,10 +255,10 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
             about = tuple(each for each in queues.findings if failed.uuid in each.tasks)
             state = f"It was never sent. {not_run.why_not_sent(failed)} The task was {failed.uuid}."
             return replace(queues, findings=about, state=state)
-    return replace(
-        without_effects(queues),
-        state="No worker has received it: it waits in its queue, or was sent elsewhere.",
-    )
+    state = "No worker has received it: it waits in its queue, or was sent elsewhere."
+    if facts.dropped:
+        state = "No worker has it. It waits in a queue, or Cyme has dropped its record."
+    return replace(without_effects(queues), state=state)
 
 
 def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) -> Diagnosis:

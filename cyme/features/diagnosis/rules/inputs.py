@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cached_property
+from math import inf
 from typing import Final
 
 from cyme.errors import FailureKind
@@ -23,6 +24,7 @@ from cyme.models.task_events import Follower
 from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.outcomes import NameOutcomes
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.roster import Deliveries
@@ -480,6 +482,8 @@ class Facts:
         awaiting: The ids of running tasks whose stacks show that they wait for a result.
         receiving: The same for those that wait for the network.
         missed_at: The last time that task events may have been missed.
+        dropped: The recent periods in which the branch dropped events or rows, the latest last.
+        dropped_at: The last time that it dropped events, also if that is long ago.
         strays: Queues with messages where the workers do not look.
         abandoned: The old ones that nobody sends to. They are not among ``strays``.
         known_tasks: The names of the tasks of the apps on this broker.
@@ -530,6 +534,8 @@ class Facts:
     unreceived: tuple[TroubledTask, ...] = ()
     names: tuple[NameFacts, ...] = ()
     missed_at: float = 0.0
+    dropped: tuple[Span, ...] = ()
+    dropped_at: float = -inf
     limits: tuple[LimitFacts, ...] = ()
     backends: tuple[BackendFault, ...] = ()
     strays: tuple[StrayQueue, ...] = ()

@@ -27,6 +27,7 @@ from cyme.features.diagnosis.rules.findings import (
     together,
 )
 from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.features.diagnosis.rules.silence import rests_on_gap
 from cyme.models.inspection import Holding
 
 
@@ -103,8 +104,9 @@ def _lasts(earlier: _Open, facts: Facts, fresh: Collection[Finding]) -> bool:
         return True
     queue = next((each for each in facts.queues if each.name == finding.queue), None)
     if queue is None or queue.is_missing or not stops_a_queue(finding.cause):
-        return False
-    return not _has_recovered(earlier, Case.of(facts, queue))
+        return rests_on_gap(facts, finding)
+    case = Case.of(facts, queue)
+    return bool(case.waiting and rests_on_gap(facts, finding)) or not _has_recovered(earlier, case)
 
 
 def _is_replaced(finding: Finding, fresh: Collection[Finding]) -> bool:

@@ -282,7 +282,8 @@ def fruitless(facts: Facts) -> Iterator[Fallback]:
     for case in cases_of(facts):
         # A restart may have corrected the cause.
         started_s = min((each.state_s for each in case.running), default=inf)
-        failed = [each for each in case.progress.failed if each.at_s < started_s]
+        within_s = min(started_s, facts.age(facts.dropped_at))  # successes are dropped first
+        failed = [each for each in case.progress.failed if each.at_s < within_s]
         if len(failed) >= FAILED_MIN and _keep_coming(failed):
             reason = (
                 f"The last {len(failed)} tasks of {case.queue.name} have ended without success."

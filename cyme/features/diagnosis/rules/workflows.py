@@ -93,6 +93,8 @@ def pausing_workflows(facts: Facts) -> Iterator[Doubt]:
 def is_overdue(facts: Facts, step: DueStep) -> bool:
     if step.due_s < OVERDUE_S or (step.due_s >= LATELY_S and not step.is_polled):
         return False
+    if not step.is_lost and facts.age(facts.dropped_at) < step.due_s:
+        return False  # the events of the step may have been dropped
     return step.is_lost or step.is_polled or not _may_be_under_way(facts, step)
 
 

@@ -8,8 +8,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from cyme.errors import InvalidRequest
+from cyme.features.workflows.rules import gaps
 from cyme.features.workflows.rules.drawing import period_of
 from cyme.features.workflows.rules.shape import FAILED, SUCCESS, Progress, progress_of, shape_of
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.workflows import Tally, Ties, WorkflowTask
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
@@ -34,7 +36,8 @@ class Summary:
         uuid: The id of its first task, or of the group that it begins with.
         names: Those of its tasks, in the order of their first appearance.
         ended_at: None while it runs. A failed workflow has that of its last event.
-        is_exact: False if its tasks were only counted, or if a branch did not answer.
+        is_exact: False if its tasks were only counted, or if some may be missing.
+        may_have_ended: Whether the events of its open steps may have been dropped.
     """
 
     uuid: str
@@ -45,10 +48,11 @@ class Summary:
     progress: Progress
     exception: str | None
     is_exact: bool
+    may_have_ended: bool = False
 
     @property
     def state(self) -> str:
-        return self.progress.state
+        return gaps.UNKNOWN if self.may_have_ended else self.progress.state
 
 
 def state_named(word: str) -> str:
@@ -105,3 +109,17 @@ def with_tallies(summary: Summary, tallies: Iterable[Tally]) -> Summary:
         ended_at=None if progress.state == RUNNING else last_at,
         exception=summary.exception or next(failures, "") or None,
     )
+
+
+def with_drops(
+    summary: Summary,
+    tasks: Collection[WorkflowTask],
+    drops: Collection[Span],
+    tallies: Iterable[Tally] = (),
+) -> Summary:
+    """Correct a row for dropped tasks. Each tally stands for the latest task of its state."""
+    tasks = [*tasks, *(WorkflowTask("", "", each.state, each.at) for each in tallies)]
+    if gaps.may_have_ended(summary.state, tasks, drops):
+        last_at = max(task.at for task in tasks)
+        return replace(summary, may_have_ended=True, is_exact=False, ended_at=last_at)
+    return replace(summary, is_exact=False) if gaps.may_lack_tasks(tasks, drops) else summary

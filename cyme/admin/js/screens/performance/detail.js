@@ -8,6 +8,7 @@ import { empty, link, notice, panel, screenHead } from "../../parts.js";
 import { performanceOf } from "../../performance/address.js";
 import { MEASURES, whyUnknown } from "../../performance/measures.js";
 import { polledReport, spanTabs } from "../../performance/report.js";
+import { missingPeriods } from "../../tasks/missing-periods.js";
 import { styled } from "../../widgets/styles.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { measureCharts } from "./charts.js";
@@ -35,6 +36,7 @@ export async function mount(root, /** @type {Context} */ context) {
   const back = { href: href("performance"), label: "Performance" };
   const head = screenHead({ title: name, lead, back, actions: [links, span.node] });
   const figures = figuresView(context);
+  const gaps = missingPeriods(context);
   /** @type {(asking: AbortSignal) => Promise<NamePerformance>} */
   const load = async (asking) => {
     const wanted = { name, app: query.get("app"), unmanaged: query.get("unmanaged"), hours: span.hours };
@@ -47,6 +49,7 @@ export async function mount(root, /** @type {Context} */ context) {
   };
   const show = (/** @type {NamePerformance} */ reply) => {
     head.querySelector("a.back").setAttribute("href", href("performance", span.query));
+    void gaps.show({ app: reply.app ?? undefined, since: String(Number(span.hours) * 3600) });
     if (reply.absence) {
       const actions = [link("Look in the task list", href("tasks", { name, hours: "all" }), { class: "button" })];
       const title = "This task has no figures";
@@ -60,7 +63,7 @@ export async function mount(root, /** @type {Context} */ context) {
     if (runs > 0) figures.update(reply);
   };
   const report = polledReport(context, { load, show });
-  fill(root, head, report.node, body);
+  fill(root, head, report.node, gaps.node, body);
   void report.look();
   return undefined;
 }

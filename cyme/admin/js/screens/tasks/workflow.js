@@ -163,7 +163,10 @@ function drawing(/** @type {Schema.WorkflowReply} */ workflow, seconds, how) {
     );
   return [
     !workflow.is_whole &&
-      notice({ kind: "warn", body: "Some tasks are missing: a branch does not answer, or there are over 50,000." }),
+      notice({
+        kind: "warn",
+        body: "Some tasks may be missing: events were dropped, a branch does not answer, or there are over 50,000.",
+      }),
     h(
       "div",
       { class: "flow", style: { "--tick": part(tick) } },

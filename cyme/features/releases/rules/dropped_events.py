@@ -1,0 +1,33 @@
+"""What is left of a comparison of tasks if the event leader has dropped some of them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from cyme.features.releases.rules.task_comparison import Comparison
+from cyme.monitoring.missing_periods import Span
+
+#: A trial goes on for this many seconds after dropped events, if its watch has the time.
+SETTLE_S: Final = 15.0
+
+
+def despite(tasks: Comparison, drops: Sequence[Span], now: float) -> Comparison:
+    """Turn the signs that missing tasks can feign into a doubt.
+
+    A hang stands, because the worker has confirmed it. So does an error: the error record takes no
+    runs while successes are dropped.
+    """
+    if not drops:
+        return tasks
+    fault = tasks.fault if tasks.hung else ""
+    certain = replace(tasks, fault=fault, polling=frozenset(), lagging=frozenset(), starved="")
+    of_events = [each for each in drops if each.lacks_events]
+    if not of_events and certain == tasks:
+        return tasks
+    last = max(of_events or drops, key=lambda each: each.until)
+    doubt = f"Cyme could not compare all tasks {last.period} ({last.detail})"
+    is_open = tasks.errors.is_open or now - last.until < SETTLE_S
+    errors = replace(tasks.errors, doubts=(doubt, *tasks.errors.doubts), is_open=is_open)
+    return replace(certain, errors=errors)

@@ -1,0 +1,28 @@
+"""What dropped tasks mean for a workflow: a step that seems to be due may have run unseen."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from cyme.features.workflows.rules.shape import FAILED, SUCCESS
+from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.workflows import WorkflowTask
+
+UNKNOWN: Final = "UNKNOWN"
+
+
+def may_lack_tasks(tasks: Collection[WorkflowTask], drops: Iterable[Span]) -> bool:
+    """Return whether something was dropped between the first and the last event of some tasks."""
+    first, last = min(task.began_at for task in tasks), max(task.at for task in tasks)
+    return any(each.since <= last and first <= each.until for each in drops)
+
+
+def may_have_ended(state: str, tasks: Collection[WorkflowTask], drops: Iterable[Span]) -> bool:
+    """Return whether a workflow only seems to run, as far as anybody can tell."""
+    # The history keeps the rows of planned steps when it omits those of other successes.
+    dropped_at = max((each.until for each in drops if each.lacks_counts), default=None)
+    if state != "STARTED" or dropped_at is None:
+        return False
+    runs = any(task.at > dropped_at and task.state not in {SUCCESS, *FAILED} for task in tasks)
+    return not runs and any(task.began_at <= dropped_at for task in tasks)
