@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from cyme.models.task_events import FAILED, RECEIVED, SENT, TaskEventKind
@@ -50,15 +50,13 @@ class TaskCount:
 RowKey = tuple[str, str, str, TaskEventKind, str]
 
 
+@dataclass(slots=True)
 class WorkerCounts:
     """The task events of one worker: all, the receipts by queue, and the failures by exception."""
 
-    __slots__ = ("events", "failures", "received")
-
-    def __init__(self) -> None:
-        self.events = 0
-        self.received: defaultdict[str, int] = defaultdict(int)
-        self.failures: defaultdict[str, int] = defaultdict(int)
+    events: int = 0
+    received: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
+    failures: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
 
 
 class TaskCounts:

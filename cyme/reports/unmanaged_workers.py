@@ -61,6 +61,8 @@ SMALL_FLEET_MAX: Final = 100
 #: A worker that comes or goes causes a survey of a large fleet at most this often, in seconds.
 NEWS_PAUSE_S: Final = 3.0
 
+#: The answer to another branch has at most this many workers, so that it fits into a message.
+SENT_MAX: Final = 200
 #: A list has at most this many workers that have ended.
 GONE_MAX: Final = 200
 #: The broker is asked for the connections of this many workers at a time.
@@ -119,7 +121,9 @@ class UnmanagedWorkers(UseCases):
         workers_by_leader = self._peers.ask_all(
             leaders, self.unmanaged_workers_here, timeout_s=timeout_s
         )
-        workers = {(each.node, each.broker): each for each in chain(*workers_by_leader.values())}
+        is_cut = len(workers_by_leader.get(self._peers.here) or ()) >= SENT_MAX
+        found = chain(*workers_by_leader.values(), self._known(self._led()) if is_cut else ())
+        workers = {(each.node, each.broker): each for each in found}
         return [workers[key] for key in sorted(workers)]
 
     @remote(writes=False)
@@ -130,7 +134,7 @@ class UnmanagedWorkers(UseCases):
         plans = [plan for plan in plans if plan.broker in asked]
         due = [plan for plan in plans if not self._is_large(plan) or self._is_changed(plan)]
         for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
-        return self._known(plans)
+        return self._known(plans)[:SENT_MAX]
 
     def known_here(self, broker: Broker) -> tuple[UnmanagedWorker, ...]:
         """Return the unmanaged workers from the latest survey and events, without waiting."""

@@ -20,6 +20,7 @@ from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.monitoring import roster
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.roster import Roster
 from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -299,3 +300,11 @@ def test_the_heartbeats_of_a_worker_that_was_not_asked_are_evidence(beats):
     (worker,) = watched_workers("shop", watch.roster.pasts(watch.heard()), {}, {}, watch.now)
     known = facts(replace(worker, is_asked=False), depth=0, watched_app="shop")
     assert is_well(diagnose(known)) == beats
+
+
+@pytest.mark.parametrize(("reason", "deaths"), [("rows-dropped", 1), ("events-dropped", 0)])
+def test_a_worker_has_not_died_if_its_shutdown_may_have_been_dropped(reason, deaths):
+    watch = Watch().start("c@a").wait(10).end("c@a", is_killed=True).start("c@b").wait(20)
+    pasts, dropped = watch.roster.pasts(watch.heard()), [Span(NOW + 11, NOW + 13, reason)]
+    (heir,) = watched_workers("shop", pasts, {}, {}, watch.now, dropped)
+    assert heir.failures == deaths

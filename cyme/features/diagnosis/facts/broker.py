@@ -227,7 +227,12 @@ class BrokerFactFinder(UseCases):
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
         watched_app = self._unmanaged_workers.watched_app_on(asked.broker)
         pasts = self._unmanaged_workers.watched_pasts(asked.broker)
-        workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now)
+        drops = [
+            it
+            for it in self._telemetry.history.drops.since(0)
+            if it.broker in {ANY_BROKER, asked.key}
+        ]
+        workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now, drops)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
         apps, name_of = asked.apps, asked.name_of
         left = {each.uuid: each for each in left_behind(pasts, tasks, inspection, now)}
@@ -238,11 +243,6 @@ class BrokerFactFinder(UseCases):
         others = self._unmanaged_workers.known_here(asked.broker)
         unmanaged = [
             each for each in others if not each.is_watched and asked.includes_any(each.queues)
-        ]
-        drops = [
-            it
-            for it in self._telemetry.history.drops.since(0)
-            if it.broker in {ANY_BROKER, asked.key}
         ]
         return Facts(
             now=now,

@@ -33,6 +33,7 @@ from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, WorkerProfile
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen
@@ -77,6 +78,7 @@ def watched_workers(
     answers: Mapping[str, WorkerAnswer],
     by_node: Mapping[str, WorkerSeen],
     now: float,
+    dropped: Sequence[Span] = (),
 ) -> Iterator[WorkerFacts]:
     """Yield the facts of the workers. ``answers`` are those to the diagnosis itself."""
     facts_by_node = {
@@ -87,6 +89,7 @@ def watched_workers(
     for family in _families(pasts):
         *others, heir = (facts_by_node[each.node] for each in family)
         lives = [life for each in family for life in each.deaths if now - life.ended_at < LATELY_S]
+        lives = [life for life in lives if not _may_have_left(life, dropped)]
         deaths_s = tuple(now - each.ended_at for each in reversed(_in_a_row(lives)))
         heir = replace(
             heir,
@@ -189,6 +192,12 @@ def _families(pasts: Sequence[WorkerPast]) -> list[list[WorkerPast]]:
         if past.has_ended:
             insort_left(ends, (past.left_at or past.seen_at, key), key=itemgetter(0))
     return list(families.values())
+
+
+def _may_have_left(life: Life, dropped: Iterable[Span]) -> bool:
+    """Return whether the event of a shutdown may have been dropped, soon after the last sign."""
+    of_events = (each for each in dropped if each.lacks_events)
+    return any(it.since - SUCCESSOR_DELAY_S <= life.ended_at <= it.until for it in of_events)
 
 
 def _in_a_row(lives: Sequence[Life]) -> list[Life]:
