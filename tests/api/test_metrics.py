@@ -157,7 +157,7 @@ def test_reports_what_it_is_given(filled):
         ("cyme_broker_survey_failures_total", {"broker": KEY}, 1),
         ("cyme_database_writes_waiting", {}, 2),
         ("cyme_cluster_messages_total", {"outcome": "sent"}, 7),
-        ("cyme_instance_used_memory_bytes", {"app": "foo", "instance_name": "w1"}, 60_000_000),
+        ("cyme_instance_used_memory_bytes", {"app": "shop", "instance_name": "w1"}, 60_000_000),
         ("cyme_restarts_total", {}, 3),
     ):
         assert value(scraped, name, **labels) == expected, name

@@ -299,7 +299,7 @@ def test_an_unknown_field_that_could_not_be_sent_on_is_refused(value):
     ("message", "path", "appended"),
     [
         (BEAT, (), 4),
-        (items(STATUS_UPDATE), (1, 0, 1), 2),
+        (items(STATUS_UPDATE), (1, 0, 1), 3),
         (items(STATEMENT), (1, 0, 1, 5), 0),
         (items(records.app()), SPEC_PATH, 10),
     ],

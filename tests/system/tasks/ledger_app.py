@@ -1,6 +1,7 @@
 """An application whose tasks measure themselves, and append each run to the file in ``LEDGER``."""
 
 import json
+import mmap
 import os
 import time
 from datetime import datetime
@@ -22,11 +23,17 @@ def computes(seconds):
         pass
 
 
+def leaks(_seconds):
+    """Take new pages. A leak on the heap may fill what others have freed, and counts for them."""
+    leaked.append(mmap.mmap(-1, LEAK_BYTES, mmap.MAP_PRIVATE))
+    leaked[-1].write(b"x" * LEAK_BYTES)
+
+
 WORK = {
     **dict.fromkeys(("sleeps", "later", "fails", "retries", "step"), time.sleep),
     "computes": computes,
     "peaks": lambda _seconds: len(b"x" * PEAK_BYTES),
-    "leaks": lambda _seconds: leaked.append(b"x" * LEAK_BYTES),
+    "leaks": leaks,
 }
 
 

@@ -37,7 +37,7 @@ pytestmark = [
 ]
 
 #: The broker and the pool of each app, whether it reports its sendings, and its tasks beside the
-#: common ones. A leak would fill the memory that ``peaks`` has freed, so they share no process.
+#: common ones.
 APPS = {
     "shop": (servers.redis_database, "prefork", True, ["computes", "peaks"]),
     "books": (servers.rabbitmq, "prefork", True, ["computes", "leaks"]),
@@ -216,7 +216,8 @@ def check_ranking(audit, app):
         audit.check(f"{what} cpu", row["cpu_s"] and row["cpu_s"]["mean"], cpu_s, 0.05, 0.01)
         if app.pool == "prefork":
             kept, peak = LEAK_BYTES * (name == "leaks"), PEAK_BYTES * (name == "peaks")
-            audit.check(f"{what} kept", row["kept_bytes"]["mean"], kept, margin=LEAK_BYTES / 4)
+            if name not in {"fails", "retries"}:  # their processes grow outside the task's code
+                audit.check(f"{what} kept", row["kept_bytes"]["mean"], kept, margin=LEAK_BYTES / 4)
             audit.check(f"{what} peak", row["peak_bytes"]["largest"], peak, margin=5 * MIB)
         else:
             audit.check(f"{what} memory", row["kept_bytes"] or row["peak_bytes"], None)

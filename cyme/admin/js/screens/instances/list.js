@@ -151,7 +151,6 @@ class InstanceList {
           render: (row) => link(row.branch, href("branches", row.branch)),
         },
         figureColumn("up", "Uptime", figureOf("uptime_s"), duration, { hide: "medium" }),
-        figureColumn("restarts", "Restarts", (row) => row.restarts, count, { hide: "medium" }),
         figureColumn("crashes", "Crashes", (row) => row.crashes, count, { hide: "narrow" }),
         figureColumn("cpu", "CPU", figureOf("cpu"), percent),
         figureColumn("memory", "Memory", figureOf("used_bytes"), bytes),
