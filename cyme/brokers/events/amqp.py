@@ -101,8 +101,8 @@ class EventQueue:
         last, self._unacknowledged = self._unacknowledged, None
         if last is not None:
             last.channel.basic_ack(last.delivery_tag, multiple=True)
-        self._intake.work(self._slices)
-        return has_more or self._intake.has_backlog
+        self._intake.work(self._slices, has_unread=has_more)
+        return self._intake.has_backlog
 
     def close(self) -> None:
         self._unacknowledged = None

@@ -11,6 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from functools import cache
+from math import inf
 from typing import Any, Final
 
 from cyme.brokers.events.decoding import events_in, events_in_envelope
@@ -48,10 +49,12 @@ class Intake:
         #: Each message with its content type, its size, and when it was read.
         self._waiting: deque[tuple[Any, str | None, int, float]] = deque()
         self._bytes = 0
+        self._unread_since = inf
 
     @property
     def has_backlog(self) -> bool:
-        return bool(self._waiting)
+        """Whether messages wait, here or at the broker."""
+        return bool(self._waiting) or self._unread_since < inf
 
     def put(self, body: bytes | str, content_type: str | None) -> None:
         size = OVERHEAD_BYTES + len(body)
@@ -60,8 +63,10 @@ class Intake:
         if self._bytes > BACKLOG_BYTES_MAX:
             self._shed(self._drop_to(KEPT_PART * BACKLOG_BYTES_MAX))
 
-    def work(self, slices: TimeSlices) -> None:
-        """Pass messages to the sink for one time slice."""
+    def work(self, slices: TimeSlices, *, has_unread: bool = False) -> None:
+        """Pass messages to the sink for one time slice. ``has_unread`` if the broker has more."""
+        self._unread_since = min(self._unread_since, time.monotonic()) if has_unread else inf
+        self._report_backlog()
         with slices.take() as ends_at:
             while self._waiting:
                 self._take_some()
@@ -75,6 +80,8 @@ class Intake:
             slices.wait()
             self.work(slices)
         self._shed(self._drop_to(0) + missed)
+        self._unread_since = inf
+        self._report_backlog()
 
     def _take_some(self) -> None:
         sink, now, shown = self._sink, time.time(), cache(self._sink.shows_arguments)
@@ -100,7 +107,8 @@ class Intake:
             sink.take(events)
 
     def _report_backlog(self) -> None:
-        lag_s = time.monotonic() - self._waiting[0][-1] if self._waiting else 0.0
+        since = min(self._unread_since, self._waiting[0][-1] if self._waiting else inf)
+        lag_s = max(0.0, time.monotonic() - since)
         self._sink.on_backlog(lag_s, self._bytes / BACKLOG_BYTES_MAX)
 
     def _drop_to(self, kept_bytes: float) -> int:
@@ -114,4 +122,3 @@ class Intake:
         """Report messages that were dropped unread, as an estimated number of events."""
         if messages:
             self._sink.on_shed(max(messages, round(messages * self._events_per_message)))
-            self._report_backlog()

@@ -75,8 +75,8 @@ class RedisSubscription:
                 if self._slices.is_over(ends_at):
                     break
                 data = self._receive(0.0)
-        self._intake.work(self._slices)
-        return bool(data) or self._intake.has_backlog
+        self._intake.work(self._slices, has_unread=bool(data))
+        return self._intake.has_backlog
 
     def close(self) -> None:
         self._unbroken_bytes = 0

@@ -28,6 +28,7 @@ class Hearing:
         self.events += events
 
     def on_backlog(self, lag_s, fill):
+        self.lag_s = lag_s
         self.fills.append(fill)
 
     def on_shed(self, events):

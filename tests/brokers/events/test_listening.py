@@ -144,6 +144,14 @@ def test_a_backlog_reports_its_size_and_drops_its_oldest_messages(monkeypatch):
     assert (hearing.shed > 50, hearing.fills[-1]) == (True, 0.0)
 
 
+def test_messages_that_wait_at_the_broker_count_as_a_lag():
+    hearing = Hearing()
+    backlog = Intake(hearing)
+    for has_unread in (True, False):
+        backlog.work(TimeSlices(), has_unread=has_unread)
+        assert (hearing.lag_s > 0, backlog.has_backlog) == (has_unread, has_unread)
+
+
 @pytest.mark.parametrize("fault", ["cut", "freeze"])
 def test_who_lost_the_broker_listens_again_when_it_is_back(fault, proxy, listen, monkeypatch):
     monkeypatch.setattr(listeners, "RETRY_S_FIRST", 0.05)
