@@ -144,9 +144,9 @@ class Trial:
             expected = played.failures if what.startswith("failures") else played.tasks
             run.add(f"{what}, off by", abs(expected - number))
         for period in leader.client.missing_periods():
-            start, end = (datetime.fromisoformat(str(period[it])) for it in ("since", "until"))
+            opened, end = (datetime.fromisoformat(str(period[it])) for it in ("since", "until"))
             if end.timestamp() > since:
-                run.add(f"named as {period['reason']}, s", (end - start).total_seconds())
+                run.add(f"named as {period['reason']}, s", (end - opened).total_seconds())
 
     def _settled(self) -> Counter[str]:
         stored = None

@@ -70,6 +70,7 @@ class Collected:
         self.ledger = TaskLedger()
         self.left_at: float | None = None
         self._is_lost = False
+        self._is_relieved = False
         self._since: float | None = None
         self._heard_at = 0.0
         self._held: list[TaskEvent] | None = None
@@ -87,6 +88,7 @@ class Collected:
     def use(self, broker: Broker) -> None:
         """Name the broker as its newest listener reaches it."""
         self.broker = broker
+        self._is_relieved = False
 
     def note_listening(self, is_listening: bool, now: float) -> None:
         if is_listening:
@@ -171,6 +173,8 @@ class Collected:
 
     def on_shed(self, events: int) -> None:
         """Record a gap. It may have had the end of any task, so none stays listed as unfinished."""
+        if self._is_relieved:
+            return
         self.release()
         now = self.clock.wall()
         self.ledger.note_shed(events, now)
@@ -241,6 +245,10 @@ class Collected:
         held, self._held = self._held, None
         if held:
             self.take(held)
+
+    def leave_rest_to_next(self) -> None:
+        """Record that the next leader gets all further events, so that dropping them is no loss."""
+        self._is_relieved = True
 
     def discard_held(self) -> None:
         self._held = None

@@ -315,6 +315,8 @@ class Collecting(PeriodicTask):
             branch = self.handover.await_next(key, partial(self._leader, key))
         if branch is None and self._leader(key) in {None, self.peers.here}:
             return  # the last branch listens until its workers have ended
+        if branch is not None:
+            self.handover.await_backlog(collected)
         # After a lost connection, the next leader must not claim the time since.
         until = self.clock.wall() if collected.is_listening else None
         self._stop_listening(key)

@@ -3,7 +3,8 @@
 A broker keeps no events for a late listener, and two listeners both get each event. So:
 
 1. The new leader subscribes, and holds its task events back while another branch still listens.
-2. The former leader listens until the new one has subscribed, and a moment longer.
+2. The former leader listens until the new one has subscribed, and until it has read all earlier
+   events. If it is too far behind for that, it reports them as dropped.
 3. It then stops, and sends its unfinished tasks and the time of each worker's last events.
 4. The new leader skips the events up to those times, and takes the others.
 
@@ -14,6 +15,7 @@ Both sides wait only for some seconds. After that, events may be missing or take
 from __future__ import annotations
 
 import logging
+import time
 import zlib
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
@@ -40,6 +42,8 @@ HANDOVER_POLL_S: Final = 0.1
 
 #: The former leader has this many seconds to read the events from before the new subscription.
 OVERLAP_S: Final = 0.4
+#: One that is behind has this many seconds more.
+CATCH_UP_S: Final = 4.0
 
 TASKS_PER_CALL: Final = 500
 
@@ -128,6 +132,16 @@ class Handover:
                     logger.debug("the next event leader is not ready: %s", exc.detail)
                 gevent.sleep(HANDOVER_POLL_S)
         return None
+
+    def await_backlog(self, collected: Collected) -> None:
+        """After ``await_next``, wait until the events that the next leader lacks are taken."""
+        subscribed_at = time.monotonic() - OVERLAP_S
+        with gevent.Timeout(CATCH_UP_S, False):
+            while collected.lag_s > time.monotonic() - subscribed_at:
+                gevent.sleep(HANDOVER_POLL_S)
+            collected.leave_rest_to_next()
+            return
+        collected.on_shed(1)  # their number is not known
 
     def hand_over(self, collected: Collected, branch: BranchId, until: float | None) -> None:
         """Send the state of a sink that has stopped listening."""

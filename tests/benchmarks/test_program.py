@@ -34,7 +34,13 @@ def runs(monkeypatch):
 
 def test_lists_every_question():
     lines = invoke("list").output.splitlines()
-    assert [line.split()[0] for line in lines] == [*program.NAMED, "day", "verdicts", "deploys"]
+    assert [line.split()[0] for line in lines] == [
+        *program.NAMED,
+        "day",
+        "verdicts",
+        "deploys",
+        "replay",
+    ]
     assert all(line.endswith("?") for line in lines)
 
 

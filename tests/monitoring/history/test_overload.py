@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.monitoring import positions
+from cyme.monitoring import handover, positions
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.task_charts import ChartFilter
@@ -87,6 +87,16 @@ def test_a_slow_disk_costs_only_the_rows_of_successes(town, sink, monkeypatch):
         run(town, uuid)
     assert set(listed(town)) == set("abc")
     assert (town.counts(), reasons(town)) == ({3, 7}, [Reason.ROWS_DROPPED])
+
+
+@pytest.mark.parametrize(("lag_s", "named"), [(0.2, []), (600.0, [Reason.EVENTS_DROPPED])])
+def test_a_leader_names_the_backlog_that_the_next_one_lacks(town, sink, monkeypatch, lag_s, named):
+    monkeypatch.setattr(handover, "CATCH_UP_S", 0.05)
+    sink.on_backlog(lag_s, 0.0)
+    town.leader.service.telemetry.collecting.handover.await_backlog(sink)
+    assert reasons(town) == named
+    sink.on_shed(5)  # its listener stops
+    assert reasons(town) == named
 
 
 def test_tasks_with_one_position_keep_their_rows_and_count_once(town, sink, monkeypatch):
