@@ -18,7 +18,7 @@ from uuid import uuid4
 import msgspec
 from celery import Celery
 from celery.events.event import get_exchange
-from kombu import Consumer, Producer
+from kombu import Consumer, Producer, Queue
 
 from cyme.brokers.answers import QUESTIONS
 from cyme.brokers.connection.connections import connection_to
@@ -63,6 +63,8 @@ class Pods:
     def become(self, fleet: Fleet) -> None:
         self._fleet = fleet
         self._names = [f"shop.tasks.task{number}" for number in range(fleet.names)]
+        for number in range(fleet.queues):
+            Queue(f"queue{number}").declare(channel=self._producer.channel)
         while self._departed < fleet.departed:
             self._depart(self._departed)
             self._departed += 1

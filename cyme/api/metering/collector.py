@@ -265,6 +265,7 @@ def _of_tasks(
     yield _histogram("celery_task_queue_wait_time", waits)
     # Only the branch that currently listens to a broker reports its workers.
     heard = [each for key in listening if key in ledgers for each in ledgers[key].workers(now)]
+    heard.sort(key=lambda each: (not each.is_up, -each.seen_at))  # the departed give way first
     workers = [each for each in heard if now - each.seen_at <= WORKER_SHOWN_S][:WORKERS_MAX]
     up = {
         each.node: each.is_up

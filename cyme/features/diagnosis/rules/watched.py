@@ -81,19 +81,24 @@ def watched_workers(
     dropped: Sequence[Span] = (),
 ) -> Iterator[WorkerFacts]:
     """Yield the facts of the workers. ``answers`` are those to the diagnosis itself."""
+    families = _families(pasts)
+    # Most workers may have ended, and of those only the latest of each family is described.
+    heirs = {family[-1].node for family in families}
     facts_by_node = {
         it.node: _facts(app, it, answers.get(it.node), by_node.get(it.node, WorkerSeen()), now)
         for it in pasts
+        if it.node in heirs or it.node in answers or not it.has_ended
     }
     served = {name for each in facts_by_node.values() if each.runs for name in each.queues}
-    for family in _families(pasts):
-        *others, heir = (facts_by_node[each.node] for each in family)
+    for family in families:
+        *others, heir = (facts_by_node[it.node] for it in family if it.node in facts_by_node)
         lives = [life for each in family for life in each.deaths if now - life.ended_at < LATELY_S]
         lives = [life for life in lives if not _may_have_left(life, dropped)]
         deaths_s = tuple(now - each.ended_at for each in reversed(_in_a_row(lives)))
         heir = replace(
             heir,
-            queues=heir.queues or frozenset().union(*(each.queues for each in others)),
+            queues=heir.queues
+            or frozenset().union(*(watched_queues(it, answers.get(it.node)) for it in family)),
             deaths_s=deaths_s,
             failures=len(deaths_s),
             failure=f"it {_DIED}" if deaths_s else "",
@@ -103,7 +108,7 @@ def watched_workers(
         if heir.state not in _GONE or may_return or keeps_dying(heir) or not heir.queues <= served:
             kept.append(heir)
         if kept:
-            ended = facts_by_node.keys() & {it.node for it in family} - {it.instance for it in kept}
+            ended = {it.node for it in family} - {it.instance for it in kept}
             yield from (*kept[:-1], replace(kept[-1], earlier=frozenset(ended)))
 
 
