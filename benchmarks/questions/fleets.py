@@ -68,7 +68,7 @@ def _watch(run: Run, fleet: Fleet) -> None:
         for command in ("status", "why"):
             began = time.perf_counter()
             asking = run.spawn(command, run.python, "-m", "cyme.cli", command, "--state-dir", state)
-            run.add(f"the exit status of {command}", asking.wait(TIMEOUT_S))
+            run.add(f"the exit status of {command}", asking.wait(TIMEOUT_S) or 0)
             run.add(f"{command}, s", time.perf_counter() - began)
         began = time.perf_counter()
         with urlopen(scrape, timeout=TIMEOUT_S) as reply:

@@ -247,6 +247,14 @@ def test_beyond_a_bound_the_rest_is_counted_together(branch, filled, ledger, mon
     assert value(scraped, "celery_task_received_total", **TASK | {"hostname": "other"}) == 2
 
 
+def test_departed_workers_do_not_displace_a_live_one(branch, filled, ledger):
+    now = branch.clock.wall()
+    for number in range(collector.WORKERS_MAX):
+        ledger.take(WorkerEvent(f"pod@{number}", now, online=False), now)
+    ledger.take(WorkerEvent("pod@new", now, online=True), now)
+    assert up(filled)["pod@new"] == 1
+
+
 def test_a_scrape_of_a_thousand_instances_is_quick(branch, filled, ledger):
     names = [f"w{number}" for number in range(1000)]
     (record,), (first,) = branch.records.instances_owned(), branch.supervisor.instance_vitals

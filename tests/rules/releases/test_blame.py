@@ -215,6 +215,8 @@ def test_a_task_that_only_its_worker_has_counted_is_not_missed(new, words):
     assert next_step(first(), fleet(tasks=tasks)).reason == (
         f"{words}; m ran and reported no outcome, as after self.replace or Ignore"
     )
+    after_drop = next_step(first(), fleet(tasks=replace(tasks, has_gaps=True)))
+    assert after_drop.reason == f"{words}; these counts may lack tasks that Cyme has dropped"
 
 
 def test_a_task_that_waits_for_a_retry_has_reported_that():

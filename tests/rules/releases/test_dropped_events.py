@@ -14,7 +14,7 @@ EVENTS, ROWS = Span(60, 70, Reason.EVENTS_DROPPED), Span(60, 70, Reason.ROWS_DRO
 def test_signs_that_missing_tasks_can_feign_become_a_doubt(drop):
     signs = Comparison(fault="only retries", starved="gets no task", lagging=frozenset({"w1"}))
     left = despite(signs, [drop], 100)
-    assert left == Comparison(errors=ErrorVerdict(doubts=left.errors.doubts))
+    assert left == Comparison(errors=ErrorVerdict(doubts=left.errors.doubts), has_gaps=True)
     assert "from 00:01:00 to 00:01:10 UTC" in left.errors.doubts[0]
     assert despite(signs, [], 100) == signs
 
@@ -27,4 +27,4 @@ def test_an_error_and_a_confirmed_hang_stand():
 
 def test_only_dropped_events_lengthen_a_trial_that_goes_well():
     assert despite(Comparison(), [EVENTS], 71).errors.is_open
-    assert despite(Comparison(), [ROWS], 71) == Comparison()
+    assert despite(Comparison(), [ROWS], 71) == Comparison(has_gaps=True)

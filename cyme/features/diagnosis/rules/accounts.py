@@ -38,6 +38,9 @@ RECEIPT_DELAY_S_MAX: Final = 10.0
 #: The id of a task, and when one of its runs began and ended.
 _Run = tuple[str, float, float]
 
+#: By name, the queue of each task and the time of its last event.
+_Times = Mapping[str, Sequence[tuple[str, float]]]
+
 
 def by_queue(
     facts: Facts,
@@ -53,6 +56,7 @@ def by_queue(
     """
     grouped = _grouped(facts, tasks)
     runs = cache(partial(_runs_by_worker, tasks, facts.now))  # only a backlog needs them
+    by_name = cache(partial(_times_by_name, grouped))
     reserved = {
         task.uuid
         for worker in facts.workers
@@ -72,7 +76,7 @@ def by_queue(
             else _slot_use(Case.of(facts, it), runs, known_s),
             removals=tuple(_removals(facts, grouped[it.name], polled(it.name), known_s)),
             shares=_shares(grouped[it.name], facts.now) if it.depth else {},
-            moved_from=_moved_from(it.name, grouped, facts.now) if it.depth else {},
+            moved_from=_moved_from(grouped[it.name], by_name(), facts.now) if it.depth else {},
             batch_s=_batch_s(grouped[it.name], polled(it.name), facts.now),
         )
         for it in facts.queues
@@ -88,17 +92,23 @@ def _shares(tasks: Iterable[SeenTask], now: float) -> Mapping[str, float]:
     return {name: run_s / total_s for name, run_s in by_name.items() if run_s}
 
 
-def _moved_from(
-    queue: str, grouped: Mapping[str, Sequence[SeenTask]], now: float
-) -> Mapping[str, str]:
+def _times_by_name(grouped: Mapping[str, Sequence[SeenTask]]) -> _Times:
+    times: defaultdict[str, list[tuple[str, float]]] = defaultdict(list)
+    for queue, tasks in grouped.items():
+        for task in tasks:
+            times[task.name].append((queue, task.at))
+    return times
+
+
+def _moved_from(tasks: Iterable[SeenTask], times: _Times, now: float) -> Mapping[str, str]:
     first_at: dict[str, float] = {}
-    for task in grouped[queue]:
+    for task in tasks:
         first_at[task.name] = min(task.received_at or task.at, first_at.get(task.name, now))
     earlier = Counter(
-        (task.name, other)
-        for other, tasks in grouped.items()
-        for task in tasks
-        if max(task.at, now - LATELY_S) < first_at.get(task.name, 0.0)
+        (name, other)
+        for name, first in first_at.items()
+        for other, at in times[name]
+        if max(at, now - LATELY_S) < first
     )
     return {name: other for (name, other), count in earlier.items() if count >= SAMPLES_MIN}
 

@@ -21,6 +21,7 @@ def despite(tasks: Comparison, drops: Sequence[Span], now: float) -> Comparison:
     """
     if not drops:
         return tasks
+    tasks = replace(tasks, has_gaps=True)
     fault = tasks.fault if tasks.hung else ""
     certain = replace(tasks, fault=fault, polling=frozenset(), lagging=frozenset(), starved="")
     of_events = [each for each in drops if each.lacks_events]

@@ -37,8 +37,7 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
             notes.append(f"{who} {_tasks_of(fleet.tasks.of(name), release)}")
     if len(tried) > DESCRIBED_MAX:
         notes.append(f"workers of {len(tried) - DESCRIBED_MAX} more groups passed")
-    if unreported := named(task for name in tried for task in fleet.tasks.of(name).unreported):
-        notes.append(f"{unreported} ran and reported no outcome, as after self.replace or Ignore")
+    notes += _without_outcome(fleet, tried)
     if excused := named(fleet.tasks.errors.excused):
         notes.append(f"the earlier code raised {excused} at the same time")
     # The diagnosis does not see every place, such as another broker that a task sends to.
@@ -54,6 +53,14 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
     if COMPARISON in (release.waived or ()):
         notes.append("the tasks were not compared with those of the earlier code")
     return "; ".join(notes)
+
+
+def _without_outcome(fleet: Fleet, tried: Sequence[str]) -> list[str]:
+    if fleet.tasks.has_gaps:
+        return ["these counts may lack tasks that Cyme has dropped"]
+    if unreported := named(task for name in tried for task in fleet.tasks.of(name).unreported):
+        return [f"{unreported} ran and reported no outcome, as after self.replace or Ignore"]
+    return []
 
 
 def _tasks_of(tasks: Tally, release: Release) -> str:

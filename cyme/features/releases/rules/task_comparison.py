@@ -85,6 +85,7 @@ class Comparison:
     lagging: frozenset[str] = frozenset()  # the workers on trial that end fewer tasks (``pace``)
     #: Why a worker on trial that was busy gets no task, as ``fault``; empty if it gets some.
     starved: str = ""
+    has_gaps: bool = False  # whether the event leader has dropped tasks meanwhile
 
     def of(self, instance: str) -> Tally:
         return self.tallies.get(instance, Tally())
