@@ -6,7 +6,7 @@ An unknown value is None, never 0.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 
 from cyme.errors import FailureKind
 from cyme.models.alerts import Alert
@@ -53,27 +53,35 @@ class InstanceVitals:
     proportional_bytes: int | None = None
     by_process: tuple[ProcessMemory, ...] = ()
     keeper: str = ""
-    earlier_bytes: int = 0
 
-    @property
-    def used_bytes(self) -> int | None:
-        """Its memory with shared pages counted once. Earlier workers add their resident memory."""
-        if self.proportional_bytes is None:
-            return self.earlier_bytes or None
-        return self.proportional_bytes + self.earlier_bytes
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InstanceUsage(InstanceVitals):
+    """Vitals with a figure that the asked branch derives, so that no message has to carry it.
+
+    Attributes:
+        used_bytes: ``proportional_bytes``, plus the resident memory of its earlier workers.
+    """
+
+    used_bytes: int | None = None
+
+    @classmethod
+    def of(cls, vitals: InstanceVitals) -> InstanceUsage:
+        given = {each.name: getattr(vitals, each.name) for each in fields(vitals)}
+        return cls(**given, used_bytes=vitals.proportional_bytes)
 
 
 def with_earlier_workers(
     instances: Iterable[InstanceVitals], earlier: Iterable[EarlierWorker]
-) -> dict[str, InstanceVitals]:
+) -> dict[str, InstanceUsage]:
     """Return the vitals of instances by name, including the usage of their earlier workers."""
-    vitals_by_name = {each.name: each for each in instances}
+    vitals_by_name = {each.name: InstanceUsage.of(each) for each in instances}
     for worker in earlier:
         if (vitals := vitals_by_name.get(worker.instance)) is not None:  # it may have been deleted
             vitals_by_name[worker.instance] = replace(
                 vitals,
                 memory_bytes=(vitals.memory_bytes or 0) + worker.memory_bytes,
-                earlier_bytes=vitals.earlier_bytes + worker.memory_bytes,
+                used_bytes=(vitals.used_bytes or 0) + worker.memory_bytes,
                 processes=vitals.processes + worker.processes,
                 earlier_workers=vitals.earlier_workers + 1,
             )
@@ -274,7 +282,7 @@ class BranchFigures:
 
     branch: BranchVitals
     states: Mapping[str, int]
-    workers: tuple[tuple[str, InstanceVitals], ...]
+    workers: tuple[tuple[str, InstanceUsage], ...]
     queues: tuple[QueueVitals, ...]
     members: Mapping[str, int]
     fenced: bool
@@ -293,7 +301,7 @@ class ClusterVitals:
 
     as_of: float
     branches: Mapping[str, BranchVitals]
-    instances: Mapping[str, InstanceVitals]
+    instances: Mapping[str, InstanceUsage]
     queues: tuple[QueueVitals, ...]
     tasks: TaskTotals = NO_TASKS
     alerts: tuple[Alert, ...] = ()

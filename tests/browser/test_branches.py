@@ -76,7 +76,7 @@ def test_the_memory_of_a_branch_is_told_apart_from_that_of_its_workers(cluster, 
         """async ([names, home]) => {
           const { live } = await fromPage("live");
           const set = live.vitals.set.bind(live.vitals);
-          const usage = { memory_bytes: 2 ** 26 };
+          const usage = { memory_bytes: 2 ** 27, used_bytes: 2 ** 26 };
           const instances = Object.fromEntries(names.map((name) => [name, usage]));
           live.vitals.set = (told) => set({ ...told, instances,
             branches: { [home]: { ...told.branches[home], memory_bytes: 2 ** 20 * 71 } } });

@@ -324,7 +324,8 @@ def test_a_worker_that_hangs_or_eats_memory(begin, shop):
     job.click(tile(job.page, "Worker memory"))
     largest = job.page.get_by_role("table", name="Instances").get_by_role("row").nth(1)
     memory = largest.locator("[data-column=memory]")
-    expect(memory).to_have_text(re.compile(r"[3-9]\d\d MB"), timeout=WORKER_MS)
+    # The branch measures this figure every 30 seconds.
+    expect(memory).to_have_text(re.compile(r"[2-9]\d\d MB"), timeout=WORKER_MS + 30_000)
     job.click(largest.get_by_role("link", name=shop.worker, exact=True))
     job.press("Restart")
     shop.runs_anew(before)

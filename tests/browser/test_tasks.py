@@ -190,5 +190,6 @@ def test_the_screens_of_the_history_name_a_missing_period(workshop, open_page):
         expect(page.get_by_role("heading", level=1)).to_have_text(screen.title())
         expect(page.locator(".missing-periods")).to_contain_text("too many came")
     reply["missing_periods"][0]["reason"] = "rows-dropped"
+    page.watch.allow("reply: GET .*name=shop.add.*: 404")
     page.evaluate(GO, "/admin/performance/task?name=shop.add")
     expect(page.locator(".missing-periods")).to_contain_text("The lists lack successful tasks")

@@ -40,7 +40,8 @@ def as_version_4(history):
     """Close a history, and take from its file what version 4 lacked."""
     history.close()
     with closing(sqlite3.connect(history.path)) as db:
-        for table in ("totals", "details", "uncounted"):
+        db.execute("DROP INDEX tied_tasks")
+        for table in ("due_times", "totals", "details", "uncounted"):
             db.execute(f"DROP TABLE {table}")
         for column in ("cpu_us", "peak_kib", "kept_kib"):
             db.execute(f"ALTER TABLE tasks DROP COLUMN {column}")
