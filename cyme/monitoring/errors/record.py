@@ -212,7 +212,7 @@ class ErrorRecord:
         follows_success = bool(record.periods) and record.streak is None
         period = record.period_at(now, release)
         was_retried = ending.uuid in self._retrying
-        earlier = self._earlier_kind(record, ending, now) if was_retried else ""
+        earlier = self._earlier_kind(record, ending, now)
         if not ending.exception:
             period.succeeded += 1
             period.succeeded_at_retry += was_retried
