@@ -51,7 +51,7 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "events, p99, ms": "median <= 200",
         "memory a follower, KB": "median <= 25",
     },
-    workers.tasks: {"Cyme, us beside Flower, us": "median <= 0.33"},
+    workers.tasks: {"Cyme, us beside Flower, us": "median <= 0.12"},
     workers.watch: {
         "Cyme, us beside Flower, us": "median <= 0.2",
         "Cyme in all, % beside Flower in all, %": "median <= 0.2",
