@@ -211,6 +211,8 @@ class TaskLedger:
             elif event.kind is STARTED and task.due_at is not None:
                 # The clocks of the sender and the worker may differ.
                 _measure(self.waits, (name, queue), max(0.0, event.at - task.due_at))
+            elif event.kind is SENT and task.started_at and _reveals_wait(task, events):
+                _measure(self.waits, (name, queue), max(0.0, task.started_at - event.at))
 
     def _usage_of(self, name: str) -> UsageCounters:
         if name not in self.usage and len(self.usage) >= NAMES_MAX:
@@ -347,6 +349,12 @@ def _sender(node: str) -> str:
     name, at, host = node.partition("@")
     is_process = at and name.startswith("gen") and name[3:].isdecimal()
     return host if is_process else node
+
+
+def _reveals_wait(task: SeenTask, events: tuple[TaskEvent, ...]) -> bool:
+    """Return whether a late ``sent`` event belongs to a start that was counted without a wait."""
+    is_sent_again = events[0].at > (task.started_at or 0.0) + QUEUE_NAME_WAIT_S
+    return len(events) == 1 and not (task.retries or task.has_eta or is_sent_again)
 
 
 def _measure(durations: Durations, key: tuple[str, str], took_s: float) -> None:

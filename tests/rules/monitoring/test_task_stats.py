@@ -72,9 +72,11 @@ def test_a_task_waits_from_being_sent_to_being_started():
         task_event("started", at=NOW + 0.2, name="add"),
         task_event("sent", "early", node="cyme@b1", name="add", queue="q"),
         task_event("started", "early", at=NOW - 0.2, name="add"),
+        task_event("started", "late", at=NOW + 0.1, name="add", queue="q"),
+        task_event("sent", "late", node="cyme@b1", name="add", queue="q"),
     )
     waited = ledger.waits["add", "q"]
-    assert (waited.up_to()[-1], waited.total) == (2, pytest.approx(0.2))
+    assert (waited.up_to()[-1], waited.total) == (3, pytest.approx(0.3))
 
 
 @pytest.mark.parametrize("later_s", [QUEUE_NAME_WAIT_S, -5.0], ids=["later", "by a clock set back"])

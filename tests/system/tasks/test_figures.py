@@ -232,9 +232,9 @@ def check_waits(audit, app, name):
     shown = audit.branch.get(f"/cluster/performance/task/?app={app.name}&name={name}")
     waits, what = sorted(each["wait_s"] for each in app.runs(name)), f"screen {app.name} {name}"
     audit.check(f"{what} runs in steps", total(shown["steps"], "runs"), len(waits))
-    audit.check(
-        f"{what} lacks the queue", shown["partial_waits"] > 0, not has_known_wait(app, name)
-    )
+    # A very short task may end before the event of its sending arrives.
+    is_partial = shown["partial_waits"] >= len(waits) / 2
+    audit.check(f"{what} lacks the queue", is_partial, not has_known_wait(app, name))
     if has_known_wait(app, name):
         for figure, share in (("median", 0.5), ("p95", 0.95)):
             true = waits[ceil(share * len(waits)) - 1]
