@@ -13,6 +13,14 @@ app = Celery("empties")
 app.conf.task_default_queue = SIDE
 if SIDE.startswith("plain"):  # the branch must not spend time on these workers
     app.conf.update(event_exchange=f"{SIDE}-events", control_exchange=SIDE)
+elif slowdown := int(os.environ.get("SLOWDOWN", "0")):
+    # A worker under callgrind must do its periodic work for as many tasks as at full speed.
+    from cyme.inside.worker import event_batches
+    from cyme.inside.worker.limits import limiter
+
+    event_batches.BUSY_WINDOW_S *= slowdown
+    event_batches.BATCH_WAIT_S *= slowdown
+    limiter.FILE_S *= slowdown
 
 #: The size of this file is the number of tasks that have begun.
 _begun = os.open(DIRECTORY / f"{SIDE}.begun", os.O_WRONLY | os.O_APPEND | os.O_CREAT)

@@ -60,12 +60,14 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     fleets.departed: fleets.BARS,
     fleets.departed_tenfold: fleets.BARS,
     task_cost.cost: {
+        "Cyme, us beside plain, us": "median <= 1.3",
         "Cyme, us beside plain -E -l INFO, us": "median <= 1.05",
         "Cyme lean, us beside plain -E, us": "median <= 1",
         "Cyme with a limit, us beside Cyme, us": "median <= 1.3",
     },
     task_cost.cost_threads: {},
     task_cost.cost_gevent: {},
+    task_cost.instructions: {},
     task_cost.measuring: {"Cyme, us beside Cyme unmeasured, us": "median <= 1.03"},
     performance.performance: {
         f"{what} of {span}, ms": "median <= 1000"

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import sqlite3
 import time
+from collections import Counter
+from collections.abc import Callable
 from contextlib import closing
+from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
 import psutil
 from celery import Celery
 
+from benchmarks.callgrind import UNITS, Callgrind
 from benchmarks.run import ROOT, BenchmarkFailed, Run
 from cyme.branch.directory import TASKS_FILE
 
@@ -42,6 +46,12 @@ RATIOS = (
 
 #: The longest that the history may take to store the tasks of a round, in seconds.
 STORING_S = 15.0
+
+#: The longest that a worker keeps the last events of a round, in seconds.
+LAST_EVENTS_S = 0.1
+
+#: A worker under callgrind is about this many times slower.
+SLOWDOWN = 40
 
 _STORED = """
 SELECT count(*) FROM tasks JOIN labels ON labels.id = tasks.labels
@@ -78,6 +88,26 @@ def measuring(run: Run) -> None:
     sides.start("prefork", {}, MEASURING)
     _take_turns(run, sides, [*MEASURING], *run.either((20, 1_000), (6, 600)))
     run.compare("Cyme, us", "Cyme unmeasured, us")
+
+
+def instructions(run: Run) -> None:
+    """How many instructions and system calls does a worker execute for an empty task?
+
+    Prefork with two processes, without the broker and the branch. The counts show gains that the
+    noise of ``cost`` hides. It needs valgrind.
+    """
+    callgrind, sides = Callgrind(run.directory), _Sides(run)
+    rounds, tasks = run.either((3, 600), (1, 300))
+    sides.start("prefork", {"plain": ()}, {"Cyme": {}})
+    sides.kill_branch()  # it would replace the worker
+    for side in ("plain", "Cyme"):
+        sides.restart_in(callgrind, side)
+        sides.count(callgrind, side, 60)  # warms up
+        for _ in range(rounds):
+            for unit, count in sides.count(callgrind, side, tasks).items():
+                run.add(f"{side}, {unit}", count / tasks)
+    for unit in UNITS:
+        run.compare(f"Cyme, {unit}", f"plain, {unit}")
 
 
 def compare_costs(run: Run, pool: str) -> None:
@@ -131,9 +161,41 @@ class _Sides:
 
     def drain(self, side: str, tasks: int) -> tuple[dict[str, float], float]:
         """Let a worker empty a full queue; return the processor time of each part, and the time."""
+        stored, run_all = self._stored(), self._fill(side, tasks)
+        before = self._used_s(side)
+        took_s = run_all()
+        after = self._used_s(side)
+        if side not in PLAIN:
+            self._await_history(stored + SLOTS + tasks)
+            after["branch"] = self._used_s(side)["branch"]
+        return {part: after[part] - before[part] for part in after}, took_s
+
+    def restart_in(self, callgrind: Callgrind, side: str) -> None:
+        """Replace a worker with one under callgrind, with the same command and environment."""
+        worker = self._workers[side]
+        command, variables, cwd = worker.cmdline(), worker.environ(), Path(worker.cwd())
+        variables["SLOWDOWN"] = f"{SLOWDOWN}"
+        worker.terminate()
+        self._run.wait_until(lambda: _has_ended(worker), f"{side} ends")
+        self._workers[side] = self._run.spawn(
+            "callgrind", *callgrind.command(*command), variables=variables, cwd=cwd
+        )
+
+    def kill_branch(self) -> None:
+        self._branch.process.kill()
+
+    def count(self, callgrind: Callgrind, side: str, tasks: int) -> Counter[str]:
+        """Let a worker empty a full queue, and return what its processes have executed."""
+        worker, run_all = self._workers[side], self._fill(side, tasks)
+        with callgrind.counting([each.pid for each in (worker, *worker.children())]) as counts:
+            run_all()
+            time.sleep(SLOWDOWN * LAST_EVENTS_S)
+        return counts
+
+    def _fill(self, side: str, tasks: int) -> Callable[[], float]:
+        """Block a worker and fill its queue; return a function that runs and times the tasks."""
         run, name = self._run, _name_of(side)
-        gate, stored = run.directory / f"gate-{uuid4()}", self._stored()
-        blocked = self._begun(name) + SLOTS
+        gate, blocked = run.directory / f"gate-{uuid4()}", self._begun(name) + SLOTS
         with self._sender.producer_or_acquire() as producer:
             for _ in range(SLOTS):
                 self._sender.send_task("block", [str(gate)], queue=name, producer=producer)
@@ -141,15 +203,14 @@ class _Sides:
             for _ in range(tasks):
                 self._sender.send_task("empty", queue=name, producer=producer)
         time.sleep(0.3)  # the broker still stores the messages
-        before = self._used_s(side)
-        gate.touch()
-        took_s = run.wait_until(lambda: self._begun(name) >= blocked + tasks, "all run", 0.02)
-        time.sleep(0.1)  # the last events are on their way
-        after = self._used_s(side)
-        if side not in PLAIN:
-            self._await_history(stored + SLOTS + tasks)
-            after["branch"] = self._used_s(side)["branch"]
-        return {part: after[part] - before[part] for part in after}, took_s
+
+        def run_all() -> float:
+            gate.touch()
+            took_s = run.wait_until(lambda: self._begun(name) >= blocked + tasks, "all run", 0.02)
+            time.sleep(LAST_EVENTS_S)
+            return took_s
+
+        return run_all
 
     def _await_history(self, tasks: int) -> None:
         """Wait for a complete record of each task, because dropped events would cost less."""
@@ -177,6 +238,13 @@ class _Sides:
         if side not in PLAIN:
             parts["branch"] = [self._branch.process]
         return {part: sum(sum(each.cpu_times()[:2]) for each in parts[part]) for part in parts}
+
+
+def _has_ended(process: psutil.Process) -> bool:
+    try:
+        return bool(process.status() == psutil.STATUS_ZOMBIE)
+    except psutil.NoSuchProcess:
+        return True
 
 
 def _name_of(side: str) -> str:
