@@ -36,6 +36,7 @@ ADDITIONS = {
     "reliable-fetch": "on Redis, the visibility timeout alone decides when a task returns",
     "revokes": "the id of an expired task stays revoked after a restart",
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
+    "shortcuts": "a task costs more processor time",
     "slots": "the pool may stay below max_concurrency",
     "sqs-visibility": "SQS delivers a long task twice, and a dead worker's tasks late",
     "stacks": "cyme why shows no stack of a task in a greenlet",

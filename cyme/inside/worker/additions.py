@@ -45,6 +45,7 @@ from cyme.inside.worker import (
 from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
+from cyme.inside.worker.shortcuts import addition as shortcuts
 from cyme.worker_protocol.additions import (
     DISABLED,
     DISABLED_KEY,
@@ -170,6 +171,15 @@ ALL = (
         ({"celery.app.amqp": "_consume_from", _REDIS: "_in_listen _subscribe"},),
     ),
     Addition("read-ahead", read_ahead.install, ({"amqp.transport": "_read_buffer"},)),
+    Addition(
+        "shortcuts",
+        shortcuts.install,
+        (
+            {"amqp.serialization": "_read_item", "amqp.abstract_channel": "frame_writer"},
+            {"celery.concurrency.asynpool": "_create_write_handlers _make_process_result"},
+            {"celery.concurrency.asynpool": "outbound_buffer on_poll_start"},
+        ),
+    ),
     Addition("release", release.install),
     Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),
     Addition("stacks", stacks.install),
