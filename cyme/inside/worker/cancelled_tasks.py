@@ -21,7 +21,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 from celery.utils.collections import LimitedSet
@@ -90,11 +90,12 @@ class CancelledIds:
 
     def refresh(self) -> None:
         """Read the file if it has changed; a fault is logged once, and the last ids stay."""
-        if not self._path:
+        # Most branches have cancelled no task, and an exception costs more than the system call.
+        if not self._path or (self._version is None and not os.access(self._path, os.F_OK)):
             return
         try:
             file_stat = os.stat(self._path)  # noqa: PTH116 - it runs for every task
-        except OSError:  # no task has been cancelled yet
+        except OSError:
             return
         version = (file_stat.st_ino, file_stat.st_mtime_ns, file_stat.st_size)
         if version == self._version:
@@ -118,16 +119,20 @@ class Cancellations(Gate):
         self._begun: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=BEGUN_MAX)
         self._deciding = threading.Lock()
 
+    @cached_property
+    def _tasks(self) -> Any:
+        return self._worker.app.tasks  # Celery's own property takes a lock each time
+
     def on_message(self, consumer: Any, message: Any) -> bool:
         """Have a cancelled task discarded on receipt; return whether that is done already."""
         self._ids.refresh()
         try:
-            task = consumer.app.tasks[fields_of(message)["task"]]
+            task = self._tasks[fields_of(message)["task"]]
             is_own = has_own_strategy(task)
             ids = _ids_of(message) if self._ids or is_own else ()
         except Exception:  # noqa: BLE001 - Celery meets the same error, and refuses the message
             return False
-        if self._ids.include_any(ids):
+        if ids and self._ids.include_any(ids):
             state.revoked.add(ids[0])  # Celery looks there next, and discards it
             if is_own:
                 _discard_message(consumer, task, message)

@@ -43,7 +43,10 @@ def queue_of(consumer: Any, message: Any) -> str:
 def _by_consumer_tag(consumer: Any, message: Any) -> str:
     tag = (message.delivery_info or {}).get("consumer_tag")
     tags = getattr(consumer.task_consumer, "_active_tags", None) or {}
-    return next((name for name, each in tags.items() if each == tag), "")
+    for name, each in tags.items():
+        if each == tag:
+            return str(name)
+    return ""
 
 
 def _by_route(consumer: Any, message: Any) -> str:
@@ -95,6 +98,8 @@ def fields_of(message: Any) -> Mapping[str, Any]:
 def groups_of(message: Any) -> list[str]:
     """Return the ids of a task's groups. In a group of chains only the last links name theirs."""
     fields = fields_of(message)
-    later = (options.get("group_id") for options in chain_options(message))
-    ids = [fields.get("group") or fields.get("taskset"), *later]
+    own = fields.get("group") or fields.get("taskset")
+    if own is None and not workflow_of(message).get("chain"):
+        return []
+    ids = [own, *(options.get("group_id") for options in chain_options(message))]
     return [each for each in ids if isinstance(each, str)]

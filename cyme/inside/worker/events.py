@@ -23,12 +23,13 @@ FOLLOWERS_MAX = 50
 
 def install(hooks: Hooks) -> None:
     def on_received(request: Any, fields: dict[str, Any]) -> None:
-        name = queue_of(hooks.worker.consumer, request.message)
+        message = request.message
+        name = queue_of(hooks.worker.consumer, message)
         # A broadcast has a queue with a new name in every worker, and one alias.
         fields["queue"] = getattr(hooks.app.amqp.queues.get(name), "alias", None) or name
-        if request.group:
-            fields["group_id"] = request.group
-        describe(request.message, fields)
+        if group := request.request_dict.get("group"):
+            fields["group_id"] = group
+        describe(message, fields)
 
     hooks.on_event(["task-received"], on_received)
     hooks.on_event(["task-failed", "task-revoked"], _add_followers)

@@ -150,7 +150,7 @@ class Hooks:
 
     def _subscribe_to_events(self, types: Iterable[str], subscriber: Any) -> None:
         if not self.points.events:
-            _wrap(Request, "send_event", partial(_send_event, self.points))
+            Request.send_event = _with_subscribers(self.points, Request.send_event)
         for each in types:
             if each == _RECEIVED and each not in self.points.events:
                 receipts = _Receipts(self.points)
@@ -235,11 +235,16 @@ class _Announcing:
                 del dispatcher.send
 
 
-def _send_event(points: Points, send: Any, request: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's name
-    for subscriber in points.events.get(type, ()):
-        if subscriber(request, fields) is False:
-            return None
-    return send(request, type, **fields)
+def _with_subscribers(points: Points, send: Any) -> Any:
+    # This runs twice for each task, and ``_wrap`` would copy the fields twice more.
+    @wraps(send)
+    def send_event(request: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's name
+        for subscriber in points.events.get(type, ()):
+            if subscriber(request, fields) is False:
+                return None
+        return send(request, type, **fields)
+
+    return send_event
 
 
 def _on_failure(

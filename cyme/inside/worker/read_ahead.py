@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import socket
 from functools import partial
-from struct import unpack_from
+from struct import Struct
 from typing import Any
 
 from amqp.connection import Connection
@@ -21,8 +21,9 @@ from cyme.inside.worker.hooks import Hooks
 _READ_BYTES = 32 * 1024
 
 #: A frame has a type, a channel and a size before its payload, and one byte after it.
-_HEAD_BYTES = 7
-_SIZE_AT = 3
+_HEAD = Struct(">BHI")
+_HEAD_BYTES = _HEAD.size
+_FRAME_END = 0xCE
 
 
 def install(hooks: Hooks) -> None:
@@ -42,8 +43,9 @@ def _drain(worker: Any, original: Any, connection: Any, timeout: float | None = 
     if not data:  # py-amqp finds out why, and raises what Kombu expects
         return original(connection, timeout)
     transport._read_buffer += data  # noqa: SLF001 - py-amqp reads from there first
-    while _has_frame(transport._read_buffer):  # noqa: SLF001
-        connection.on_inbound_frame(transport.read_frame())
+    on_frame = connection.on_inbound_frame
+    while frame := take_frame(transport):
+        on_frame(frame)
     raise socket.timeout  # noqa: UP041 - Python 3.8; so Kombu waits until there is more
 
 
@@ -57,8 +59,19 @@ def _is_own(worker: Any, connection: Any) -> bool:
     return tasks is not None and tasks.channel.connection is connection
 
 
-def _has_frame(data: bytes) -> bool:
+def take_frame(transport: Any) -> Any:
+    """Remove the first frame from py-amqp's buffer and return it; None unless it is whole.
+
+    The rest stays there, because the handler of a frame may wait for a reply of the broker.
+    """
+    data = transport._read_buffer  # noqa: SLF001
     if len(data) < _HEAD_BYTES:
-        return False
-    (size,) = unpack_from(">I", data, _SIZE_AT)
-    return bool(len(data) > _HEAD_BYTES + size)
+        return None
+    kind, channel, size = _HEAD.unpack_from(data)
+    end = _HEAD_BYTES + size
+    if len(data) <= end:
+        return None
+    if data[end] != _FRAME_END:
+        return transport.read_frame()  # which raises
+    transport._read_buffer = data[end + 1 :]  # noqa: SLF001
+    return kind, channel, data[_HEAD_BYTES:end]

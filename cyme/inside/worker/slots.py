@@ -290,7 +290,10 @@ class Admission:
             self._hub.call_soon(self._release)  # the task that has just ended still counts now
 
     def _awaits_process(self, request: Any) -> bool:
-        return any(gate.needs_free_process(request) for gate in self.gates) and self._free() <= 0
+        for gate in self.gates:
+            if gate.needs_free_process(request):
+                return self._free() <= 0
+        return False
 
     def _slots(self) -> int:
         processes: int = self.pool.num_processes

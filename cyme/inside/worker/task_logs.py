@@ -30,6 +30,9 @@ from cyme.worker_protocol.task_logs import FILE, FILE_BYTES_MAX, OLDER_FILE, PIE
 #: Celery's logger for what a task prints. Its other lines name the task already.
 _PRINTED = "celery.redirected"
 
+#: How Celery begins the two lines that it logs for every task.
+_ABOUT_TASK = "Task %(name)s[%(id)s]"
+
 
 def install(hooks: Hooks) -> None:
     hooks.connect(signals.after_setup_logger, _on_setup)
@@ -57,11 +60,14 @@ class _Notes:
 
     def on_format(self, format_: Any, handler: Any, record: logging.LogRecord) -> Any:
         text = format_(handler, record)
-        if handler.baseFilename == self._log and (uuid := self._task_id()):
-            layout = getattr(handler.formatter, "_fmt", None)
-            is_celerys = layout in (DEFAULT_PROCESS_LOG_FMT, DEFAULT_TASK_LOG_FMT)
-            if not (is_celerys and f"[{uuid}]" in text and "\n" not in text):
-                self._note(uuid, f"{text}\n")
+        if handler.baseFilename != self._log:
+            return text
+        layout = getattr(handler.formatter, "_fmt", None)
+        is_searched = layout in (DEFAULT_PROCESS_LOG_FMT, DEFAULT_TASK_LOG_FMT) and "\n" not in text
+        if is_searched and isinstance(record.msg, str) and record.msg.startswith(_ABOUT_TASK):
+            return text
+        if (uuid := self._task_id()) and not (is_searched and f"[{uuid}]" in text):
+            self._note(uuid, f"{text}\n")
         return text
 
     def on_write(self, write: Any, data: Any) -> Any:
