@@ -94,7 +94,7 @@ ALL = (
     Addition(
         "direct-polls",
         direct_polls.install,
-        ({_REDIS: "_subscribe _unsubscribe_from _receive_one _get_publish_topic _sock"},),
+        ({_REDIS: "_subscribe _unsubscribe_from _receive_one _get_publish_topic"},),
     ),
     Addition("revokes", revokes.install, ({"celery.worker.consumer.mingle": "send_hello"},)),
     Addition(
