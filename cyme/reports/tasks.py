@@ -134,6 +134,9 @@ class TaskReports(UseCases):
 
     def count(self, wanted: TaskFilter) -> TaskCount:
         """Count the matching tasks."""
+        if wanted.due_after is not None:  # an earlier Cyme would ignore that, and lacks this call
+            parts = self._ask_all(self.task_counts_here, filters=(wanted,))
+            return self._total(wanted, list(chain(*parts)))
         return self._total(wanted, list(self._ask_all(self.count_tasks_here, wanted=wanted)))
 
     def count_states(self, wanted: TaskFilter) -> dict[str, TaskCount]:

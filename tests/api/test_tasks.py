@@ -251,6 +251,7 @@ def test_scheduled_tasks_are_listed_and_counted_beside_their_own_state(branch, s
         "RECEIVED": 2,
         "SCHEDULED": 1,
     }
+    assert get("/cluster/tasks/count/?state=scheduled").json["count"] == 1
     assert get("/cluster/tasks/?state=scheduled,failed").status_code == 400
     assert get("/cluster/tasks/states/?state=failed").status_code == 400
     assert "only filters lists" in branch.client.post("/cluster/tasks/cancel/?state=scheduled").text
