@@ -3,6 +3,8 @@
 from dataclasses import replace
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.features.diagnosis.rules.open_findings import OpenFindings
 from cyme.monitoring.missing_periods import Reason, Span
 from tests.rules.diagnosis.builders import NOW, facts, worker
 from tests.rules.diagnosis.shop import Shop
@@ -30,11 +32,12 @@ def test_failures_are_no_standstill_if_the_successes_between_them_were_dropped()
     assert shop.run(120).story() == [""]
 
 
-def test_a_finding_from_before_the_drop_stays_open():
-    shop = Shop().flow("mail", 2, 3).run(300)
-    (before,) = shop.looks[-1].findings
-    shop.drops = lambda _task: True
-    assert [each.cause for each in shop.run(30).looks[-1].findings] == [before.cause]
+def test_a_finding_from_before_the_drop_closes_only_after_it():
+    known, book = facts(worker(), depth=0), OpenFindings()
+    stalled = Finding(cause=Cause.WORKFLOW_STALLED, reason=STUCK)
+    book.after(Diagnosis(findings=(stalled,)), known, None)
+    assert book.after(Diagnosis(), replace(known, dropped_at=NOW), None).stuck
+    assert not book.after(Diagnosis(), replace(known, dropped_at=NOW - 100), None).stuck
 
 
 def test_dropped_rows_are_only_a_note():
