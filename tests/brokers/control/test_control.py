@@ -101,6 +101,13 @@ def test_one_poll_reports_queues_limits_and_slots(control, workers):
     assert all(direct(node) in each.queues for node, each in reports.items())
 
 
+def test_a_disconnect_logs_no_warning(url, control_of, caplog):
+    for _ in range(20):
+        ping(control := control_of(url))
+        control.close()
+    assert "during closing channel" not in caplog.text
+
+
 def test_others_answer_although_one_is_missing(control, workers):
     began = time.monotonic()
     reports = control.poll([*workers.nodes, NOBODY], with_limits=True, timeout_s=3.0)
