@@ -7,7 +7,7 @@ NAMES = ("shop.mail", "shop.charge", "shop.index", "shop.resize")
 #: One of this many tasks fails.
 FAILS_EVERY = 101
 
-app = Celery("shop")
+app = Celery("shop", set_as_current=False)
 app.conf.update(task_default_queue="replay", task_ignore_result=True)
 
 
@@ -18,4 +18,4 @@ def work(order: int, customer: str) -> str:
 
 
 for name in NAMES:
-    app.task(name=name)(work)
+    app.task(name=name, shared=False)(work)  # the other benchmarks use these names too
