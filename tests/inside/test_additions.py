@@ -2,6 +2,8 @@
 
 import ast
 import re
+import subprocess
+import sys
 from importlib.util import find_spec
 from pathlib import Path
 from types import SimpleNamespace
@@ -181,3 +183,12 @@ def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_pa
     for each in lacking:
         assert f"has no {name}" in stats[MISSING_KEY][each]
         assert f"the addition {each} is missing" in worker.log.read_text()
+
+
+def test_the_additions_import_no_package_of_a_broker_that_the_application_may_lack():
+    optional = ["redis", "boto3", "botocore", "sqlalchemy", "kombu.transport.redis"]
+    program = (
+        f"import sys; sys.modules.update(dict.fromkeys({optional})); import {additions.__name__}"
+    )
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+    assert ended.returncode == 0, ended.stderr.decode()

@@ -11,17 +11,18 @@ from __future__ import annotations
 
 from typing import Any
 
-from kombu.transport import redis as transport
-
 from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.commands import ROUTE_KEY
 
 
 def install(hooks: Hooks) -> None:
     subscription = _Subscription(hooks.app.control.mailbox, hooks.worker.hostname)
-    hooks.wrap(transport.Channel, "_subscribe", subscription.begin)
-    hooks.wrap(transport.Channel, "_unsubscribe_from", subscription.end)
-    hooks.wrap(transport.Channel, "_receive_one", subscription.receive)
+    with hooks.app.connection_for_read() as connection:  # it is not opened
+        transport = connection.get_transport_cls()
+    if transport.driver_type == "redis":
+        hooks.wrap(transport.Channel, "_subscribe", subscription.begin)
+        hooks.wrap(transport.Channel, "_unsubscribe_from", subscription.end)
+        hooks.wrap(transport.Channel, "_receive_one", subscription.receive)
     hooks.extend_control(type("NamingRoute", (_NamingRoute,), {"subscription": subscription}))
 
 
@@ -52,7 +53,7 @@ class _Subscription:
     def receive(self, receive: Any, channel: Any, client: Any) -> Any:
         try:
             return receive(channel, client)
-        except transport.redis.ResponseError:
+        except channel.ResponseError:
             if channel is not self._channel:
                 raise
             self._leave()  # the user's ACL names only Celery's own topics
