@@ -68,8 +68,8 @@ class Delivery(Message):
         fields = self.stage.workflow_fields(self.task)
         if parent := self.uuid if self.retries else self.stage.parent:
             fields |= {"parent": parent, "call": zlib.crc32(self.task.id.encode())}
-        has_eta = self.eta is not None
-        return dict(fields, name=self.name, queue=self.queue, retries=self.retries, has_eta=has_eta)
+        fields |= {"has_eta": self.eta is not None, "eta": self.eta}
+        return dict(fields, name=self.name, queue=self.queue, retries=self.retries)
 
 
 @lru_cache(maxsize=256)
