@@ -31,7 +31,7 @@ def departed(run: Run) -> None:
 
 
 def departed_tenfold(run: Run) -> None:
-    """As 'departed', with ten times the queues, task names, kinds of errors and releases."""
+    """What does 'departed' give with ten times the queues, task names, errors and releases?"""
     many = {"queues": 200, "names": 1_000, "errors": 200, "releases": 100}
     _watch(run, Fleet(live=500, departed=run.either(20_000, 4_000), **many))
 
