@@ -28,8 +28,9 @@ from cyme.monitoring.collected import Collected, TaskFollower, TaskRecorder
 from cyme.monitoring.handover import HANDOVER_TIMEOUT_S, Handover
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.leader import brokers_in_use, leader_of
-from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.peers.failures import Failures
 from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
 from cyme.timers import timer_s
@@ -117,6 +118,7 @@ class Collecting(PeriodicTask):
         )
         self._collected: dict[str, Collected] = {}
         self.handover = Handover(self.peers, self.history, self._sink_of, self.wake)
+        self._failures = Failures(self.peers)
         self._changing: dict[str, gevent.Greenlet] = {}  # the handovers under way, by their keys
         self._listeners: dict[_Source, tuple[Broker, Part]] = {}
         self._seen_collecting: dict[BranchId, float] = {}
@@ -270,8 +272,15 @@ class Collecting(PeriodicTask):
                 of_others.add(key)
         for source in list(mine)[LISTENERS_MAX:]:
             del mine[source]
+        self._note_failures()
         self._follow(mine, of_others)
         self._forget(now)
+
+    def _note_failures(self) -> None:
+        """Record the times in which a task may have ended without its event leaving the machine."""
+        for since, until in self._failures.last_seconds(self.clock.wall()):
+            for key in self.listening():
+                self.history.note_span(Span(since, until, Reason.MACHINE_LOST.value, key))
 
     def _follow(self, mine: Mapping[_Source, Broker], of_others: Collection[str]) -> None:
         """Start and stop listeners. Only a running branch waits for the other leader."""

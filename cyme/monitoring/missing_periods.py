@@ -43,7 +43,7 @@ class Reason(StrEnum):
 _DETAILS: Final[dict[str, str]] = {
     Reason.NOT_RECORDED: "no branch listened, or its machine was lost before it made a copy",
     Reason.BRANCH_AWAY: "a branch that may have this part does not answer",
-    Reason.MACHINE_LOST: "a branch failed, and may have had entries that no copy has",
+    Reason.MACHINE_LOST: "a branch failed, and its machine may not have sent its last entries",
     Reason.SIZE_LIMIT: "the oldest entries were removed to stay within the size limit",
     Reason.DROPPED: "the entries came faster than the branch could store them",
     Reason.ROWS_DROPPED: "tasks came too fast, so some successful ones are counted but not listed",

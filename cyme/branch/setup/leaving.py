@@ -139,7 +139,7 @@ def _await_workers(calls: Calls, instances: set[str]) -> None:
     """Wait for successors that start only after their predecessor has ended."""
 
     def have_started() -> bool:
-        rows = calls.value("GET", "/instances/", query={"details": True})
+        rows = calls.value("GET", "/instances/", query={"details": True, "masked": True})
         return not any(
             each["name"] in instances
             and each["state"] in {InstanceState.PENDING, InstanceState.STARTING}

@@ -36,9 +36,9 @@ from cyme.features.audit.rules import (
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
-from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import Reason, Span, within
+from cyme.peers.failures import Failures
 from cyme.peers.remote import remote
 from cyme.timers import timer_s
 
@@ -48,9 +48,6 @@ AUDIT_PERIOD_S: Final = timer_s(2.0)
 AUDIT_CALL_TIMEOUT_S: Final = 3.0
 #: Without news, a branch checks this often that the next ones still have everything, in seconds.
 AUDIT_CHECK_PERIOD_S: Final = timer_s(300.0)
-
-#: A branch that dies may not have shared the entries of this many seconds around its last message.
-UNSHARED_S: Final = 5.0
 
 FOLLOWERS: Final = 2
 PAGE_MAX: Final = 500
@@ -72,7 +69,7 @@ class Audit(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._unwritten = Unwritten()
-        self._others: set[BranchId] = set()
+        self._failures = Failures(self._peers)
         self._is_used = BoundedSemaphore()
         self._changes = 0  # counts the changes of the file
         self._checked_at = float("-inf")
@@ -108,7 +105,8 @@ class Audit(UseCases):
             self._unwritten.add(entry)
 
     def write(self) -> None:
-        self._note_failures()
+        for since, until in self._failures.last_seconds(self._clock.wall()):
+            self.note(gap(since, until, secrets.token_hex(4)))
         entries, now = list(self._unwritten.entries.values()), self._clock.monotonic()
         if now - self._checked_at > AUDIT_CHECK_PERIOD_S and self._file.path.exists():
             self._checked_at = now
@@ -121,14 +119,6 @@ class Audit(UseCases):
             return
         self._unwritten.note_written(entries)
         self._note_change()
-
-    def _note_failures(self) -> None:
-        """Record the last seconds of a branch that has failed as a gap."""
-        before, self._others = self._others, set(self._peers.others())
-        for info in map(self._peers.info, before - self._others):
-            if info is not None and info.state is BranchState.FAILED:
-                at = self._clock.wall() - info.heard_s
-                self.note(gap(at - UNSHARED_S, at + UNSHARED_S, secrets.token_hex(4)))
 
     def _note_change(self) -> None:
         self._changes += 1

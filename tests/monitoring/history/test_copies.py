@@ -130,7 +130,7 @@ def test_the_first_tasks_outlive_their_machines_and_count_once(open_town, machin
         town.settle()
         assert town.counts() == {town.tasks}
     assert town.running[0].service.task_reports.find("u1").name == "add"
-    assert town.missing() == []
+    assert {reason for _, _, reason in town.missing()} <= {Reason.MACHINE_LOST}
 
 
 def test_a_copy_gets_batches_and_not_the_file_again(open_town):
@@ -155,6 +155,18 @@ def test_a_writer_that_returns_counts_once_and_the_third_copy_goes(open_town):
     assert town.counts() == {3}
     town.settle()
     assert len(town.keepers(shelf_of(first).own)) == 2
+
+
+def test_the_last_seconds_of_a_machine_that_did_not_lead_are_named(open_town):
+    town = open_town()
+    town.wait(100)
+    other = next(each for each in town.running if each is not town.leader)
+    town.lose(other)
+    town.change(other.peers.here, heard_s=20.0)
+    town.settle()
+    town.wait(100)
+    town.settle()
+    assert town.missing() == [(75, 85, Reason.MACHINE_LOST)]
 
 
 def test_a_power_cut_is_named_and_a_task_that_spans_it_counts_once(open_town):
@@ -224,6 +236,7 @@ def test_a_leader_that_stops_loses_no_task_and_doubles_none(open_town, monkeypat
         gevent.sleep(0.01)
     stopping.get()
     town.lose(first)
+    town.change(first.peers.here, state=BranchState.LEFT)
     town.publish("succeeded", "long")
     town.settle()
     assert heard_twice
