@@ -68,7 +68,7 @@ def typed_words(among: Sequence[ResourceKind], metavar: str = "TYPE [NAME]...") 
 
 def _all(session: Session, kind: str) -> Iterable[str]:
     if kind == "context":
-        from cyme.cli.contexts import read_config  # noqa: PLC0415 - rarely completed
+        from cyme.client.contexts import read_config  # noqa: PLC0415 - rarely completed
 
         return read_config().contexts
     if kind == "token":

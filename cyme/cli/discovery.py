@@ -1,8 +1,7 @@
 """Chooses the branch that a command talks to, and records the reason.
 
-The order is: ``--url`` or ``CYME_URL``; the context in ``--context`` or ``CYME_CONTEXT``, or the
-current context; a branch of this user that runs on this machine, or for root the service; a Cyme
-on port 8000 of this machine, such as a service of another user.
+The order is: the login that ``cyme.client.logins`` reads; a branch of this user that runs on this
+machine, or for root the service; a Cyme on port 8000, such as a service of another user.
 
 A token is sent only to its own URLs: ``CYME_TOKEN`` to the chosen URLs, a context's token to the
 context's URLs, and the administrator's token in a branch's directory to that branch. Any program of
@@ -17,10 +16,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cyme.cli.contexts import Context, read_config
 from cyme.cli.environment import variable, whole
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.client.addresses import DEFAULT_URL, LOOPBACK, address_of, may_be_token
+from cyme.client.logins import read_login
 from cyme.errors import CymeError
 
 if TYPE_CHECKING:
@@ -59,60 +58,28 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
     """Return the branches to talk to, given ``--url``, ``--context`` and ``--state-dir``."""
     if url is not None and context is not None:
         raise BadUsage("Give --url or --context, not both.")
-    given = {
-        "--url": url,
-        "--context": context,
-        "CYME_URL": variable("CYME_URL"),
-        "CYME_CONTEXT": variable("CYME_CONTEXT"),
-    }
-    source = next((name for name, text in given.items() if text is not None), "'cyme context use'")
-    text = given[source] if source in given else read_config().current
     if state_dir is not None and url is None and context is None:
-        text = None  # an option takes precedence over variables and the current context
-    if url is not None and not url.strip():
-        text = None  # probably an unset shell variable; use the local branch
-    kept, name = Context(), None
-    nearby: Mapping[str, RunningBranch] = {}
-    if text is None:
+        url = ""  # an option takes precedence over variables and the current context
+    login = read_login(whole(), url=url, context=context)
+    if login.urls:
+        urls, why, nearby = login.urls, login.why, _on_this_machine(login.urls, state_dir)
+    else:
         nearby, why = _nearby(state_dir)
         urls = tuple(nearby)
         if not urls and state_dir is None:  # --state-dir asks for a particular branch
             urls = (DEFAULT_URL,) if _is_cyme(DEFAULT_URL) else ()
             why += f", and {'a' if urls else 'no'} Cyme answers at {DEFAULT_URL}"
-    elif source in {"--url", "CYME_URL"}:
-        urls, why = _urls(text.split(","), source), f"{source} names it"
-    else:
-        kept, name = read_config().context(text), text
-        urls = _urls(kept.urls, f"the context {name!r}")
-        why = f"it is the context {name!r}, which {source} names"
-    if text is not None:
-        nearby = _on_this_machine(urls, state_dir)
-    if token := variable("CYME_TOKEN") or kept.token:
-        tokens: Mapping[str, str] = dict.fromkeys(urls, token)
-        token_from = "CYME_TOKEN" if variable("CYME_TOKEN") else f"the context {name!r}"
+    tokens: Mapping[str, str]
+    if login.token:
+        tokens, token_from = dict.fromkeys(urls, login.token), login.token_from
     else:
         tokens, token_from = _tokens_of(nearby)
     if not all(map(may_be_token, tokens.values())):
         raise BadUsage(f"The token from {token_from} contains invalid characters.")
-    app = variable("CYME_APP") or kept.app
-    return Chosen(urls, why, tokens, token_from, _ca(kept, nearby), app, name, kept.server_name)
-
-
-def _ca(kept: Context, nearby: Mapping[str, RunningBranch]) -> str | None:
-    """Return the certificates to trust; None for the system's."""
-    if kept.server_name:  # no other authority signs that name
-        return kept.ca
-    return variable("CYME_CA") or kept.ca or next((it.ca for it in nearby.values()), None)
-
-
-def _urls(texts: Sequence[str], source: str) -> tuple[str, ...]:
-    try:
-        urls = tuple(dict.fromkeys(address_of(text).url for text in texts if text.strip()))
-    except ValueError as exc:
-        raise BadUsage(f"{exc} It is from {source}.") from exc
-    if not urls:
-        raise BadUsage(f"There is no URL in {source}.")
-    return urls
+    ca = login.ca
+    if not (ca or login.server_name):
+        ca = next((branch.ca for branch in nearby.values()), None)
+    return Chosen(urls, why, tokens, token_from, ca, login.app, login.context, login.server_name)
 
 
 def _nearby(state_dir: str | None) -> tuple[Mapping[str, RunningBranch], str]:

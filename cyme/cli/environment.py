@@ -1,7 +1,7 @@
 """The command's environment variables and terminal.
 
-``CYME_URL``, ``CYME_TOKEN``, ``CYME_CA``, ``CYME_CONTEXT`` and ``CYME_APP`` select the branch and
-the app. ``CYME_DEBUG`` shows tracebacks. ``NO_COLOR`` turns colours off (https://no-color.org).
+``CYME_DEBUG`` shows tracebacks. ``NO_COLOR`` turns colours off (https://no-color.org). The
+variables that choose a branch are in ``cyme.client.logins``.
 """
 
 from __future__ import annotations
@@ -22,14 +22,6 @@ def variable(name: str) -> str | None:
 
 def whole() -> Mapping[str, str]:
     return os.environ
-
-
-def config_path() -> Path:
-    """Return the path of the contexts file, which may not exist."""
-    base = Path(os.environ.get("XDG_CONFIG_HOME", ""))
-    if not base.is_absolute():
-        base = Path.home() / ".config"
-    return base / "cyme" / "config.toml"
 
 
 def wants_tracebacks() -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from enum import IntEnum
 from typing import Self
 
@@ -46,7 +45,6 @@ class Exit(IntEnum):
     BROKEN_PIPE = 141, "the program that read the output closed the pipe"
 
 
-_CLOSE = 0.5
 #: The command's words for each remedy.
 _REMEDIES = {
     "list": "'cyme get {name}' lists the existing ones",
@@ -108,15 +106,3 @@ def exit_of(error: CymeError) -> Exit:
         return error.exit_code
     names = [each.__name__ for each in type(error).__mro__]
     return next((_EXITS[name] for name in names if name in _EXITS), Exit.FAILED)
-
-
-def did_you_mean(wrong: str, known: Iterable[str]) -> str:
-    """Return ``" Did you mean 'x'?"`` if a known word is similar, else an empty string."""
-    import difflib  # noqa: PLC0415 - only after a typo
-
-    by_lower = {each.lower(): each for each in known}
-    close = difflib.get_close_matches(wrong.lower(), by_lower, n=1, cutoff=_CLOSE)
-    if not close:
-        starts = sorted(each for each in by_lower if wrong and each.startswith(wrong.lower()))
-        close = starts[:1]
-    return f" Did you mean {by_lower[close[0]]!r}?" if close else ""

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from cyme.cli.discovery import choose
-from cyme.cli.exits import CommandFailed, Exit
-from cyme.client import Client, ClientError
+from cyme.client import Client
+from cyme.errors import CymeError
 
 PROGRAM = "cyme-list-branches"
 LISTING_TIMEOUT_S = 10.0
@@ -36,6 +36,9 @@ def run(arguments: Sequence[str]) -> int:
         return _complain("--limit takes a whole number, 0 or more.", _USAGE)
     try:
         chosen = choose(None, None)
+    except CymeError as exc:
+        return _complain(exc.detail, _USAGE)
+    try:
         url, *others = chosen.need_urls()
         with Client(
             url,
@@ -46,9 +49,7 @@ def run(arguments: Sequence[str]) -> int:
             timeout_s=LISTING_TIMEOUT_S,
         ) as client:
             ids = _ids(client, given.broker)
-    except CommandFailed as exc:
-        return _complain(exc.detail, _REFUSED if exc.exit_code is Exit.UNREACHABLE else _USAGE)
-    except ClientError as exc:
+    except CymeError as exc:
         return _complain(exc.detail, _REFUSED)
     sys.stdout.write(json.dumps(ids[: given.limit]) + "\n")
     return 0

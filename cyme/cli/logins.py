@@ -1,15 +1,15 @@
-"""The context of an invitation: it trusts the cluster's authority, and knows all branches."""
+"""Stores contexts. That of an invitation trusts the cluster's authority, and knows all branches."""
 
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
+from typing import Any
 
-from cyme.cli.contexts import read_config, write_config
-from cyme.cli.environment import config_path
 from cyme.cli.exits import CommandFailed
 from cyme.client import Client, Transport
+from cyme.client.contexts import Config, config_path, read_config
 from cyme.errors import CymeError
 from cyme.store.files import replace_file
 
@@ -17,6 +17,25 @@ from cyme.store.files import replace_file
 REFRESH_S = 2.0
 
 _NAME_CHARS = 16
+
+
+def write_config(config: Config) -> None:
+    """Replace the file, and make it readable only by its owner."""
+    from cyme.client.fleet.toml import document, value_text  # noqa: PLC0415 - only for writing
+
+    tables: dict[tuple[str, ...], dict[str, Any]] = {
+        ("contexts", name): {
+            key: value for key, value in asdict(context).items() if value is not None
+        }
+        for name, context in sorted(config.contexts.items())
+    }
+    current = "" if config.current is None else f"current = {value_text(config.current)}\n\n"
+    path = config_path()
+    try:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(path, current + document(tables))
+    except OSError as exc:
+        raise CommandFailed(f"{path} cannot be written: {exc.strerror}.") from exc
 
 
 def store_authority(certificate: str, fingerprint: str) -> str:

@@ -11,11 +11,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from cyme.cli.exits import BadUsage, did_you_mean
+from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.text.clean import harmless, json_safe, one_line
 from cyme.cli.text.figures import date_time
 from cyme.cli.text.tables import Column, Row, Table
+from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 import click
 
 from cyme.cli.catalogue import ALIASES, ENTRIES, LISTS, NAMES, SECTIONS
-from cyme.cli.exits import Exit, did_you_mean
+from cyme.cli.exits import Exit
 from cyme.cli.options import APP, CONNECTION, CONTEXT_SETTINGS, LOCAL, NOWAIT
+from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

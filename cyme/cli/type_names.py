@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from cyme.cli.exits import BadUsage, did_you_mean
+from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import AUDIT, CONSUMERS, KINDS, QUEUES, ResourceKind
+from cyme.text.words import did_you_mean
 
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}
 #: The types that may prefix a queue's name. ``a/b`` is a queue's name, not the app ``b``.

@@ -27,6 +27,7 @@ from cyme.client.history import HistoryMethods
 from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limit
+from cyme.client.logins import read_login
 from cyme.client.membership import Membership
 from cyme.client.messages import Reply, Transport, path_of
 from cyme.client.mutes import Mutes
@@ -97,15 +98,15 @@ class Client(Apps, HistoryMethods):
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str] | None = None, **options: Any) -> Self:
-        """Create a client from ``CYME_URL`` (several are separated by commas) and ``CYME_TOKEN``.
+        """Create a client from the variables and the logins that the ``cyme`` command reads.
 
-        With None, the variables are read from the environment of this process.
+        With None, the variables are those of this process. ``options`` take precedence.
         """
-        given = os.environ if environment is None else environment
-        first, *others = [
-            each.strip() for each in given.get("CYME_URL", "").split(",") if each.strip()
-        ] or [DEFAULT_URL]
-        return cls(first, urls=others, token=given.get("CYME_TOKEN") or None, **options)
+        login = read_login(os.environ if environment is None else environment)
+        first, *others = login.urls or [DEFAULT_URL]
+        found = {"token": login.token, "ca": login.ca, "server_name": login.server_name}
+        options = found | options
+        return cls(first, urls=others, **options)
 
     @property
     def url(self) -> str:

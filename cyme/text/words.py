@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 _MINUTE_S: Final = 60
@@ -13,6 +13,9 @@ _DAY_S: Final = 24 * _HOUR_S
 _FEW: Final = 2
 
 _FINE_S: Final = 9.5
+
+#: How similar a word must be to count as a typo, from 0 to 1.
+_CLOSE: Final = 0.5
 
 #: Maximum number of names that a sentence lists.
 NAMES_MAX: Final = 5
@@ -54,3 +57,15 @@ def does(names: Sequence[str], verb: str) -> str:
     if len(names) == 1:
         verb = "has" if verb == "have" else f"{verb}s"
     return f"{listed(names)} {verb}"
+
+
+def did_you_mean(wrong: str, known: Iterable[str]) -> str:
+    """Return ``" Did you mean 'x'?"`` if a known word is similar, else an empty string."""
+    import difflib  # noqa: PLC0415 - only after a typo
+
+    by_lower = {each.lower(): each for each in known}
+    close = difflib.get_close_matches(wrong.lower(), by_lower, n=1, cutoff=_CLOSE)
+    if not close:
+        starts = sorted(each for each in by_lower if wrong and each.startswith(wrong.lower()))
+        close = starts[:1]
+    return f" Did you mean {by_lower[close[0]]!r}?" if close else ""

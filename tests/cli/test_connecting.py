@@ -13,9 +13,11 @@ import pytest
 from cyme.branch import registry
 from cyme.branch.registry import RunningBranch, start_token
 from cyme.cli import discovery
-from cyme.cli.contexts import Config, Context, read_config, write_config
 from cyme.cli.exits import Exit, error_text
-from cyme.errors import _REMEDIES, CymeError, Remedy
+from cyme.cli.logins import write_config
+from cyme.client import Client
+from cyme.client.contexts import Config, Context, read_config
+from cyme.errors import _REMEDIES, CymeError, NotAuthenticated, Remedy
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 from tests.cli.conftest import served
 
@@ -308,3 +310,26 @@ def test_the_command_has_its_own_words_for_each_remedy(action):
     assert worded.startswith("It failed; ")
     assert worded != f"It failed; {remedy}."
     assert error_text(CymeError(f"A task printed {remedy}")) == f"A task printed {remedy}"
+
+
+def test_the_client_uses_the_logins_of_the_command(cli, branch, monkeypatch):
+    with served(branch.closed_app) as url:
+        monkeypatch.setattr("sys.stdin", io.StringIO(ADMIN_TOKEN))
+        cli("login", url, "--token-stdin")
+        with Client.from_environment() as client:
+            assert client.url == url
+            assert client.all() == []
+        assert Client.from_environment({}).url != url
+        cli("context set other :1")
+        monkeypatch.setenv("CYME_CONTEXT", "other")
+        assert [Client.from_environment().url] == shown(cli)["urls"] == ["http://127.0.0.1:1"]
+        monkeypatch.setenv("CYME_URL", url)  # a context's token is for the context alone
+        cli("get apps", code=Exit.NOT_ALLOWED)
+        with Client.from_environment() as client, pytest.raises(NotAuthenticated):
+            client.all()
+
+
+def test_the_client_trusts_the_certificates_of_the_variable():
+    variables = {"CYME_URL": "https://127.0.0.1:1", "CYME_CA": "absent.pem"}
+    with pytest.raises(CymeError, match=r"absent\.pem"):
+        Client.from_environment(variables, retries=0).all()

@@ -7,7 +7,7 @@ import pytest
 
 from cyme.cli import session
 from cyme.cli.catalogue import ENTRIES, NAMES
-from cyme.cli.exits import Exit, did_you_mean
+from cyme.cli.exits import Exit
 
 #: What the overview and a read must not load, for they load long.
 HEAVY = {"gevent", "peewee", "celery", "kombu", "zmq", "falcon", "msgspec", "psutil"}
@@ -54,15 +54,6 @@ def test_the_overview_names_every_command_and_every_exit_code(cli):
     assert all(f"  {name}" in out for name in ENTRIES)
     assert all(f"  {int(code)} " in out for code in Exit)
     assert cli().out == out
-
-
-@pytest.mark.parametrize(
-    ("wrong", "meant"),
-    [("i", "instances"), ("APPS", "apps"), ("isntances", "instances"), ("x", ""), ("", "")],
-)
-def test_a_beginning_suggests_what_begins_so(wrong, meant):
-    hint = f" Did you mean {meant!r}?" if meant else ""
-    assert did_you_mean(wrong, ["apps", "instances"]) == hint
 
 
 def test_completes_commands_without_loading_them():

@@ -7,16 +7,16 @@ from pathlib import Path
 
 import click
 
-from cyme.cli import environment
-from cyme.cli.contexts import Context, read_config, write_config
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import ResourceKind
+from cyme.cli.logins import write_config
 from cyme.cli.options import CONTEXT, OUTPUT, Group, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import Session
 from cyme.cli.text.columns import column
 from cyme.cli.text.tables import Column
 from cyme.client.addresses import BranchAddress, address_of
+from cyme.client.contexts import Context, config_path, read_config
 
 _CONTEXTS = ResourceKind("contexts", "context", (), "name", (
     Column("", lambda row: "*" if row["current"] else " "),
@@ -100,7 +100,7 @@ def set_context(
         server_name=before.server_name if ca is None else None,
     )
     write_config(config.with_context(name, after, use=is_current))
-    session.info(f"The context {name} is stored in {environment.config_path()}.")
+    session.info(f"The context {name} is stored in {config_path()}.")
     if before.token and not after.token:
         session.warn(
             f"Its token was for other URLs and was removed; run 'cyme login --context {name}'."

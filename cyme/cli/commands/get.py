@@ -10,7 +10,7 @@ import click
 
 from cyme.cli import kinds
 from cyme.cli.completing import typed_words
-from cyme.cli.exits import BadUsage, did_you_mean
+from cyme.cli.exits import BadUsage
 from cyme.cli.moments import since, until
 from cyme.cli.options import LISTED, QUEUE, command, on_branch, option, selector
 from cyme.cli.printing import form_of, print_rows
@@ -22,6 +22,7 @@ from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
 from cyme.cli.type_names import split_types
+from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row

@@ -10,14 +10,14 @@ import click
 
 from cyme.cli import environment
 from cyme.cli.commands.context import checked_address, from_anywhere
-from cyme.cli.contexts import Config, Context, read_config, write_config
 from cyme.cli.exits import BadUsage
-from cyme.cli.logins import store_authority, stored_authority
+from cyme.cli.logins import store_authority, stored_authority, write_config
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.client.addresses import LOOPBACK, may_be_token
 from cyme.client.client import Client
 from cyme.client.connections import Connections
+from cyme.client.contexts import Config, Context, read_config
 from cyme.client.pinning import pinned
 from cyme.text.invitations import Guest, invitation_in, is_invitation
 from cyme.text.urls import CLUSTER_SERVER_NAME

@@ -13,7 +13,6 @@ import click
 from cyme.cli import actions, kinds, last_queue
 from cyme.cli.commands.describe import print_details
 from cyme.cli.commands.scale import autoscale
-from cyme.cli.exits import did_you_mean
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import (
     INSTANCE,
@@ -34,6 +33,7 @@ from cyme.cli.reading import row_of, rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import as_row
 from cyme.cli.session import Session, present
+from cyme.text.words import did_you_mean
 
 
 class Noun(Group):

@@ -8,11 +8,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from cyme.cli.exits import BadUsage, did_you_mean
+from cyme.cli.exits import BadUsage
 from cyme.cli.files import read_bytes
 from cyme.client.durations import seconds_in
 from cyme.text.decoding import decoded
 from cyme.text.masking import is_secret_name, masked_text
+from cyme.text.words import did_you_mean
 
 FILE: Final = "pyproject.toml"
 

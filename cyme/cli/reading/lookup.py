@@ -6,11 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import kinds
-from cyme.cli.exits import CommandFailed, Exit, did_you_mean, error_text
+from cyme.cli.exits import CommandFailed, Exit, error_text
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.rows import as_row, as_rows
 from cyme.cli.text.tables import Row
 from cyme.client.errors import ClientError, NotFound
+from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session

@@ -12,7 +12,7 @@ from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.seen_workers import per_minute, workers_seen
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.worker_tasks import TaskNow, worker_tasks
-from cyme.text.words import counted, duration, listed
+from cyme.text.words import counted, did_you_mean, duration, listed
 
 NOW = 1000.0
 NODE = "w1@b1"
@@ -196,3 +196,12 @@ def test_words():
     assert listed(["a"]) == "a"
     assert listed(["a", "b", "c"]) == "a, b and c"
     assert listed(list("abcdefg")) == "a, b, c, d, e and 2 more"
+
+
+@pytest.mark.parametrize(
+    ("wrong", "meant"),
+    [("i", "instances"), ("APPS", "apps"), ("isntances", "instances"), ("x", ""), ("", "")],
+)
+def test_a_beginning_suggests_what_begins_so(wrong, meant):
+    hint = f" Did you mean {meant!r}?" if meant else ""
+    assert did_you_mean(wrong, ["apps", "instances"]) == hint

@@ -17,12 +17,13 @@ import os
 import re
 import stat
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field, fields
+from pathlib import Path
 from typing import Any
 
-from cyme.cli.environment import config_path
-from cyme.cli.exits import BadUsage, CommandFailed, Exit, did_you_mean
+from cyme.errors import InvalidRequest, NotFound
 from cyme.text.decoding import decoded
+from cyme.text.words import did_you_mean
 
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}\Z")
 
@@ -47,16 +48,15 @@ class Config:
     def context(self, name: str) -> Context:
         if name in self.contexts:
             return self.contexts[name]
-        raise CommandFailed(
+        raise NotFound(
             f"There is no context named {name!r}.{did_you_mean(name, self.contexts)} "
-            "'cyme context list' shows them, 'cyme login --context NAME URL' makes one.",
-            Exit.NOT_FOUND,
+            "'cyme context list' shows them, 'cyme login --context NAME URL' makes one."
         )
 
     def with_context(self, name: str, context: Context, *, use: bool) -> Config:
         """Return a copy with a context added or replaced."""
         if not _NAME.match(name):
-            raise BadUsage(
+            raise InvalidRequest(
                 f"{name!r} is not a valid context name: use letters, digits, '.', '_' and '-'."
             )
         return Config(name if use else self.current, {**self.contexts, name: context})
@@ -67,9 +67,19 @@ class Config:
         return Config(None if self.current == name else self.current, contexts)
 
 
-def read_config() -> Config:
+def config_path(environment: Mapping[str, str] = os.environ) -> Path:
+    """Return the path of the contexts file, which may not exist."""
+    base = Path(environment.get("XDG_CONFIG_HOME", ""))
+    if not base.is_absolute():
+        # Unlike Path.home(), this does not raise for a container's user who has no home.
+        home = environment.get("HOME") if os.name == "posix" else None
+        base = Path(home or os.path.expanduser("~")) / ".config"  # noqa: PTH111
+    return base / "cyme" / "config.toml"
+
+
+def read_config(environment: Mapping[str, str] = os.environ) -> Config:
     """Read the file. Refuse it if it contains tokens and other users have access to it."""
-    path = config_path()
+    path = config_path(environment)
     try:
         with path.open("rb") as file:
             mode = os.fstat(file.fileno()).st_mode
@@ -77,37 +87,19 @@ def read_config() -> Config:
     except FileNotFoundError:
         return Config()
     except OSError as exc:
-        raise BadUsage(f"{path} cannot be read: {exc.strerror}.") from exc
+        raise InvalidRequest(f"{path} cannot be read: {exc.strerror}.") from exc
     import tomllib  # noqa: PLC0415 - usually there is no file
 
     try:
         config = _config_of(tomllib.loads(decoded(content)))
     except ValueError as exc:
-        raise BadUsage(f"{path} cannot be understood: {exc}.") from exc
+        raise InvalidRequest(f"{path} cannot be understood: {exc}.") from exc
     has_tokens = any(each.token for each in config.contexts.values())
     if has_tokens and mode & (stat.S_IRWXG | stat.S_IRWXO):
-        raise BadUsage(f"{path} contains tokens and others may read it. Run: chmod 600 {path}")
+        raise InvalidRequest(
+            f"{path} contains tokens and others may read it. Run: chmod 600 {path}"
+        )
     return config
-
-
-def write_config(config: Config) -> None:
-    """Replace the file, and make it readable only by its owner."""
-    from cyme.client.fleet.toml import document, value_text  # noqa: PLC0415 - only for writing
-    from cyme.store.files import replace_file  # noqa: PLC0415 - as above
-
-    tables: dict[tuple[str, ...], dict[str, Any]] = {
-        ("contexts", name): {
-            key: value for key, value in asdict(context).items() if value is not None
-        }
-        for name, context in sorted(config.contexts.items())
-    }
-    current = "" if config.current is None else f"current = {value_text(config.current)}\n\n"
-    path = config_path()
-    try:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        replace_file(path, current + document(tables))
-    except OSError as exc:
-        raise CommandFailed(f"{path} cannot be written: {exc.strerror}.") from exc
 
 
 def _config_of(data: Mapping[str, Any]) -> Config:
