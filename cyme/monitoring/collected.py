@@ -12,9 +12,10 @@ from msgspec import structs
 from cyme.latest import Latest
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
-from cyme.models.task_events import TaskEvent, WorkerEvent
+from cyme.models.task_events import REFUSALS, TaskEvent, WorkerEvent, exception_class
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
+from cyme.monitoring.performance.runs import ENDS
 from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask
 from cyme.monitoring.successes import WAITING_MAX, Detail, Success, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger
@@ -145,6 +146,14 @@ class Collected:
                 self.ledger.recents.adopt(aside.pop(event.uuid))
         if task := self.ledger.take(event, now):
             self._announce(task, [event], now, is_biased)
+            if not task.name and self._ends_evicted_task(event):
+                since = now - self.lag_s - IN_FLIGHT_S
+                self.history.note_loss(Span(since, now, Reason.DROPPED.value, self.key))
+
+    def _ends_evicted_task(self, unnamed: TaskEvent) -> bool:
+        # A worker reports no receipt of a message that it refuses, so that never had a name.
+        was_received = exception_class(unnamed.exception) not in REFUSALS
+        return self.ledger.recents.has_overflowed and unnamed.kind in ENDS and was_received
 
     def _announce(
         self, task: SeenTask, events: list[TaskEvent], now: float, is_biased: bool

@@ -10,7 +10,8 @@ Laws:
 * the report of a return from a dead worker may come late, and then adds only its reason;
 * a failed task that was sent again is pending until a worker reports it;
 * finished and unfinished tasks have separate limits, so that many short tasks do not evict a long
-  one. Its final event could then not be matched to a name.
+  one. Its final event could then not be matched to a name;
+* a long queue evicts its own tasks first, because their receipts bring their names again.
 """
 
 from __future__ import annotations
@@ -344,12 +345,15 @@ class RecentTasks:
 
     Attributes:
         awaited: The ids of the tasks that have had no event since ``expect`` named them.
+        has_overflowed: Whether it has ever evicted an unfinished task that a worker had reported.
     """
 
     def __init__(self) -> None:
         self._open: OrderedDict[str, SeenTask] = OrderedDict()
         self._ended: OrderedDict[str, SeenTask] = OrderedDict()
+        self._queued: OrderedDict[str, None] = OrderedDict()  # the open ones that were only sent
         self._heard = 0
+        self.has_overflowed = False
         self.awaited: Latest[str, None] = Latest(OPEN_MAX)
 
     def __len__(self) -> int:
@@ -378,6 +382,7 @@ class RecentTasks:
     def remove_open(self) -> list[SeenTask]:
         """Remove the unfinished tasks, and return them."""
         tasks, self._open = self._open, OrderedDict()
+        self._queued.clear()
         return list(tasks.values())
 
     def adopt(self, task: SeenTask) -> None:
@@ -404,6 +409,7 @@ class RecentTasks:
 
     def forget(self, uuid: str) -> None:
         self._open.pop(uuid, None)
+        self._queued.pop(uuid, None)
 
     def __iter__(self) -> Iterator[SeenTask]:
         return chain(self._open.values(), self._ended.values())
@@ -423,11 +429,20 @@ class RecentTasks:
         """Store a task as the most recently updated among the open or the ended tasks."""
         self._heard += 1
         task.heard = self._heard
+        self._queued.pop(task.uuid, None)
         if task.kind in _OVER:
             self._ended[task.uuid] = task
             if len(self._ended) > ENDED_MAX:
                 self._ended.popitem(last=False)
         else:
             self._open[task.uuid] = task
+            if task.kind is SENT:
+                self._queued[task.uuid] = None
             if len(self._open) > OPEN_MAX:
-                self._open.popitem(last=False)
+                self._evict_open()
+
+    def _evict_open(self) -> None:
+        # Queued tasks keep half of the room, or tasks whose ends never come would take all of it.
+        uuid = next(iter(self._queued if len(self._queued) > OPEN_MAX / 2 else self._open))
+        self.has_overflowed |= uuid not in self._queued
+        self.forget(uuid)

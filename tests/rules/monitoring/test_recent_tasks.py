@@ -152,3 +152,18 @@ def test_a_hard_time_limit_counts_once_for_each_try():
     ]
     events = (STARTED, *failures[:2], task_event("started", 7.0), failures[2])
     assert [recents.take(each) is not None for each in events] == [True, True, False, True, True]
+
+
+def test_queued_tasks_are_evicted_first_down_to_half_of_the_room(monkeypatch):
+    monkeypatch.setattr(recent_tasks, "OPEN_MAX", 4)
+    recents = RecentTasks()
+    for kind, uuids, left, has_overflowed in (
+        ("started", "a", "a", False),
+        ("sent", "12345", "a345", False),
+        ("started", "b", "a45b", False),
+        ("started", "c", "45bc", True),
+    ):
+        for uuid in uuids:
+            recents.take(task_event(kind, 1.0, uuid))
+        assert "".join(each.uuid for each in recents) == left
+        assert recents.has_overflowed == has_overflowed
