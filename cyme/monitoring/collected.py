@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+import gevent
 from msgspec import structs
 
 from cyme.latest import Latest
@@ -36,7 +37,9 @@ UNNOTICED_S: Final = 60.0
 LAST_EVENTS_MAX: Final = 20_000
 
 #: After an overload, so many of the tasks that waited for their ends enter the ledger at a time.
+#: After a change of the leader, so many held events do, with a pause in seconds for other work.
 RELEASED_MAX: Final = 1_000
+RELEASE_PAUSE_S: Final = 0.001
 
 #: A node, a kind of event, and the time of the last such event by the node's clock.
 LastEvents = list[tuple[str, str, float]]
@@ -54,7 +57,7 @@ class Collected:
     """The ``EventSink`` of a broker. It keeps one ledger for all listeners of the broker.
 
     Attributes:
-        lag_s: How long the oldest event in the backlog of its listener has waited.
+        is_holding: Whether it holds task events back, because a former leader may take them.
         left_at: When this branch stopped listening (monotonic seconds); None while it listens.
     """
 
@@ -74,7 +77,9 @@ class Collected:
         self._is_relieved = False
         self._since: float | None = None
         self._heard_at = 0.0
-        self._held: list[TaskEvent] | None = None
+        self.is_holding = False
+        self._held: list[TaskEvent] = []
+        self._held_since = 0.0
         self._last: dict[tuple[str, str], float] = {}
         self._skipped: dict[tuple[str, str], float] = {}
         self._skips_until = 0.0
@@ -84,7 +89,7 @@ class Collected:
         self._successes = Successes(self._knows)
         self._detail = Detail.ALL
         self._taken_until: float | None = None  # the time of the latest event
-        self.lag_s = 0.0
+        self._backlog_s = 0.0
 
     def use(self, broker: Broker) -> None:
         """Name the broker as its newest listener reaches it."""
@@ -99,13 +104,16 @@ class Collected:
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         self._heard_at = self.clock.wall()
-        if self._held is not None:
+        if not self.is_holding and self.clock.monotonic() < self._skips_until:
+            events = [each for each in events if not self._was_taken(each)]
+        if self.is_holding or self._held:
             self._held += [each for each in events if isinstance(each, TaskEvent)]
             events = [each for each in events if isinstance(each, WorkerEvent)]
-            if len(self._held) > HELD_EVENTS_MAX:
-                self.release()
-        elif self.clock.monotonic() < self._skips_until:
-            events = [each for each in events if not self._was_taken(each)]
+        self._take_now(events)
+        if len(self._held) > HELD_EVENTS_MAX:
+            self.release()
+
+    def _take_now(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         if len(self._last) > LAST_EVENTS_MAX:  # each process that sends tasks is a node
             self._last.clear()
         self._last |= {(it.node, it.kind): it.at for it in events if isinstance(it, TaskEvent)}
@@ -169,8 +177,14 @@ class Collected:
 
     # --- overload -------------------------------------------------------------------------------
 
+    @property
+    def lag_s(self) -> float:
+        """How long its oldest event has waited at most, in its listener's backlog or held here."""
+        held_s = self.clock.monotonic() - self._held_since if self._held else 0.0
+        return max(self._backlog_s, held_s)
+
     def on_backlog(self, lag_s: float, fill: float) -> None:
-        self.lag_s = lag_s
+        self._backlog_s = lag_s
         storable = Detail.COUNTS if self.history.is_crowded else Detail.ALL
         self._detail = min(affordable_detail(lag_s, fill), storable)
 
@@ -230,7 +244,7 @@ class Collected:
         return self._since is not None
 
     def span(self, until: float) -> Span | None:
-        if self._since is None or self.is_holding:
+        if self._since is None or self.is_holding or self._held:
             return None
         return Span(self._since, until, broker=self.key)
 
@@ -242,37 +256,41 @@ class Collected:
 
     # --- a change of the leader (``handover``) --------------------------------------------------
 
-    @property
-    def is_holding(self) -> bool:
-        return self._held is not None
-
     def hold(self) -> None:
-        self._held = self._held or []
+        self.is_holding, self._held_since = True, self.clock.monotonic()
         self._adopted.clear()
 
     def release(self) -> None:
-        held, self._held = self._held, None
-        if held:
-            self.take(held)
+        """Take the held events in pieces. Other greenlets run meanwhile, and may call this too."""
+        self.is_holding = False
+        while self._held:
+            self._take_now(self._held[:RELEASED_MAX])
+            del self._held[:RELEASED_MAX]
+            if self._held:
+                gevent.sleep(RELEASE_PAUSE_S)
 
     def leave_rest_to_next(self) -> None:
         """Record that the next leader gets all further events, so that dropping them is no loss."""
         self._is_relieved = True
 
     def discard_held(self) -> None:
-        self._held = None
+        self.is_holding, self._held = False, []
 
     def last_events(self) -> LastEvents:
         return [(node, kind, at) for (node, kind), at in self._last.items()]
 
     def continue_after(self, last: LastEvents, until: float | None) -> None:
-        """Take the events that follow those of the former leader, which listened ``until``."""
+        """Skip the events of the former leader, which listened ``until``, and stop holding.
+
+        That leader waits for this call, so the other held events are left to ``release``.
+        """
         self._skipped = {(node, kind): at for node, kind, at in last}
         self._skips_until = self.clock.monotonic() + SKIPPING_S
         self._last |= self._skipped  # the next leader may have subscribed already
         if self._since is not None and until is not None:
             self._since = min(self._since, until)  # clocks that differ must not look like a gap
-        self.release()
+        self._held = [each for each in self._held if not self._was_taken(each)]
+        self.is_holding = False
 
     def _was_taken(self, event: TaskEvent | WorkerEvent) -> bool:
         if isinstance(event, WorkerEvent):
