@@ -109,7 +109,15 @@ class Audit:
 
     def settle(self):
         eventually(lambda: all(len(app.runs()) >= app.runs_sent for app in self.apps), 180)
-        time.sleep(8)  # for the events, and for the history's next write
+        eventually(lambda: all(map(self.has_counted, self.apps)), 60)
+
+    def has_counted(self, app):
+        """Return whether the history has written all runs of an app, and all its tasks."""
+        ranking = self.branch.get(f"/cluster/performance/?app={app.name}")["names"]
+        names = self.branch.get(f"/cluster/tasks/names/?hours=24&app={app.name}")
+        runs = app.runs()
+        ended = len(runs) - total(runs, "retried")
+        return total(ranking, "runs") >= len(runs) and total(names, "ended") >= ended
 
 
 @pytest.fixture
