@@ -24,7 +24,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 from typing import IO
 
 MIB = 1024 * 1024
@@ -78,7 +78,7 @@ def is_inside(link: Path, root: Path) -> bool:
     """Return whether a symbolic link stays in a directory, wherever that directory is moved."""
     target = link.readlink()
     lexical = Path(os.path.normpath(link.parent.relative_to(root) / target))
-    if target.is_absolute() or ".." in lexical.parts:
+    if target.anchor or ".." in lexical.parts:
         return False
     return Path(os.path.realpath(link)).is_relative_to(root.resolve())
 
@@ -88,12 +88,16 @@ def is_environment(name: str) -> bool:
     return PurePosixPath(name).parts[:1] == (".venv",)
 
 
-def unpack(archive: Path, target: Path) -> None:
-    """Unpack into a new directory, or raise ``BadArchive`` or ``OSError``."""
+def unpack(archive: Path, target: Path) -> dict[Path, int]:
+    """Unpack into a new directory, or raise ``BadArchive`` or ``OSError``.
+
+    Return the modes in the archive, because a disk of Windows does not keep them.
+    """
     check_size(archive.stat().st_size)
     target.mkdir()
     target = target.resolve()
     links: dict[Path, str] = {}
+    modes: dict[Path, int] = {}
     size = 0
     try:
         for count, member in enumerate(_members(archive), 1):
@@ -108,6 +112,7 @@ def unpack(archive: Path, target: Path) -> None:
             path.parent.mkdir(parents=True, exist_ok=True)
             if member.link is None:
                 _write(member, path)
+                modes[path] = member.mode & 0o777
             else:
                 links[path] = member.link
         _link(links, target)
@@ -116,11 +121,12 @@ def unpack(archive: Path, target: Path) -> None:
         raise BadArchive(f"The archive has two different things at {name!r}.") from exc
     except _DAMAGE as exc:
         raise BadArchive(f"The archive is damaged: {exc}.") from exc
+    return modes
 
 
 def _path_of(member: _Member, target: Path) -> Path:
-    name = PurePosixPath(member.name)
-    if name.is_absolute() or ".." in name.parts:
+    name = PurePath(member.name)  # on Windows, a drive or a backslash can lead out too
+    if name.anchor or ".." in name.parts:
         raise BadArchive(f"The path {member.name!r} leads out of the archive.")
     return target / name
 

@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
+from cyme.windows import IS_WINDOWS, needs_wsl
+
 _COMMANDS = {
     "init",
     "join",
@@ -29,6 +31,8 @@ def main() -> None:
     A process that will run a branch is patched for gevent before anything else is imported. A
     process that only prints something does not import gevent.
     """
+    if IS_WINDOWS:
+        sys.exit(needs_wsl("cyme-branch"))
     arguments = sys.argv[1:]
     is_branch = _runs_a_branch(arguments)
     if is_branch:

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from cyme.store.files import is_private, keep_out_of_git, replace_file, usual_state_dir
 from cyme.text.decoding import decoded
+from cyme.windows import IS_WINDOWS
 
 BRANCHES_DIR = "branches"
 ADMIN_TOKEN_FILE = "admin.token"  # noqa: S105 - the name of a file
@@ -79,6 +80,8 @@ def state_dir(environ: Mapping[str, str]) -> Path | None:
 
 def running(state: Path) -> list[RunningBranch]:
     """Return the running branches, sorted by id; skip stale and unreadable files."""
+    if IS_WINDOWS:
+        return []
     try:
         entries = sorted((state / BRANCHES_DIR).glob(f"*{_SUFFIX}"))[:FILES_MAX]
     except OSError:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from cyme.cli import environment
 from cyme.cli.exits import BadUsage
 from cyme.client.addresses import LOOPBACK, address_of
+from cyme.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -28,7 +29,7 @@ def with_absolute_paths(session: Session, members: Mapping[str, Any]) -> dict[st
         path = parameters.get(name)
         if not isinstance(path, str) or path.startswith("/"):
             continue
-        if not _is_branch_here(session):
+        if IS_WINDOWS or not _is_branch_here(session):
             raise BadUsage(
                 f"{name} must be an absolute path, because the branch is on another machine."
             )

@@ -18,9 +18,11 @@ from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.errors import CymeError
 from cyme.repetitions import repetitions
+from cyme.windows import IS_WINDOWS, prepare_output
 
+_CLOSED_PIPE = (errno.EPIPE, errno.EINVAL) if IS_WINDOWS else (errno.EPIPE,)
 #: Output errors: the reader closed the pipe, or the device is full or broken.
-_UNWRITABLE = frozenset({errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO})
+_UNWRITABLE = frozenset({*_CLOSED_PIPE, errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO})
 _FORESEEN = (click.exceptions.Exit, click.ClickException, CymeError)
 
 
@@ -29,6 +31,7 @@ def main() -> None:
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:  # it was closed before the program began
             setattr(sys, name, open(os.devnull, mode))  # noqa: PTH123, SIM115 - open until exit
+    prepare_output()
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError, ValueError):
             # Escape characters that the terminal's encoding lacks, instead of failing.
@@ -114,7 +117,7 @@ def _unwritten(error: OSError) -> int:
     # Python flushes again at exit, and would report the error a second time.
     with suppress(OSError, ValueError):
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-    if isinstance(error, BrokenPipeError):
+    if isinstance(error, BrokenPipeError) or error.errno in _CLOSED_PIPE:
         return Exit.BROKEN_PIPE
     _print_error(f"The output cannot be written: {error.strerror}.")
     return Exit.FAILED

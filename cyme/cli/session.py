@@ -18,6 +18,7 @@ from cyme.cli.text.paint import Paint, painted
 from cyme.client.addresses import address_of
 from cyme.client.calls import DEFAULT_REQUEST_TIMEOUT_S
 from cyme.client.errors import ConnectionFailed, Timeout, Unavailable
+from cyme.windows import IS_WINDOWS, needs_wsl
 
 if TYPE_CHECKING:
     from cyme.cli.discovery import Chosen
@@ -66,6 +67,8 @@ class Session:
         """Sends requests to the branch or, with ``--local``, to its directory."""
         self._log()
         if self.given.local:
+            if IS_WINDOWS:
+                raise BadUsage(needs_wsl("cyme --local"))
             from cyme.branch.offline import open_directory  # noqa: PLC0415 - it loads a whole branch
 
             given = self.given

@@ -24,6 +24,7 @@ from typing import Any
 from cyme.errors import InvalidRequest, NotFound
 from cyme.text.decoding import decoded
 from cyme.text.words import did_you_mean
+from cyme.windows import IS_WINDOWS
 
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}\Z")
 
@@ -95,7 +96,7 @@ def read_config(environment: Mapping[str, str] = os.environ) -> Config:
     except ValueError as exc:
         raise InvalidRequest(f"{path} cannot be understood: {exc}.") from exc
     has_tokens = any(each.token for each in config.contexts.values())
-    if has_tokens and mode & (stat.S_IRWXG | stat.S_IRWXO):
+    if has_tokens and not IS_WINDOWS and mode & (stat.S_IRWXG | stat.S_IRWXO):
         raise InvalidRequest(
             f"{path} contains tokens and others may read it. Run: chmod 600 {path}"
         )

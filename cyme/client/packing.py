@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import os
 import re
-import stat
 import subprocess
 import tarfile
 import tempfile
@@ -18,6 +17,7 @@ from cyme import archives
 from cyme.client.errors import InvalidRequest
 from cyme.client.git_versions import archival_files
 from cyme.client.omissions import needed_files
+from cyme.client.unix_files import UnixFiles
 from cyme.client.workspaces import workspace_root
 
 GIT_S = 120.0
@@ -87,12 +87,13 @@ def _pack(
     *,
     workspace: bool,
 ) -> Project:
-    start = source if source.is_dir() else _unpacked(source, scratch / "project")
+    unix = UnixFiles()
+    start = source if source.is_dir() else _unpacked(source, scratch / "project", unix)
     root = workspace_root(start) if workspace else start
     is_checkout = source.is_dir() and _is_checkout(root)
     matches = {pattern: _matches(pattern, start, root) for pattern in include}
     included = {path for paths in matches.values() for path in paths}
-    selection = _Selection(root, {each.resolve() for each in without}, included)
+    selection = _Selection(root, {each.resolve() for each in without}, included, unix)
     selection.add(root, selection.not_ignored(root) if is_checkout else None)
     shipped = _with_parents({root / name for name in selection.files}) if include else set()
     for pattern, paths in matches.items():
@@ -104,7 +105,7 @@ def _pack(
     archive = scratch / "project.tar"
     commit = _git(root, "rev-parse", "--verify", "--quiet", "HEAD").strip() if is_checkout else ""
     made = archival_files(root, selection.files, _git) if commit else {}
-    _write(archive, root, selection.files, made)
+    _write(archive, root, selection.files, made, unix)
     archives.check_size(archive.stat().st_size)
     return Project(
         root=root,
@@ -139,9 +140,9 @@ def _matches(pattern: str, start: Path, root: Path) -> set[Path]:
     }
 
 
-def _unpacked(archive: Path, target: Path) -> Path:
+def _unpacked(archive: Path, target: Path, unix: UnixFiles) -> Path:
     """Return the project in an archive, without a directory such as ``shop-1.2`` around it."""
-    archives.unpack(archive, target)
+    unix.note_modes(archives.unpack(archive, target))
     entries = [each for each in target.iterdir() if each.name not in _CACHES]
     if len(entries) == 1 and entries[0].is_dir() and not (entries[0] / "__init__.py").exists():
         return entries[0]
@@ -151,17 +152,20 @@ def _unpacked(archive: Path, target: Path) -> Path:
 class _Selection:
     """The files that are shipped, in a fixed order."""
 
-    def __init__(self, root: Path, without: Collection[Path], included: set[Path]) -> None:
+    def __init__(
+        self, root: Path, without: Collection[Path], included: set[Path], unix: UnixFiles
+    ) -> None:
         self.files: list[str] = []
         self.left_out: list[str] = []
         self.ignored: list[str] = []
         self.empty_submodules: list[str] = []
-        self._root, self._without = root, without
+        self._root, self._without, self._unix = root, without, unix
         self._included, self._toward_included = included, _with_parents(included)
         self._size = 0
 
     def not_ignored(self, checkout: Path) -> set[Path]:
         """Return the paths that git does not ignore, and note the submodules without files."""
+        self._unix.note_checkout(checkout, _git)
         for entry in _git(checkout, "ls-files", "-z", "--stage").split("\0"):
             if entry.startswith(_SUBMODULE_MODE):
                 path = checkout / entry.partition("\t")[2]
@@ -172,7 +176,7 @@ class _Selection:
 
     def add(self, directory: Path, allowed: Collection[Path] | None) -> None:
         """Add a directory. In a checkout, ``allowed`` has the paths that git does not ignore."""
-        for path in sorted(directory.iterdir()):
+        for path in sorted(directory.iterdir(), key=str):  # paths of Windows ignore the case
             name = path.relative_to(self._root).as_posix()
             if path.name in _CACHES:
                 continue
@@ -206,7 +210,9 @@ def is_private(path: Path) -> bool:
     return any(os.path.lexists(path / each) for each in _MARKERS)
 
 
-def _write(archive: Path, root: Path, files: list[str], made: dict[str, bytes]) -> None:
+def _write(
+    archive: Path, root: Path, files: list[str], made: dict[str, bytes], unix: UnixFiles
+) -> None:
     # Uncompressed, because the versions of zlib compress the same content differently.
     with tarfile.open(archive, "w", format=tarfile.GNU_FORMAT, encoding="utf-8") as tar:
         for name, content in made.items():
@@ -214,16 +220,7 @@ def _write(archive: Path, root: Path, files: list[str], made: dict[str, bytes]) 
             member.size = len(content)
             tar.addfile(member, io.BytesIO(content))
         for name in (each for each in files if each not in made):
-            path, member = root / name, tarfile.TarInfo(name)
-            if path.is_symlink():
-                member.type, member.linkname = tarfile.SYMTYPE, path.readlink().as_posix()
-                tar.addfile(member)
-                continue
-            status = path.stat()
-            member.size = status.st_size
-            member.mode = 0o755 if status.st_mode & stat.S_IXUSR else 0o644
-            with path.open("rb") as file:
-                tar.addfile(member, file)
+            unix.add_to(tar, root / name, name)
 
 
 def _is_checkout(directory: Path) -> bool:

@@ -91,8 +91,12 @@ def unknown(name: str = "") -> str:
 
 
 def absolute(path: str | Path, base: str | Path = "") -> str:
-    """Return a path without ``..``; symbolic links stay, because a deploy moves them."""
-    return os.path.abspath(Path(base, path))  # noqa: PTH100 - resolve() follows links
+    """Return a path without ``..``; symbolic links stay, because a deploy moves them.
+
+    It has forward slashes on Windows too, and a path such as a container's ``/app`` gets no drive.
+    """
+    joined = Path(base, path)
+    return Path(os.path.normpath(joined if joined.root else joined.absolute())).as_posix()
 
 
 def bounded(text: str) -> str:

@@ -273,8 +273,10 @@ def _drop_refused(parameters: dict[str, Any], notes: list[str]) -> None:
     for name, value in list(parameters.items()):
         if isinstance(value, str) and UNKNOWN.search(value) and "" not in UNKNOWN.findall(value):
             continue  # it is checked when the file is applied
+        # A deploy from Windows replaces the project's directory, and its drive with it.
+        checked = os.path.splitdrive(value)[1] if name == "workdir" else value
         try:
-            check_changes({name: Broker(value) if name == "broker" else value})
+            check_changes({name: Broker(value) if name == "broker" else checked})
         except InvalidRequest as exc:
             if name in {"celery_app", "worker_command", "queues"}:
                 raise Unreadable(f"{name} {exc.faults[0].detail}") from None

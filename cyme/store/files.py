@@ -1,16 +1,17 @@
 """Helpers for files: atomic replacement, locks, permissions and the state directory.
 
-This module imports only the standard library, because the ``cyme`` command needs it at its start.
+This module needs only the standard library, because the ``cyme`` command imports it at its start.
 """
 
 from __future__ import annotations
 
-import fcntl
 import os
 import stat
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+
+from cyme.windows import IS_WINDOWS, NO_FOLLOW
 
 
 def usual_state_dir(environ: Mapping[str, str]) -> Path | None:
@@ -27,16 +28,18 @@ def usual_state_dir(environ: Mapping[str, str]) -> Path | None:
 def replace_file(path: Path, content: str | bytes) -> None:
     """Replace the content of a private file, atomically and durably."""
     fresh = path.with_name(f".{path.name}.{os.getpid()}")
-    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | NO_FOLLOW
     try:
         with os.fdopen(os.open(fresh, flags, 0o600), "wb") as file:
-            os.fchmod(file.fileno(), 0o600)
-            _give_to_owner_of(path.parent, file.fileno())
+            if not IS_WINDOWS:
+                os.fchmod(file.fileno(), 0o600)
+                _give_to_owner_of(path.parent, file.fileno())
             file.write(content.encode() if isinstance(content, str) else content)
             file.flush()
             os.fsync(file.fileno())
         fresh.replace(path)
-        flush(path.parent)
+        if not IS_WINDOWS:  # which cannot open a directory
+            flush(path.parent)
     except OSError:
         with suppress(OSError):
             fresh.unlink(missing_ok=True)
@@ -86,6 +89,8 @@ def lock_file(path: Path) -> int:
     The lock is released however the process ends, and programs that the process starts do not
     inherit it. Raises ``BlockingIOError`` if another process holds the lock.
     """
+    import fcntl  # noqa: PLC0415 - Windows lacks it
+
     flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
     descriptor = os.open(path, flags, 0o600)
     try:

@@ -10,6 +10,7 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.errors import InvalidRequest
+from cyme.windows import IS_WINDOWS, needs_wsl
 
 
 @command(
@@ -52,6 +53,8 @@ def dev(
     worker_command: str | None = None,
     env_file: Sequence[str] = (),
 ) -> None:
+    if IS_WINDOWS:
+        raise BadUsage(needs_wsl("cyme dev"))
     from cyme.cli.dev.foreground import run_dev  # noqa: PLC0415 - the help needs none of it
 
     if session.given.app is not None:

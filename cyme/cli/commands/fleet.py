@@ -22,6 +22,7 @@ from cyme.client import fleet
 from cyme.client.errors import ClientError
 from cyme.client.fleet import Action, Fleet, FleetFault, InvalidFleet, Kind, Plan, Prune
 from cyme.client.fleet.procfile import as_procfile
+from cyme.windows import IS_WINDOWS
 
 _PAINTS = {"+": Paint.GOOD, "-": Paint.BAD, "~": Paint.BUSY}
 
@@ -262,8 +263,8 @@ def _lines(session: Session, plan: Plan) -> Iterator[str]:
 def write_file(path: Path, text: str, *, mode: int = 0o666) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
     try:
-        with os.fdopen(os.open(path, flags, mode), "w", encoding="utf-8") as file:
-            if path.is_file():  # do not change the mode of a device
+        with os.fdopen(os.open(path, flags, mode), "w", encoding="utf-8", newline="\n") as file:
+            if path.is_file() and not IS_WINDOWS:  # do not change the mode of a device
                 os.fchmod(file.fileno(), os.fstat(file.fileno()).st_mode & mode)
             file.write(text)
     except OSError as exc:

@@ -18,8 +18,8 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.models.records import Broker
-from cyme.settings import kinds
 from cyme.store.files import usual_state_dir
+from cyme.windows import IS_WINDOWS, needs_wsl
 
 _BROKER, _APP, _COMMAND = "CYME_BROKER", "CYME_WATCH_APP", "CYME_WATCH_COMMAND"
 _VARIABLES = (_BROKER, "CELERY_BROKER_URL")
@@ -68,6 +68,8 @@ def watch(
     show_arguments: bool = False,
     **options: str | None,
 ) -> None:
+    if IS_WINDOWS:
+        raise BadUsage(needs_wsl("cyme watch"))
     given = [word for word in words[:1] if not word.startswith("-")]
     url = given[0] if given else session.given.broker
     chosen = {name: value for name, value in options.items() if value is not None}
@@ -155,6 +157,8 @@ def _identity(own: Mapping[str, str]) -> str:
 
 
 def _broker_url(given: str | None) -> str:
+    from cyme.settings import kinds  # noqa: PLC0415 - Windows cannot import it, and shows the help
+
     url = given or next(filter(None, map(environment.variable, _VARIABLES)), None)
     if url is None:
         raise BadUsage(

@@ -308,7 +308,7 @@ def _as_mentioned(guessed: list[Found], directory: Path, environ: Mapping[str, s
     if len(modules) != 1:
         return guessed
     first = mentions[0]
-    origin = str(first.file.relative_to(directory))
+    origin = first.file.relative_to(directory).as_posix()
     found = _below(first.root, first.celery_app, origin, directory, environ)
     # Another spelling of the same import would only change the app's record.
     same = [it for it in guessed if directory / it.origin in modules and it.name == found.name]
@@ -337,7 +337,7 @@ def _in_modules(
         root = _import_root(path, directory)
         module = ".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")
         applications += [
-            _below(root, f"{module}:{variable}", str(relative), directory, environ)
+            _below(root, f"{module}:{variable}", relative.as_posix(), directory, environ)
             for variable in variables
         ]
     # Django's own application is in the package of its settings.
@@ -363,7 +363,7 @@ def _below(
 ) -> Found:
     if root == directory or (root / "manage.py").is_file() or _is_project(root):
         return Found(celery_app=celery_app, origin=origin, workdir=root)
-    path = os.pathsep.join(filter(None, (str(root), environ.get("PYTHONPATH"))))
+    path = ":".join(filter(None, (root.as_posix(), environ.get("PYTHONPATH"))))
     return Found(celery_app=celery_app, origin=origin, workdir=directory, env={"PYTHONPATH": path})
 
 

@@ -7,18 +7,16 @@ restored however the program ends.
 from __future__ import annotations
 
 import os
-import select
 import shutil
 import signal
 import sys
-import termios
 import time
-import tty
 from collections.abc import Sequence
 from multiprocessing.pool import AsyncResult, ThreadPool
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Self
 
 from cyme.cli.environment import takes_colour
+from cyme.cli.live.keyboard import next_key, take_keys
 from cyme.cli.live.view import SORTS, Snapshot, View, poll, view_lines
 from cyme.errors import CymeError
 
@@ -28,15 +26,7 @@ if TYPE_CHECKING:
 _ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 _LEAVE = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 _HOME, _LINE_END, _REST = "\x1b[H", "\x1b[K", "\x1b[J"
-_KEY_BYTES_MAX = 16
-_CTRL_Z = "\x1a"
-_CONTROL_CHARACTERS = 6  # their index in the termios attributes
 
-_KEYS = {
-    "\x1b[A": "up", "\x1b[B": "down", "\x1b[5~": "page-up", "\x1b[6~": "page-down",
-    "\x1bOA": "up", "\x1bOB": "down", "\x1b[H": "home", "\x1b[F": "end", "\x1b[1~": "home",
-    "\x1b[4~": "end", "\x1b": "escape",
-}  # fmt: skip
 _KEY_WAIT_S = 0.25
 _PAGE = 10
 _SCROLL = {"up": -1, "down": 1, "page-up": -_PAGE, "page-down": _PAGE, "k": -1, "j": 1,
@@ -49,23 +39,16 @@ class Screen:
 
     def __init__(self) -> None:
         self.output = sys.stdout
-        self._input = sys.stdin.fileno()
-        self._before: list[Any] = []
 
     def __enter__(self) -> Self:
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
-        self._before = termios.tcgetattr(self._input)
-        tty.setcbreak(self._input)
-        # Read Ctrl-Z as a key, so that the terminal can be restored before suspending.
-        mode = termios.tcgetattr(self._input)
-        mode[_CONTROL_CHARACTERS][termios.VSUSP] = b"\0"
-        termios.tcsetattr(self._input, termios.TCSANOW, mode)
+        self._restore_keys = take_keys()
         self._write(_ENTER)
         return self
 
     def __exit__(self, *_: object) -> None:
         self._write(_LEAVE)
-        termios.tcsetattr(self._input, termios.TCSADRAIN, self._before)
+        self._restore_keys()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
     def suspend(self) -> None:
@@ -78,19 +61,6 @@ class Screen:
         """Show lines, in one write so that nothing flickers."""
         shown = (_LINE_END + "\r\n").join(lines[:height])
         self._write(_HOME + shown + _LINE_END + _REST)
-
-    def key(self, wait_s: float) -> str | None:
-        """Return the next key, or None if no key is pressed within ``wait_s``."""
-        try:
-            readable, _, _ = select.select([self._input], [], [], wait_s)
-        except InterruptedError:
-            return None
-        if not readable:
-            return None
-        text = os.read(self._input, _KEY_BYTES_MAX).decode("utf-8", "replace")
-        if not text:
-            return "q"  # the terminal is gone
-        return _KEYS.get(text, text[0])
 
     def _write(self, text: str) -> None:
         self.output.write(text)
@@ -120,10 +90,10 @@ def run(session: Session, view: View, period_s: float) -> None:
             if shown != drawn:
                 screen.draw(view_lines(snapshot, view, width, height, colour=colour), height)
                 drawn = (snapshot, width, height, repr(view))
-            key = screen.key(_KEY_WAIT_S)
+            key = next_key(_KEY_WAIT_S)
             if key in {"q", "Q", "escape"}:
                 return
-            if key == _CTRL_Z:
+            if key == "suspend":
                 screen.suspend()
                 drawn = None
             elif key is not None:

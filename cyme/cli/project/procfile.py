@@ -63,7 +63,7 @@ def read_procfile(root: Path, application: Found, env: Mapping[str, str]) -> Pro
     files = (each / FILE for each in places if each.is_relative_to(root))
     if (path := next(filter(Path.is_file, files), None)) is None:
         return Procfile()
-    name, sources = str(path.relative_to(root)), ShippedSources(env)
+    name, sources = path.relative_to(root).as_posix(), ShippedSources(env)
     try:
         lines = list(procfile.lines(path, sources))
     except Unreadable as exc:
@@ -136,7 +136,7 @@ def _known(values: Mapping[str, Any], line: Service, root: Path) -> dict[str, An
 
 
 def _shipped(text: str, root: Path) -> str:
-    return re.sub(rf"(?<![\w/.-]){re.escape(str(root))}(?![\w.-])", PLACE, text)
+    return re.sub(rf"(?<![\w/.-]){re.escape(root.as_posix())}(?![\w.-])", PLACE, text)
 
 
 def _take_shared(workers: Sequence[dict[str, Any]], env: Mapping[str, str]) -> dict[str, Any]:

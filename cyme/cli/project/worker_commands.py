@@ -46,7 +46,7 @@ def read_commands(root: Path, application: Found, env: Mapping[str, str]) -> Pro
 
 
 def _of_compose(path: Path, root: Path, application: Found, env: Mapping[str, str]) -> Procfile:
-    name, sources = str(path.relative_to(root)), ShippedSources(env)
+    name, sources = path.relative_to(root).as_posix(), ShippedSources(env)
     own, unused = [], []
     for service in services_in([path], sources):
         where = f"the service {service.name} of {name}"
@@ -88,7 +88,7 @@ def _of_mentions(root: Path, application: Found) -> Procfile:
     """Take the only command. Of several, nothing shows which run together or in production."""
     module = _module(None, application)
     mentions = [each for each in mentions_in(root) if each.module == module]
-    files = [str(each.file.relative_to(root)) for each in mentions]
+    files = [each.file.relative_to(root).as_posix() for each in mentions]
     commands = [_processes(each.words) for each in mentions]
     if commands and commands[0] and all(_gist(it) == _gist(commands[0]) for it in commands):
         return _stated(files[0], "", commands[0], [])

@@ -115,8 +115,9 @@ def _with_application(
 ) -> dict[str, Any]:
     """Return the changes with the application, its directory and its variables."""
 
-    def shipped(path: object) -> str:
-        return str(path).replace(str(root), PLACE)
+    def shipped(value: str | Path) -> str:
+        text = value.as_posix() if isinstance(value, Path) else value
+        return text.replace(root.as_posix(), PLACE)
 
     # A Compose file also has the variables of a developer's computer, which must stay here.
     needed = {

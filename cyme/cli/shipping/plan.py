@@ -175,7 +175,7 @@ class Plan:
         files = {each for place in (source, directory) for each in place.glob(".env*")}
         files.update(source.glob(".envs/**/*"))
         unused = (each for each in files if each.is_file() and each.resolve() not in used)
-        return sorted(str(each.relative_to(source)) for each in unused)
+        return sorted(each.relative_to(source).as_posix() for each in unused)
 
 
 def dependencies(bundle: Row) -> Iterator[str]:
