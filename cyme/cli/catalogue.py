@@ -88,6 +88,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "alert-target": Entry("Choose the chats that get alerts, and test them.", "alert_target"),
         "completion": Entry("Print a script for shell completion."),
         "shell": Entry("Start a Python shell with a connected client."),
+        "help": Entry("Show the help of a command, or list all commands."),
         "version": Entry("Show the versions of this program and of the branch."),
     },
     "By noun (also as apps.add, instances.get, ...)": {
@@ -96,6 +97,27 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "queues": Entry("List queues; add, get, delete.", "nouns"),
         "consumers": Entry("List an instance's queues; add, delete.", "nouns"),
         "branches": Entry("List branches; get.", "nouns"),
+    },
+}
+
+#: What ``cyme --help`` shows. With the rest of that help, it fits 24 lines of 80 columns.
+OVERVIEW: Mapping[str, Mapping[str, str]] = {
+    "Start here": {
+        "dev": "Run this project, and reload it at each save.",
+        "watch BROKER_URL": "Monitor the workers that you already run.",
+        "deploy APP --from .": "Ship this project to a cluster.",
+        "why": "Find out why a queue is stuck, and how to fix it.",
+    },
+    "Every day": {
+        "login": "Log in to a cluster.",
+        "status, top, logs": "Show the health, the load, or the workers' logs.",
+        "get, describe": "List apps, queues, tasks and more, or show one.",
+        "create, set, delete": "Change apps, instances, queues and schedules.",
+        "start, stop, restart": "Start, stop or restart workers.",
+        "scale": "Set the number of workers, or scale by waiting time.",
+        "send, retry, cancel": "Send a task, run failed ones again, or cancel some.",
+        "pause, resume, purge": "Pause, resume or empty a queue.",
+        "rollback": "Undo the last deploy.",
     },
 }
 

@@ -304,7 +304,7 @@ class Command(click.Command):
                     formatter.write(f"  {line}\n")
         if ctx.parent is not None:
             formatter.write_paragraph()
-            formatter.write("'cyme --help' shows the options that every command takes.\n")
+            formatter.write("'cyme help --all' shows the shared options, such as -a APP.\n")
 
 
 class Group(Command, click.Group):

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cyme.cli.catalogue import ALIASES, ENTRIES, LISTS, NAMES, SECTIONS
-from cyme.cli.exits import Exit
+from cyme.cli.catalogue import ALIASES, ENTRIES, LISTS, NAMES, OVERVIEW
 from cyme.cli.options import APP, CONNECTION, CONTEXT_SETTINGS, LOCAL, NOWAIT
 from cyme.text.words import did_you_mean
 
@@ -20,19 +19,9 @@ PROGRAM = "cyme"
 #: A shell sets this variable to request completions.
 COMPLETE_VARIABLE = "_CYME_COMPLETE"
 
-_HELP = """\
-Manage clusters of Celery workers through any branch.
-
-\b
-  cyme create app shop
-  cyme create instance w1 -a shop --queues orders --wait
-  cyme get instances
-"""
-
-_WHERE = """\
-The command talks to the branch that --url or CYME_URL names, or else to the current context, or
-else to a branch of yours on this machine. 'cyme context show' shows which branch that is, and why.
-Every command has a --help with examples.
+_MORE = """\
+'cyme help COMMAND' shows the options of a command, with examples.
+'cyme help --all' lists all commands, the shared options and the exit codes.
 """
 
 
@@ -91,26 +80,13 @@ class Root(click.Group):
         ]
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the commands first, then the options."""
-        for section, entries in SECTIONS.items():
-            with formatter.section(section):
-                formatter.write_dl(
-                    [(_with_aliases(name), entry.summary) for name, entry in entries.items()],
-                    col_max=16,
-                )
-        super(click.Group, self).format_options(ctx, formatter)
-
-    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write where the branch comes from, and the exit codes."""
+        """Write the overview in place of the options, which ``cyme help --all`` has."""
         del ctx
+        for section, summaries in OVERVIEW.items():
+            with formatter.section(section):
+                formatter.write_dl(list(summaries.items()))
         formatter.write_paragraph()
-        formatter.write_text(_WHERE)
-        with formatter.section("Exit codes"):
-            formatter.write_dl([(str(int(code)), code.meaning) for code in Exit], col_max=6)
-
-
-def _with_aliases(name: str) -> str:
-    return ", ".join((name, *(alias for alias, meant in ALIASES.items() if meant == name)))
+        formatter.write(_MORE)
 
 
 def _show_version(ctx: click.Context, _option: click.Parameter, is_asked: bool) -> None:
@@ -128,7 +104,7 @@ def _nothing_more(ctx: click.Context) -> None:
 
 root = Root(
     name=PROGRAM,
-    help=_HELP,
+    help="Manage clusters of Celery workers.",
     callback=click.pass_context(_nothing_more),
     invoke_without_command=True,
     subcommand_metavar="COMMAND [ARGS]...",

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from cyme.cli import session
-from cyme.cli.catalogue import ENTRIES, NAMES
+from cyme.cli.catalogue import ENTRIES, NAMES, OVERVIEW
 from cyme.cli.exits import Exit
 
 #: What the overview and a read must not load, for they load long.
@@ -24,6 +24,7 @@ def test_every_command_has_a_help(name, cli):
     ran = cli(name, "--help")
     assert ran.out.startswith("Usage: cyme ")
     assert not ran.err
+    assert cli("help", name).out == ran.out
 
 
 def test_the_overview_loads_no_command_and_nothing_heavy():
@@ -49,11 +50,36 @@ def test_a_read_loads_nothing_heavy():
     assert not set(loaded.split()) & HEAVY
 
 
-def test_the_overview_names_every_command_and_every_exit_code(cli):
-    out = cli("--help").out
+def test_the_overview_fits_one_screen_and_begins_with_the_first_steps(cli, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    lines = cli("--help").lines
+    assert len(lines) < 24
+    assert max(map(len, lines)) <= 80
+    first = lines[lines.index("Start here:") + 1 :][:4]
+    assert [line.split()[0] for line in first] == ["dev", "watch", "deploy", "why"]
+    assert cli().lines == cli("help").lines == lines
+    usages = [each for section in OVERVIEW.values() for row in section for each in row.split(", ")]
+    assert {usage.split()[0] for usage in usages} <= ENTRIES.keys()
+
+
+def test_the_full_help_names_every_command_option_and_exit_code(cli):
+    out = cli("help --all").out
     assert all(f"  {name}" in out for name in ENTRIES)
     assert all(f"  {int(code)} " in out for code in Exit)
-    assert cli().out == out
+    assert "-L, --local" in out
+
+
+def test_the_help_finds_subcommands_and_corrects_a_typo(cli):
+    for words in ("token create", "instances.add"):
+        assert cli(f"help {words}").out == cli(f"{words} --help").out
+    assert "Did you mean 'deploy'?" in cli("help depoly", code=Exit.USAGE).err
+
+
+@pytest.mark.parametrize(
+    ("name", "other"), [("autoscale", "scale APP --wait-under"), ("restart-all", "restart --all")]
+)
+def test_a_help_leads_to_the_command_that_most_users_want(cli, name, other):
+    assert other in " ".join(cli("help", name).out.split())
 
 
 def test_completes_commands_without_loading_them():

@@ -269,7 +269,8 @@ start_all = _of_branch("start-all", "Start all instances of a branch.", _start)
 restart_all = _of_branch(
     "restart-all",
     "Restart the workers of all instances of a branch at once, without waiting for them. Stopped "
-    "instances stay stopped. 'cyme restart --branch BRANCH' restarts them one after the other.",
+    "instances stay stopped.\n\n'cyme restart --all' restarts instances one after the other, so "
+    "that the rest keep working; add --branch for those of one branch.",
     _restart_all,
 )
 shutdown_all = _of_branch(

@@ -245,7 +245,8 @@ def _own(model: Row | None) -> dict[str, Any]:
 
 @command(
     "autoscale",
-    "Show or set the maximum and minimum number of tasks that an instance runs at a time.",
+    "Show or set the maximum and minimum number of tasks that an instance runs at a time.\n\n"
+    "'cyme scale APP --wait-under 30s --max N' adds and removes workers as the load changes.",
     """
     cyme autoscale w1                           the limits now, as MIN-MAX
     cyme autoscale w1 10 2                      at most 10, at least 2
