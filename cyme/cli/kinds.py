@@ -254,7 +254,8 @@ UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unma
     column("broker", wide=True, flexible=True),
     column("problems", write=" ".join, flexible=True, folds=True),
 ))  # fmt: skip
-#: Instances and unmanaged workers in one list. Only ``get`` knows it, so it is not in ``KINDS``.
+#: Instances and unmanaged workers in one list. To other commands than ``get``, the plural means
+#: instances.
 WORKERS = ResourceKind("workers", "worker", (), "name", (
     column("name", flexible=True),
     column("app", flexible=True),
@@ -306,6 +307,32 @@ AUDIT = ResourceKind("audit", "audit", (), "id", (
     column("action", wide=True, flexible=True),
     Column("REQUEST", cells.request, flexible=True, folds=True),
 ))  # fmt: skip
+ALERT_TARGETS = ResourceKind("alert-targets", "alert-target", (), "name", (
+    column("name"),
+    column("origin", flexible=True),
+    column("format"),
+    number("delivered"),
+    number("waiting"),
+    column("error", flexible=True, folds=True),
+))  # fmt: skip
+CONTEXTS = ResourceKind("contexts", "context", (), "name", (
+    Column("", lambda row: "*" if row["current"] else " "),
+    column("name", flexible=True),
+    column("urls", flexible=True),
+    column("token"),
+    column("app", flexible=True),
+))  # fmt: skip
+POLICIES = ResourceKind("policies", "policy", ("scaling",), "name", (
+    column("name", flexible=True),
+    column("app", wide=True, flexible=True),
+    column("queues", wide=True, flexible=True),
+    number("min"),
+    number("max"),
+    number("wait_under", write=figures.seconds),
+    number("max_concurrency", wide=True),
+    number("until", "ENDS IN", figures.time_left),
+    column("note", flexible=True, folds=True),
+))  # fmt: skip
 
 KINDS = (
     *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),
@@ -318,4 +345,8 @@ KINDS = (
     ADOPTIONS,
     WORKFLOWS,
     AUDIT,
+    POLICIES,
+    ALERT_TARGETS,
+    CONTEXTS,
+    WORKERS,
 )

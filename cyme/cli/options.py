@@ -232,6 +232,10 @@ OUTPUT = kept(
 #: For commands that may print a table.
 NO_HEADERS = kept("--no-headers", "Do not print the table header.")
 LISTED = together(OUTPUT, NO_HEADERS)
+#: For commands that follow a stream. Users of tail expect -f, and those of kubectl -w.
+FOLLOW = option(
+    "-f, -w, --watch, --follow", "Keep showing what is new until Ctrl-C.", name="follow"
+)
 YES = kept("-y, --yes", "Do not ask.")
 AT_A_TIME = kept(
     "--at-a-time [N|all]",

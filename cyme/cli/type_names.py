@@ -5,13 +5,33 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from cyme.cli.exits import BadUsage
-from cyme.cli.kinds import AUDIT, CONSUMERS, KINDS, QUEUES, ResourceKind
+from cyme.cli.kinds import (
+    ALERT_TARGETS,
+    AUDIT,
+    CONSUMERS,
+    CONTEXTS,
+    INSTANCES,
+    KINDS,
+    POLICIES,
+    QUEUES,
+    ResourceKind,
+)
 from cyme.text.words import did_you_mean
 
-_BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}
+_BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names} | {
+    "workers": INSTANCES
+}
 #: The types that may prefix a queue's name. ``a/b`` is a queue's name, not the app ``b``.
 _BEFORE_QUEUES = {*QUEUES.names, *(each for kind in KINDS for each in (kind.plural, kind.singular))}
-_BEFORE_QUEUES -= set(AUDIT.names)  # ``audit/logins`` was a queue's name before that type came
+# ``audit/logins`` was a queue's name before these types came.
+_BEFORE_QUEUES -= {
+    "worker",
+    "workers",
+    *AUDIT.names,
+    *ALERT_TARGETS.names,
+    *CONTEXTS.names,
+    *POLICIES.names,
+}
 
 
 def kind_named(word: str) -> ResourceKind:

@@ -25,7 +25,7 @@ get instance w11 | 3 | Did you mean 'w1'?
 get queues -a nope | 3 | 'cyme create app nope' creates it.
 get queue nope | 3 | No app has a queue
 describe instance | 2 | Which instance?
-describe events | 2 | does not apply to events
+delete events | 2 | does not apply to events
 events --since soon | 2 | 'soon' is not a time; use 90s
 create instance shop/w9 | 2 | write 'instance w9 -a shop'
 create queue a/b -a shop | 2 | is not a name for a queue

@@ -8,22 +8,13 @@ import click
 
 from cyme.cli import environment
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
-from cyme.cli.kinds import ResourceKind
+from cyme.cli.kinds import ALERT_TARGETS
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, command, option
 from cyme.cli.printing import print_result, print_rows
-from cyme.cli.rows import as_rows
+from cyme.cli.reading import rows_of
+from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import Session
-from cyme.cli.text.columns import column, number
 from cyme.client.info import Info
-
-_TARGETS = ResourceKind("alert-targets", "alert-target", (), "name", (
-    column("name"),
-    column("origin", flexible=True),
-    column("format"),
-    number("delivered"),
-    number("waiting"),
-    column("error", flexible=True, folds=True),
-))  # fmt: skip
 
 _NONE = "Alerts are sent nowhere. 'cyme alert-target set NAME' adds a target."
 
@@ -67,7 +58,7 @@ def set_target(session: Session, name: str, form: str) -> None:
 @command("list", "List the targets, with the deliveries of one branch.", group=alert_target)
 @LISTED
 def list_targets(session: Session) -> None:
-    print_rows(session, _TARGETS, as_rows(session.client.alert_targets.all()), nothing=_NONE)
+    print_rows(session, ALERT_TARGETS, rows_of(session, ALERT_TARGETS, RowFilter()), nothing=_NONE)
 
 
 @command("test", "Send a test to targets, or to all, and show the answers.", group=alert_target)

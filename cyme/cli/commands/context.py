@@ -2,29 +2,21 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 
 import click
 
 from cyme.cli.exits import BadUsage
-from cyme.cli.kinds import ResourceKind
+from cyme.cli.kinds import CONTEXTS
 from cyme.cli.logins import write_config
 from cyme.cli.options import CONTEXT, OUTPUT, Group, command, option
 from cyme.cli.printing import print_result, print_rows
+from cyme.cli.reading import rows_of
+from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import Session
-from cyme.cli.text.columns import column
-from cyme.cli.text.tables import Column
 from cyme.client.addresses import BranchAddress, address_of
 from cyme.client.contexts import Context, config_path, read_config
-
-_CONTEXTS = ResourceKind("contexts", "context", (), "name", (
-    Column("", lambda row: "*" if row["current"] else " "),
-    column("name", flexible=True),
-    column("urls", flexible=True),
-    column("token"),
-    column("app", flexible=True),
-))  # fmt: skip
 
 context = Group(
     name="context",
@@ -43,19 +35,8 @@ context = Group(
 @command("list", "List the contexts; the current one has a star.", group=context)
 @OUTPUT
 def list_contexts(session: Session) -> None:
-    config = read_config()
-    rows = [
-        {
-            "name": name,
-            **asdict(each),
-            "urls": list(each.urls),
-            "token": bool(each.token),
-            "current": name == config.current,
-        }
-        for name, each in sorted(config.contexts.items())
-    ]
     nothing = "There are no contexts. 'cyme context set NAME URL' makes one."
-    print_rows(session, _CONTEXTS, rows, nothing=nothing)
+    print_rows(session, CONTEXTS, rows_of(session, CONTEXTS, RowFilter()), nothing=nothing)
 
 
 @command("use", "Talk to the branches of this context from now on.", group=context)

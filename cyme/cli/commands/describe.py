@@ -17,12 +17,12 @@ from cyme.cli import (
     storage,
     workflows,
 )
-from cyme.cli.cells import when
+from cyme.cli.cells import release_changes, when
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
 from cyme.cli.printing import form_of, print_rows, table, warn_of_periods
-from cyme.cli.reading import rows_of
+from cyme.cli.reading import rows_of, rows_to_describe
 from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
@@ -41,15 +41,6 @@ from cyme.errors import InvalidRequest
 
 _EVENTS_MAX = 10
 _TASKS_MAX = 20
-_DESCRIBED = (
-    kinds.APPS,
-    kinds.INSTANCES,
-    kinds.QUEUES,
-    kinds.SCHEDULES,
-    kinds.BRANCHES,
-    kinds.TASKS,
-    kinds.TOKENS,
-)
 #: Fields that are shown first.
 _FIRST = ("state", "reason", "since", "trouble", "when")
 #: Advice for each kind and state.
@@ -86,14 +77,28 @@ _OF_PROCESSES = (
     number("proportional_bytes", "MEMORY (PSS)", figures.size),
 )
 #: Fields that are shown in another form.
-_SHOWN_BELOW = frozenset(
-    {"alerts", "instances", "children", "next_runs", "last_runs", "cron", "every", "solar"}
-    | {"workflow", "is_workflow_whole"}
-)
+_SHOWN_BELOW: Mapping[kinds.ResourceKind, Sequence[str]] = {
+    **dict.fromkeys(_WITH_INSTANCES, ("alerts", "instances")),
+    kinds.SCHEDULES: ("next_runs", "last_runs", "cron", "every", "solar"),
+    kinds.TASKS: ("children", "workflow", "is_workflow_whole"),
+    kinds.WORKFLOWS: ("rows", "progress"),
+}
 #: Parameters that are rarely set, and are shown only then.
 _RARE = frozenset({"bundle", "disabled_additions", "own_env", "unset_env", "worker_command"})
 #: Timestamps, which are shown with their age.
-_MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
+_MOMENTS = frozenset(
+    {
+        "created_at",
+        "updated_at",
+        "as_of",
+        "since",
+        "at",
+        "began_at",
+        "ended_at",
+        "first_at",
+        "last_at",
+    }
+)
 #: Labels for the members whose names in the API do not explain them.
 _LABELS = {
     "told": "set explicitly",
@@ -118,24 +123,32 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
 
 @command(
     "describe",
-    "Show the details of an app, instance, queue, schedule, branch, task or token.",
+    "Show the details of an object of any type that 'cyme get' lists.",
     """
     cyme describe instance w1                   parameters, state, figures, what happened
     cyme describe app shop                      each setting, and its source
     cyme describe queue orders -a shop          with depth and rates
     cyme describe schedule nightly -a shop      its next and its last runs
     cyme describe branch branch1
+    cyme describe release 43 -a shop
+    cyme describe failure ID                    with its latest tasks
     cyme describe task UUID                     with its traceback, and its workflow as a tree
     cyme describe task shop.export --last week  the time and the memory that it takes
     """,
 )
-@typed_words(_DESCRIBED, "TYPE NAME...")
+@typed_words(kinds.KINDS, "TYPE NAME...")
 @OUTPUT
 @performance.LAST
 def describe(session: Session, words: Sequence[str], span: str) -> None:
-    kind, names = split_types(words, _DESCRIBED)
+    kind, names = split_types(words, kinds.KINDS)
+    if not names and kind is kinds.APPS and session.app:
+        names = [session.app]
     if not names:
-        raise BadUsage(f"Which {kind.singular}? 'cyme get {kind.plural}' lists them.")
+        how = " -o name" if kind in {kinds.EVENTS, kinds.AUDIT} else ""  # their tables have no ids
+        raise BadUsage(f"Which {kind.singular}? 'cyme get {kind.plural}{how}' lists them.")
+    if kind is kinds.WORKERS or words[0].lower() == kinds.WORKERS.plural:
+        # Only a worker that Cyme did not start has a node name. An instance has more details.
+        kind = kinds.WORKERS if any("@" in name for name in names) else kinds.INSTANCES
     try:
         print_details(session, kind, names)
     except NotFound:
@@ -166,7 +179,7 @@ def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool
 
 
 def print_details(session: Session, kind: kinds.ResourceKind, names: Sequence[str]) -> None:
-    rows = rows_of(session, kind, RowFilter(names=names, with_vitals=True))
+    rows = rows_to_describe(session, kind, names)
     if not form_of(session).is_table:
         print_rows(session, kind, rows, single=len(rows) == 1)
         return
@@ -183,6 +196,8 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
     if kind is kinds.INSTANCES and row.get("scaling"):
         row = {**row, "scaling": scaling.mark_text(row["scaling"])}
+    if kind is kinds.RELEASES:
+        row = {**row, "changes": release_changes(row)}
     if hint := inheritance.env_hint(row):
         row = {**row, "unset_env": f"* ({hint})"}
     first = {name: row[name] for name in _FIRST if row.get(name)}
@@ -190,7 +205,12 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     if advice:
         first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(row.get("app"))))
     unset = (name for name in _RARE if row.get(name) is None)
-    yield from _members(session, {**first, **row}, leave_out={kind.key, *_SHOWN_BELOW, *unset})
+    below = _SHOWN_BELOW.get(kind, ())
+    yield from _members(session, {**first, **row}, leave_out={kind.key, *below, *unset})
+    yield from _sections(session, kind, row)
+
+
+def _sections(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator[str]:
     if kind is kinds.INSTANCES:
         yield from _figures(session, row)
         yield from _running(session, row)
@@ -204,8 +224,12 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
             yield from storage.lines_of(session, str(row["name"]))
             yield from scaling.lines_of(session, str(row["name"]))
         yield from _instances(session, kind, row)
-    elif kind is kinds.TASKS:
+    elif kind in {kinds.TASKS, kinds.WORKFLOWS}:
         yield from _relatives(session, row)
+    elif kind is kinds.FAILURES:
+        yield "latest tasks"
+        tasks = rows_of(session, kinds.TASKS, RowFilter(failure=row["id"], limit=_TASKS_MAX))
+        yield from table(session, kinds.TASKS.columns_for(wide=False), tasks, indent="  ")
 
 
 def _relatives(session: Session, row: Row) -> Iterator[str]:

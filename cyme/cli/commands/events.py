@@ -9,7 +9,7 @@ import click
 from cyme.cli import kinds
 from cyme.cli.following import EVENTS_FIRST, follow_events
 from cyme.cli.moments import since
-from cyme.cli.options import BRANCH, INSTANCE, LISTED, command, option
+from cyme.cli.options import BRANCH, FOLLOW, INSTANCE, LISTED, command, option
 from cyme.cli.printing import print_rows
 from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
@@ -22,13 +22,13 @@ _LIMIT = 100
     "Show what happened in the cluster and why, the newest last.",
     """
     cyme events                                 the last hundred
-    cyme events -w                              and those to come, until Ctrl-C
-    cyme events -w --tasks -a shop              Celery's task events too
+    cyme events -f                              and those to come, until Ctrl-C
+    cyme events -f --tasks -a shop              Celery's task events too
     cyme events -k 'instance.*' --since 10m
     cyme events -i w1 --limit 20 -o json
     """,
 )
-@option("-w, --watch", "Keep showing new events until Ctrl-C.")
+@FOLLOW
 @option(
     "-k, --kind KINDS",
     "Show only these kinds, separated by commas; instance.* matches all kinds with that prefix.",
@@ -42,14 +42,14 @@ _LIMIT = 100
 @since("events")
 @option(
     "--limit N",
-    "Show at most this many past events.  [default: 100, with --watch 10]",
+    "Show at most this many past events.  [default: 100, with --follow 10]",
     type=click.IntRange(0, 10000),
 )
 @option("--tasks", "Show Celery's task events too.")
 @LISTED
-def events(session: Session, watch: bool, limit: int | None, tasks: bool, **filters: Any) -> None:
+def events(session: Session, follow: bool, limit: int | None, tasks: bool, **filters: Any) -> None:
     query: dict[str, Any] = {**filters, "app": session.given.app, "tasks": 1 if tasks else None}
-    if watch:
+    if follow:
         usual = EVENTS_FIRST if filters["since"] is None else None
         follow_events(session, {**query, "limit": usual if limit is None else limit})
         return

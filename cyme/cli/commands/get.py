@@ -12,7 +12,7 @@ from cyme.cli import kinds
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.moments import since, until
-from cyme.cli.options import LISTED, QUEUE, command, on_branch, option, selector
+from cyme.cli.options import FOLLOW, LISTED, QUEUE, command, on_branch, option, selector
 from cyme.cli.printing import form_of, print_rows
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.history import read_audit, read_missing_periods
@@ -81,10 +81,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 
 @command(
     "get",
-    "List the objects of a type: apps, instances, queues, schedules, limits, consumers, branches, "
-    "tasks, failures, workflows, events, audit, alerts, mutes, tokens, earlier-workers or "
-    "unmanaged-workers. Give the type as its singular, plural or short name "
-    "(a, i, q, s, c, b, t, e).",
+    "List the objects of a type. Give the type as its singular, plural or short name "
+    f"(a, i, q, s, c, b, t, e).\n\nThe types are {', '.join(it.plural for it in kinds.KINDS)}.",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
@@ -93,6 +91,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get queues -o wide                     with rates and declarations too
     cyme get schedules                          periodic tasks: the next run, how the last one went
     cyme get limits                             limits on tasks: how many run, how many wait
+    cyme get policies                           how apps and groups of queues scale
     cyme get releases -a shop                   what changed, who did it, and how it went
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get earlier-workers                    those that still finish tasks after a restart
@@ -102,12 +101,12 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get workers                            instances, and workers that Cyme did not start
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
-    cyme get instances -w                       and every change from now on
+    cyme get instances -f                       and every change from now on
     """,
 )
 @typed_words(kinds.KINDS)
 @LISTED
-@option("-w, --watch", "Keep showing changes until Ctrl-C.")
+@FOLLOW
 @selector("Show only those with this label.")
 @option("--state STATE", "Show only those in this state.", shell_complete=_states)
 @on_branch("Show only those on this branch.")
@@ -131,7 +130,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 )
 @option("--sort MEMBER", "Sort by this field; -FIELD reverses the order.")
 def get(
-    session: Session, words: Sequence[str], watch: bool, sort: str | None, **filters: Any
+    session: Session, words: Sequence[str], follow: bool, sort: str | None, **filters: Any
 ) -> None:
     if words[0].lower() in kinds.WORKERS.names:
         kind, names = kinds.WORKERS, list(words[1:])
@@ -142,7 +141,7 @@ def get(
     row_filter = RowFilter(names=names, with_vitals=session.given.output != "name", **filters)
     if row_filter.text and kind in {kinds.TASKS, kinds.FAILURES}:
         note_unsearched_arguments(session)
-    if watch:
+    if follow:
         if kind is kinds.AUDIT:
             raise BadUsage("The audit record cannot be watched; 'cyme events -f' shows changes.")
         if sort:

@@ -21,7 +21,7 @@ import click
 from cyme.cli import kinds
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.moments import When, since
-from cyme.cli.options import INSTANCE, command, on_branch, option, selector
+from cyme.cli.options import FOLLOW, INSTANCE, command, on_branch, option, selector
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import AWAY, Session
@@ -71,7 +71,7 @@ class Source(NamedTuple):
     """,
 )
 @click.argument("names", nargs=-1, metavar="[INSTANCE]...", type=INSTANCE)
-@option("-f, --follow", "Keep printing new lines until Ctrl-C.", name="following")
+@FOLLOW
 @option(
     "--tail N",
     "Show this many of the last lines.  [default: 100; of several instances 20]",
@@ -84,7 +84,7 @@ class Source(NamedTuple):
 def logs(
     session: Session,
     names: Sequence[str],
-    following: bool,
+    follow: bool,
     tail: int | None,
     since: When,
     branch: str | None,
@@ -102,7 +102,7 @@ def logs(
     if tail is None:
         tail = TAIL_MAX if since is not None else _TAIL_OF_ONE if is_one else _TAIL_OF_MANY
     printer = LogPrinter(session, with_names=not is_one and not no_prefix)
-    if following:
+    if follow:
         followed = Followed(session, printer, tail)
         followed.add(log_sources, since)
         try:

@@ -5,15 +5,18 @@ Each kind has a *reader* in a module of this package, and ``rows_of`` chooses it
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cyme.cli import kinds
+from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.kinds import ResourceKind
-from cyme.cli.reading.apps import read_apps, read_releases, read_schedules
+from cyme.cli.reading.apps import read_apps, read_policies, read_releases, read_schedules
 from cyme.cli.reading.cluster import (
+    read_alert_targets,
     read_alerts,
     read_branches,
+    read_contexts,
     read_events,
     read_mutes,
     read_tokens,
@@ -35,6 +38,11 @@ from cyme.cli.text.tables import Row
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
+#: Kinds whose readers do not look up the name that ``-o name`` prints.
+_WITH_OTHER_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.MUTES, kinds.AUDIT})
+#: An id is looked for among this many of the latest events or entries.
+_SEARCHED_MAX = 10_000
+
 
 def rows_of(session: Session, kind: ResourceKind, row_filter: RowFilter) -> list[Row]:
     """Return the objects that match the filter. Fail if a named object does not exist."""
@@ -45,6 +53,22 @@ def rows_of(session: Session, kind: ResourceKind, row_filter: RowFilter) -> list
 
 def row_of(session: Session, kind: ResourceKind, name: str) -> Row:
     return rows_of(session, kind, RowFilter(names=[name], limit=1))[0]
+
+
+def rows_to_describe(session: Session, kind: ResourceKind, names: Sequence[str]) -> list[Row]:
+    """Return the objects of names that ``cyme get`` takes, or prints with ``-o name``."""
+    rows = []
+    if kind in _WITH_OTHER_NAMES:
+        latest = rows_of(session, kind, RowFilter(limit=_SEARCHED_MAX))
+        rows = [row for row in latest if str(row[kind.key]) in names]
+    if not rows and kind is not kinds.AUDIT:
+        rows = rows_of(session, kind, RowFilter(names=names, with_vitals=True))
+    if not rows:
+        raise CommandFailed(
+            f"Found no {kind.singular} {names[0]!r}. 'cyme get {kind.plural} -o name' lists them.",
+            Exit.NOT_FOUND,
+        )
+    return rows
 
 
 _READERS: Mapping[ResourceKind, Callable[[Session, RowFilter], list[Row]]] = {
@@ -62,6 +86,9 @@ _READERS: Mapping[ResourceKind, Callable[[Session, RowFilter], list[Row]]] = {
     kinds.EVENTS: read_events,
     kinds.TOKENS: read_tokens,
     kinds.ALERTS: read_alerts,
+    kinds.ALERT_TARGETS: read_alert_targets,
+    kinds.CONTEXTS: read_contexts,
+    kinds.POLICIES: read_policies,
     kinds.MUTES: read_mutes,
     kinds.EARLIER_WORKERS: read_earlier_workers,
     kinds.RELEASES: read_releases,

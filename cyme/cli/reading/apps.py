@@ -6,9 +6,11 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from cyme.cli import kinds
-from cyme.cli.reading.lookup import rows_in, rows_in_apps
+from cyme.cli.reading.lookup import rows_in, rows_in_apps, rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import as_row, as_rows
+from cyme.cli.scaler import scaled_apps
+from cyme.cli.scaling import pause_text
 from cyme.cli.text.figures import clock_time, parsed, seconds
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
@@ -58,3 +60,19 @@ def read_releases(session: Session, row_filter: RowFilter) -> list[Row]:
         client, only = session.client, session.app
         rows = as_rows(client.apps.of(only).releases.all() if only else client.all_releases())
     return [row for row in rows if row_filter.fits(row)][: row_filter.limit]
+
+
+def read_policies(session: Session, row_filter: RowFilter) -> list[Row]:
+    """Return the scaling policies. That of a group is named ``APP:QUEUES``."""
+    app = session.given.app if row_filter.names else session.app
+    rows = [
+        {"name": _policy_name(each), **each, "note": pause_text(policies)}
+        for policies in scaled_apps(session, app).values()
+        for each in policies
+    ]
+    return rows_named(rows, "name", row_filter.names, "There is no scaling policy named")
+
+
+def _policy_name(policy: Row) -> str:
+    group = f":{','.join(policy['queues'])}" if "queues" in policy else ""
+    return f"{policy['app']}{group}"

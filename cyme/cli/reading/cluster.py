@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli.reading.lookup import row_named, rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import as_row, as_rows
 from cyme.cli.text.tables import Row
+from cyme.client.contexts import read_config
 from cyme.client.errors import InvalidRequest, NotFound, NotSupported
 from cyme.text.words import listed
 
@@ -104,3 +106,23 @@ def read_mutes(session: Session, row_filter: RowFilter) -> list[Row]:
     rows = as_rows(session.client.mutes.all())
     named = [row for row in rows if not row_filter.names or row["cause"] in row_filter.names]
     return [row for row in named if not row["app"] or session.given.app in {None, row["app"]}]
+
+
+def read_alert_targets(session: Session, row_filter: RowFilter) -> list[Row]:
+    rows = as_rows(session.client.alert_targets.all())
+    return rows_named(rows, "name", row_filter.names, "There is no alert target named")
+
+
+def read_contexts(_session: Session, row_filter: RowFilter) -> list[Row]:
+    config = read_config()
+    rows = [
+        {
+            "name": name,
+            **asdict(each),
+            "urls": list(each.urls),
+            "token": bool(each.token),
+            "current": name == config.current,
+        }
+        for name, each in sorted(config.contexts.items())
+    ]
+    return rows_named(rows, "name", row_filter.names, "There is no context named")
