@@ -1,6 +1,7 @@
 """A chart zooms, and the screen of a queue has charts and lists all that it counts."""
 
 import re
+from datetime import UTC, datetime
 
 import pytest
 from playwright.sync_api import expect
@@ -97,3 +98,20 @@ def test_a_queue_lists_every_consumer_that_it_counts_and_has_charts(workshop, op
         page.evaluate(GO, f"/admin/{path}")
         expect(page.get_by_role("button", name="Queue a URL")).to_be_visible()
         expect(page.locator(".screen-head")).not_to_contain_text("Queue a URL")
+
+
+@pytest.mark.parametrize("path", ["tasks?hours=1", "queues/rates/q"])
+def test_a_chart_has_the_tasks_of_the_current_minute_and_does_not_fall(workshop, open_page, path):
+    workshop.put("/rates/")
+    workshop.put("/rates/queues/q/")
+    page = open_page(workshop, "/admin/about", alone=True)
+    page.clock.set_fixed_time(datetime(2030, 1, 1, 9, 1, 30, tzinfo=UTC))
+    points = [
+        {"at": "2030-01-01T09:00:00Z", "ended": 60, "failed": 0, "depth": 0},
+        {"at": "2030-01-01T09:01:00Z", "ended": 33, "failed": 3, "depth": None},
+    ]
+    page.route("**/tasks/series/*", lambda route: route.fulfill(json={"points": points}))
+    page.evaluate(GO, f"/admin/{path}")
+    expect(page.get_by_role("img", name="Tasks a minute")).to_have_accessible_name(
+        re.compile(r"Failed 2(\.0)?/min now, \w+ 60/min now")
+    )

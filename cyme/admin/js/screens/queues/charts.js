@@ -6,6 +6,7 @@ import { seriesChart } from "../../widgets/chart.js";
 import { h, refill } from "../../dom.js";
 import { millis } from "../../format.js";
 import { failed, panel } from "../../parts.js";
+import { perMinute } from "../../tasks/task-rates.js";
 
 const MINUTES = 60;
 const LOOK_MS = 20_000;
@@ -33,11 +34,11 @@ export function queueCharts(/** @type {Context} */ { api, signal }, app, queue) 
       const now = Math.floor(Date.now() / 60_000) * 60;
       const minutes = Array.from({ length: MINUTES }, (_, index) => now - (MINUTES - 1 - index) * 60);
       /** @type {Partial<Omit<Schema.ChartPointReply, "at"> & { at: number }>[]} */
-      const rows = minutes.map((at) => ({ ended: 0, failed: 0, depth: null, ...known.get(at), at }));
+      const rows = minutes.map((at) => ({ depth: null, ...known.get(at), at }));
       // The unfinished minute would be drawn as a fall, unless its depth has been measured.
       const finished = rows.slice(0, -1);
       depth.update((rows.at(-1).depth === null ? finished : rows).map((row) => [row.at, row.depth]));
-      ended.update(finished.map((row) => [row.at, row.failed, row.ended - row.failed]));
+      ended.update(perMinute(points, 1));
       refill(trouble, null, () => null);
     } catch (error) {
       if (!signal.aborted) refill(trouble, error.message, () => failed(error, look));

@@ -12,6 +12,7 @@ import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
 import { releaseAnnotations } from "../../apps/release-annotations.js";
 import { missingPeriods } from "../../tasks/missing-periods.js";
 import { sendTask } from "../../tasks/task-actions.js";
+import { perMinute } from "../../tasks/task-rates.js";
 import { retryMany } from "../../tasks/task-retries.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
@@ -45,8 +46,6 @@ const HOURS = [
   ["24", "Last 24 hours"],
   ["all", "Whole history"],
 ];
-/** How many minutes a step of the chart has, by its hours. */
-const STEPS_MIN = { 1: 1, 6: 5, 24: 15 };
 const FILTERS = ["q", "state", "app", "queue", "name", "instance", "failure"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
@@ -394,17 +393,4 @@ class TaskList {
     const task = await how(this.context, { app: this.filters.app, queue: this.filters.queue });
     if (task) this.context.go(this.context.href("tasks", task.app, task.uuid));
   }
-}
-
-/** Fills in the steps without tasks. The unfinished step is left out: it would be drawn as a fall. */
-function perMinute(/** @type {Schema.ChartPointReply[]} */ points, hours) {
-  const minutes = STEPS_MIN[hours];
-  const step = minutes * 60;
-  const known = new Map(points.map((point) => [Date.parse(point.at) / 1000, point]));
-  const last = Math.floor(Date.now() / 1000 / step) * step;
-  return Array.from({ length: (hours * 60) / minutes }, (_, index) => {
-    const at = last - ((hours * 60) / minutes - index) * step;
-    const { ended = 0, failed = 0 } = known.get(at) ?? {};
-    return [at, failed / minutes, (ended - failed) / minutes];
-  });
 }
