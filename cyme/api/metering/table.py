@@ -212,7 +212,7 @@ _TASKS: Final = (
     ),
     _gauge(
         "cyme_task_kept_memory_bytes",
-        "The sum of what runs have kept, also in ended processes; a steady rise is a leak",
+        "How much processes grew during runs; a steady rise is a leak in one of their tasks",
         "name",
     ),
     _gauge("celery_worker_up", "Whether a worker was recently seen alive", "hostname"),

@@ -168,7 +168,7 @@ function measureTile(/** @type {NamePerformance} */ reply, measure) {
     return tile(label, `≥ ${words(figures.median)}`, ["median", lacking, coverage]);
   }
   return measure === "kept_bytes"
-    ? tile(label, words(figures.mean), ["mean of a run", lately, coverage])
+    ? tile(label, words(figures.mean), ["growth of its process in a mean run", lately, coverage])
     : tile(label, words(figures.median), ["median", `95 % within ${words(figures.p95)}`, lately, coverage]);
 }
 

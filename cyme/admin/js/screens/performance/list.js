@@ -113,7 +113,8 @@ class Ranking {
         "p",
         { class: "footnote" },
         "Processor is the sum of all runs. Peak is the most that one run added to its process. " +
-          "Kept is the mean of the runs after a process has warmed up. " +
+          "Kept is how much a warmed-up process grows in a mean run. " +
+          "The leak may be in another task of that process. " +
           "Change compares the mean run with that of the day before. " +
           "The screen of a name explains why a figure is unknown.",
       ),
