@@ -145,3 +145,16 @@ def test_a_damaged_file_is_filled_again_by_another_branch(start, tmp_path):
         first.service.audit.write()
         first.service.audit.share()
     assert len(second.service.audit._file.search(AuditFilter())) == 2
+
+
+def test_long_and_unique_requests_do_not_enlarge_a_full_record(branch, monkeypatch):
+    for pool in rules.ENTRIES_MAX:
+        monkeypatch.setitem(rules.ENTRIES_MAX, pool, 5)
+    monkeypatch.setattr(rules, "WRITES_TO_FILL", 1)
+    for number in range(40):
+        text = f"n{number}" * 3_000
+        branch.clock.advance(1)
+        branch.closed.put(f"/{text}/?{text}=1", headers=ADMIN, json={text: text})
+        branch.service.audit.write()
+    assert len(record(branch)["entries"]) == 5
+    assert branch.service.audit._file.path.stat().st_size < 50_000

@@ -1,5 +1,7 @@
 """The scaler on fakes: what it adds, what it leaves alone, and who decides."""
 
+from uuid import uuid4
+
 import pytest
 
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
@@ -7,7 +9,8 @@ from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.branches import BranchInfo
 from cyme.models.scaling import WorkerLoad
 from cyme.supervisor.desired_state import concerned
-from tests.controller.house import OPERATOR, House
+from tests.controller.house import BROKER, OPERATOR, House
+from tests.monitoring.collecting import judge, task_event
 
 CALL = {"caller": OPERATOR, "timeout_s": 5.0}
 
@@ -283,3 +286,33 @@ def test_an_added_worker_inherits_no_beat(shop, of_app, copied):
     shop.put("w1", arguments=None)
     flood(shop)
     assert shop.records.instance("shop-auto-1").spec.arguments == copied
+
+
+def end_tasks(house, *, failed):
+    """Report the events of 100 tasks."""
+    for end in ["failed"] * failed + ["succeeded"] * (100 - failed):
+        uuid = str(uuid4())
+        receipt = task_event("received", uuid, name="pay", queue="orders")
+        house.listeners.deliver(BROKER, receipt, task_event("started", uuid), task_event(end, uuid))
+
+
+@pytest.mark.parametrize(
+    ("dropped", "failed", "stays"),
+    [("nothing", 80, False), ("nothing", 10, True), ("successes", 10, True), ("all", 10, True)],
+)
+def test_dropped_events_look_neither_like_failures_nor_like_calm(shop, dropped, failed, stays):
+    judge(shop)
+    sink = shop.listeners.listening[BROKER.url]
+    end_tasks(shop, failed=10)
+    flood(shop)
+    sink.on_backlog(60.0 if dropped == "successes" else 0.0, 0.0)
+    for _ in range(80 if stays else 2):  # longer than the calm time
+        if dropped == "all":
+            sink.on_shed(300)
+        else:
+            end_tasks(shop, failed=failed)
+        answer(shop, active=4)
+        look(shop, 10.0)
+        working = [each for each in names(shop) if not mark(shop, each).is_retiring]
+        assert (len(working) == 3) == stays
+    assert (sink.ledger.shed == 0) == (dropped == "nothing")

@@ -31,6 +31,9 @@ def used(history):
 
 FILLERS = {
     "tracebacks": failure,
+    "workflows": lambda number: failure(
+        number, root=f"r{number}", group=f"g{number}", plan=f"[{number}]" + " " * 500
+    ),
     "urls": lambda number: task(number, url=f"http://localhost/{number}/" + "x" * 900),
     "workers": lambda number: task(number, worker=f"{number}@" + "x" * 200),
     "names": lambda number: task(number, name=f"{number % 60}." + "x" * 200),
