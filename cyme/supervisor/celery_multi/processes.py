@@ -94,8 +94,7 @@ class Processes:
     def has_session(self, leader: int) -> bool:
         """Return whether any living process belongs to the session of a leader that may be gone."""
         with self._scanning:
-            samples = in_thread(lambda: list(map(_sample, psutil.pids())))
-        return any(each is not None and each.session == leader for each in samples)
+            return in_thread(lambda: any(_lives_in(leader, pid) for pid in psutil.pids()))
 
     def descendants(self, pid: int) -> list[ProcessSample]:
         """Return the living descendants of a process, parents before children."""
@@ -144,9 +143,12 @@ class Processes:
     def _carrying(self, name: str, accepts: Callable[[str], bool]) -> Mapping[Process, str]:
         values_by_process: dict[Process, str] = {}
         for pid in psutil.pids():
-            process = self.identify(pid) if pid != os.getpid() else None
-            value = self.variable(pid, name) if process else None
-            if process is not None and value is not None and accepts(value):
+            value = self.variable(pid, name)
+            if value is None or not accepts(value) or pid == os.getpid():
+                continue
+            # Read it again, because another process may have got the pid before it was identified.
+            process = self.identify(pid)
+            if process is not None and self.variable(pid, name) == value:
                 values_by_process[process] = value
         return values_by_process
 
@@ -201,6 +203,14 @@ def _kill(pid: int, signum: int) -> bool:
     except ProcessLookupError:
         return False
     return True
+
+
+def _lives_in(session: int, pid: int) -> bool:
+    with suppress(OSError):
+        if os.getsid(pid) != session:  # much cheaper than a sample
+            return False
+    seen = _sample(pid)
+    return seen is not None and seen.session == session
 
 
 def _sample(pid: int) -> ProcessSample | None:
