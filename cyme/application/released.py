@@ -14,12 +14,6 @@ from cyme.models.records import App, Instance, Release, Revision, WorkerSpec
 from cyme.store.records import RecordStore
 
 
-def released_app(records: RecordStore, instance: Instance) -> App | None:
-    """Return the app of an instance with the settings of the instance's revision."""
-    app = records.app(instance.app)
-    return app and releases.released(app, records.release(app.name), instance.name)
-
-
 def running_app(records: RecordStore, instance: Instance) -> App | None:
     """Return the app of an instance, with the settings that an open deploy has given to it.
 
@@ -27,7 +21,7 @@ def running_app(records: RecordStore, instance: Instance) -> App | None:
     """
     release = records.release(instance.app)
     is_ahead = release and release.state in releases.OPEN and not release.is_declared
-    return released_app(records, instance) if is_ahead else records.app(instance.app)
+    return records.released_app(instance) if is_ahead else records.app(instance.app)
 
 
 def applications_in_use(

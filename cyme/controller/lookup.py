@@ -23,7 +23,6 @@ from cyme.models.records import (
     QueueName,
     WorkerSpec,
 )
-from cyme.models.releases import released
 from cyme.models.worker_options import suggestion
 from cyme.monitoring.leader import brokers_in_use
 from cyme.store.records import RecordStore
@@ -169,7 +168,7 @@ class Lookup:
         """Return an instance's effective spec: its own over its app's over the defaults."""
         app, release = self._records.app(instance.app), self._records.release(instance.app)
         if app is not None and release is not None and not release.is_declared:
-            app = released(app, release, instance.name)  # a deploy changes the app last
+            app = self._records.released_app(instance)  # a deploy changes the app last
         cached = self._effective.get(instance.name)
         if cached is not None and (cached.instance is not instance or cached.app is not app):
             cached = None

@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, TypeVar
 
 from cyme.models.records import App, BranchId, Instance, Policy, Queue, Record, Release, Schedule
+from cyme.models.releases import is_admitted, released
 
 R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 
@@ -31,6 +32,7 @@ class RecordIndex:
         self._owned: dict[str, set[str]] = {}
         self._release_numbers: dict[str, int] = {}  # the highest of each app
         self._counts: Counter[tuple[type[Record], bool]] = Counter()
+        self._released: dict[tuple[str, bool], App] = {}  # by name and admission
 
     def apps(self) -> list[App]:
         return _living(self._all(App))
@@ -93,6 +95,19 @@ class RecordIndex:
             return None
         return _alive(latest)
 
+    def released_app(self, instance: Instance) -> App | None:
+        """Return the app of an instance with the settings of the instance's revision.
+
+        The instances of a revision get the same object, because callers cache by its identity.
+        """
+        app, release = self.app(instance.app), self.release(instance.app)
+        if app is None or release is None:
+            return app
+        key = app.name, is_admitted(release, instance.name)
+        if key not in self._released:
+            self._released[key] = released(app, release, instance.name)
+        return self._released[key]
+
     def latest_releases(self) -> list[Release]:
         return [each for app in self._release_numbers if (each := self.release(app))]
 
@@ -146,6 +161,8 @@ class RecordIndex:
     def _put(self, record: Record) -> None:
         """Add a record, replacing the one with the same key."""
         self.changes += 1
+        if isinstance(record, App | Release):
+            self._released.clear()
         before = self.same(record)
         if before is not None:
             self._counts[type(before), before.deleted] -= 1
@@ -169,6 +186,7 @@ class RecordIndex:
             if not room:
                 del self._rooms[_room_of(record)]
             if isinstance(record, Release):
+                self._released.clear()
                 self._release_numbers.pop(record.app, None)
                 if room:
                     self._release_numbers[record.app] = max(map(int, room))

@@ -18,7 +18,7 @@ from cyme.application.launch import (
     settings_in,
     source_of,
 )
-from cyme.application.released import as_named, digest_with_code, released_app, wanted_spec
+from cyme.application.released import as_named, digest_with_code, wanted_spec
 from cyme.application.settings import soft_shutdown_s
 from cyme.errors import InvalidRequest
 from cyme.models.application import FindApplication
@@ -45,7 +45,7 @@ def follow_record(
     spec_in_use: SpecInUse = explicit_spec,
 ) -> None:
     """Update an instance from its records, its release and its last good application."""
-    app = released_app(records, record)
+    app = records.released_app(record)
     current, desired_spec = spec_in_use(record, app), wanted_spec(records, record, app)
     source = source_of(desired_spec, defaults.python)
     as_it_runs = replace(record, spec=current)

@@ -17,7 +17,6 @@ from cyme.application.launch import direct_queue_of, source_of
 from cyme.application.locations import (
     with_targets,
 )
-from cyme.application.released import released_app
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.brokers.urls import settled
@@ -137,7 +136,7 @@ class Gate(UseCases):
 
     def _send(self, app: App, release: Release, instance: Instance) -> str:
         """Send the gate to one instance. The new code sends it, as the old may lack the task."""
-        application = self._find_application(instance, released_app(self._records, instance))
+        application = self._find_application(instance, self._records.released_app(instance))
         broker = self._find.broker_of(instance)
         url = app.spec.broker if application and application.broker else settled(broker)
         source = source_of(replace(app.spec, broker=url), OWN_PYTHON)

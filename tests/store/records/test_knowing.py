@@ -6,7 +6,7 @@ import pytest
 
 from cyme.errors import DeadlineExceeded, StorageFull
 from cyme.models.changes import tombstone
-from cyme.models.records import BranchId, Stamp
+from cyme.models.records import BranchId, ReleaseState, Stamp
 from cyme.testing import WALL_S
 from tests.rules import records
 from tests.rules.cluster import known
@@ -118,3 +118,19 @@ def test_a_new_app_has_no_policy_of_a_deleted_one_with_its_name(record_store):
     again = replace(APP, created_at=APP.created_at + 60, stamp=record_store.next_stamp())
     record_store.commit([again], 1.0)
     assert (record_store.policies_of("shop"), record_store.policy("shop", "scaling")) == ([], None)
+
+
+def test_the_instances_of_a_revision_share_their_app_until_a_record_changes(record_store):
+    instances = [records.instance(name) for name in ("w1", "w2", "w3")]
+    assert record_store.released_app(INSTANCE) == APP
+    release = replace(known.release(state=ReleaseState.RUNNING), reached="w2")
+    record_store.commit([release], 1.0)
+    first, second, third = map(record_store.released_app, instances)
+    assert first is second
+    assert (first.spec.workdir, third.spec.workdir) == ("/srv/43", "/srv/42")
+
+    record_store.commit([replace(release, name="2", after=release.before)], 1.0)
+    assert record_store.released_app(INSTANCE).spec.workdir == "/srv/42"
+    disabled = replace(records.app(is_enabled=False), stamp=record_store.next_stamp())
+    record_store.commit([disabled], 1.0)
+    assert record_store.released_app(INSTANCE).spec.is_enabled is False

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from typing import Final
 
 from cyme.application.launch import result_backend_of
-from cyme.application.released import released_app
 from cyme.brokers.interfaces import Inspections
 from cyme.controller.use_cases import UseCases
 from cyme.errors import FailureKind
@@ -90,7 +89,7 @@ class BackendFactFinder(UseCases):
         return Failure(reason) if reason else None
 
     def _application_of(self, instance: Instance) -> Application | None:
-        return self._find_application(instance, released_app(self._records, instance))
+        return self._find_application(instance, self._records.released_app(instance))
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)
