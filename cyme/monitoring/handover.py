@@ -18,11 +18,11 @@ import logging
 import time
 import zlib
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import replace
 from typing import Final
 
 import gevent
 import msgspec
+from msgspec import structs
 
 from cyme.errors import Conflict, CymeError, NotFound, NotSupported, TooLarge
 from cyme.models.branches import BranchState
@@ -164,7 +164,7 @@ class Handover:
         self, collected: Collected, branch: BranchId, tasks: Sequence[SeenTask]
     ) -> None:
         # These two fields refer to the counts of this branch's ledger.
-        packed = _packed([replace(each, active_on="", uncounted=()) for each in tasks])
+        packed = _packed([structs.replace(each, active_on="", uncounted=()) for each in tasks])
         try:
             self._peers.ask(
                 branch,

@@ -18,9 +18,11 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import chain
 from typing import Any, Final
+
+from msgspec import Struct, structs
 
 from cyme.latest import Latest
 from cyme.models.task_events import (
@@ -77,8 +79,8 @@ _UNMEASURED: Final = Usage()
 _HELD: Final = frozenset({RECEIVED, STARTED})
 
 
-@dataclass(slots=True, eq=False)
-class SeenTask:
+# It is in no reference cycle, and the garbage collector would visit thousands of them each second.
+class SeenTask(Struct, eq=False, gc=False):
     """The known state of a task. Most attributes are those of ``TaskSighting``.
 
     Attributes:
@@ -399,7 +401,7 @@ class RecentTasks:
         for tasks in (self._open, self._ended):
             if (task := tasks.get(uuid)) is not None:
                 # Create a copy, because the failed state may still be waiting to be written.
-                tasks[uuid] = replace(
+                tasks[uuid] = structs.replace(
                     task,
                     at=at or task.ended_at or task.at,
                     resent_at=at,

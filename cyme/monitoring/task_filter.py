@@ -9,6 +9,8 @@ from functools import lru_cache, partial
 from operator import attrgetter
 from typing import Any, Final
 
+from msgspec import Struct
+
 from cyme.errors import InvalidRequest
 from cyme.models.task_events import STATES
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
@@ -81,8 +83,7 @@ class TaskCount:
         return TaskCount(self.count + other.count, self.is_exact and other.is_exact)
 
 
-@dataclass(frozen=True, slots=True)
-class WorkerLocation:
+class WorkerLocation(Struct, frozen=True, gc=False):
     """The instance, app and branch of a worker. They are None if it is no known instance."""
 
     instance: str | None = None

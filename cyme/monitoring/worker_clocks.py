@@ -11,6 +11,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from msgspec import structs
+
 from cyme.latest import Latest
 from cyme.models.inspection import WorkerAnswer
 from cyme.monitoring.recent_tasks import SeenTask
@@ -71,7 +73,7 @@ def _task(task: SeenTask, by_s: float) -> SeenTask:
     at, sent_at = task.at + by_s, task.sent_at
     if sent_at is not None:  # the sender may have either clock, so take the shorter possible wait
         sent_at = max((it for it in (sent_at, sent_at + by_s) if it < at + TRANSIT_S), default=at)
-    return replace(
+    return structs.replace(
         task,
         at=at,
         sent_at=sent_at,

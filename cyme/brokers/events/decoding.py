@@ -259,10 +259,12 @@ def _exception(raw: RawEvent) -> str:
     """
     if raw.expired:
         return EXPIRED
-    if retry := _RETRY.fullmatch((raw.exception or "")[: 2 * EXCEPTION_CHARS_MAX]):
+    if not raw.exception:
+        return ""
+    if retry := _RETRY.fullmatch(raw.exception[: 2 * EXCEPTION_CHARS_MAX]):
         return retry[1]
     if raw.exception != _CARRIER or not raw.traceback:
-        return raw.exception or ""
+        return raw.exception
     name, _, text = raw.traceback.rstrip().rpartition("\n")[2].partition(": ")
     return f"{name.rpartition('.')[2]}({text!r})"
 

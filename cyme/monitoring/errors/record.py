@@ -41,7 +41,7 @@ _MESSAGE_CHARS_MAX: Final = 100
 _REJECTION: Final = kind_id(REJECTED, "", "")
 
 
-class Ending(NamedTuple):
+class Ending(Struct, frozen=True, gc=False):
     """How one run has ended. ``exception`` is empty for a success."""
 
     series: Series

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from msgspec import Struct
+
 from cyme.models.task_events import FAILED, RETRIED, SUCCEEDED, TaskEvent, Usage
 from cyme.models.tasks import TaskState
 from cyme.monitoring.recent_tasks import SeenTask
@@ -29,7 +31,7 @@ class Series(NamedTuple):
     release: int
 
 
-class Run(NamedTuple):
+class Run(Struct, frozen=True, array_like=True, gc=False):
     """A figure that was not measured is None.
 
     Attributes:

@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from heapq import nlargest
 from math import ceil, inf, sqrt
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from cyme.monitoring.performance.runs import Run
@@ -117,12 +118,12 @@ class Bar(NamedTuple):
 
 
 def summary_of(runs: Sequence[Run]) -> Summary:
-    columns = dict(zip(Run._fields, zip(*runs, strict=True), strict=False))
+    columns = {name: list(map(attrgetter(name), runs)) for name in Run.__struct_fields__}
     sums: dict[str, Sums] = {}
     histograms: dict[str, Counter[int]] = {}
     extremes: dict[str, list[Extreme]] = {}
     for measure in MEASURES:
-        column = columns.get(measure, ())
+        column = columns[measure]
         values = [value for value in column if value is not None]
         if not values:
             continue
@@ -134,9 +135,9 @@ def summary_of(runs: Sequence[Run]) -> Summary:
             each_run = zip(column, columns["at"], columns["uuid"], strict=True)
             highest = nlargest(EXTREMES_MAX, (each for each in each_run if each[0]))
             extremes[measure] = [Extreme(*each) for each in highest]
-    if whole_waits := sum(columns.get("is_wait_whole", ())):
+    if whole_waits := sum(columns["is_wait_whole"]):
         histograms[WHOLE_WAITS] = Counter({0: whole_waits})
-    failed, retried = sum(columns.get("has_failed", ())), sum(columns.get("is_retried", ()))
+    failed, retried = sum(columns["has_failed"]), sum(columns["is_retried"])
     return Summary(Totals(len(runs), failed, retried, **sums), histograms, extremes)
 
 

@@ -1,10 +1,9 @@
 """Joining the events of a task changes nothing but the cost."""
 
-from dataclasses import asdict
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
+from msgspec.structs import asdict
 
 from cyme.models.task_events import TaskEvent, TaskEventKind, Usage, WorkerEvent
 from cyme.monitoring import successes
