@@ -101,7 +101,8 @@ def _readable(text: str) -> Iterator[Path]:
     try:
         with os.fdopen(sender, "w") as file:
             # A long chain must fit, because nobody reads yet.
-            fcntl.fcntl(file, fcntl.F_SETPIPE_SZ, len(text))
+            if hasattr(fcntl, "F_SETPIPE_SZ"):  # a pipe of macOS grows by itself
+                fcntl.fcntl(file, fcntl.F_SETPIPE_SZ, len(text))
             file.write(text)
         yield Path(f"/dev/fd/{receiver}")
     finally:

@@ -19,6 +19,7 @@ from pathlib import Path
 from cyme.store.files import is_private, keep_out_of_git, replace_file, usual_state_dir
 from cyme.text.decoding import decoded
 from cyme.windows import IS_WINDOWS
+from cyme.worker_protocol import system
 
 BRANCHES_DIR = "branches"
 ADMIN_TOKEN_FILE = "admin.token"  # noqa: S105 - the name of a file
@@ -34,8 +35,6 @@ FILES_MAX = 1_000
 FILE_BYTES_MAX = 16_384
 
 _SUFFIX = ".json"
-_ZOMBIE = b"Z"  # the state of a process that has ended, and that nobody has collected
-_START_TIME_FIELD = 19  # index among the fields after the process's name in proc(5)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,12 +116,9 @@ def start_token(pid: int) -> str:
     It is empty if the system does not provide one, or the process has ended.
     """
     try:
-        stat = Path(f"/proc/{pid}/stat").read_bytes()
-        boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
-        # The command's name is in parentheses and may contain anything, even parentheses.
-        values = stat[stat.rindex(b")") + 2 :].split()
-        return "" if values[0] == _ZOMBIE else f"{boot}:{int(values[_START_TIME_FIELD])}"
-    except (OSError, ValueError, IndexError):
+        process = system.process(pid)
+        return f"{system.boot_id()}:{process.started}" if process else ""
+    except OSError:
         return ""
 
 

@@ -27,6 +27,7 @@ from gevent.pywsgi import WSGIServer
 from cyme.errors import AddressUnavailable, Overloaded, SettingsError
 from cyme.http.connection import Connection, Timeouts
 from cyme.http.requests import RequestHandler, refusal_bytes
+from cyme.worker_protocol import system
 
 logger = logging.getLogger(__name__)
 
@@ -260,7 +261,7 @@ def listen(address: tuple[str, int]) -> socket.socket:
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         # Accepted sockets also detect a dead client machine while they have nothing to send.
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
+        system.probe_when_idle(listening, KEEPALIVE_IDLE_S)
         if family == socket.AF_INET6:
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         listening.bind(target)

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from cyme.inside.worker_command import call_as_worker, refuse
+from cyme.worker_protocol import system
 
 T = TypeVar("T")
 
@@ -128,12 +129,8 @@ def _locks_spared(owned: list[str], watch: _Watch) -> Iterator[None]:
 
 def _kill_descendants(pid: int) -> bool:
     """Kill the processes below one, and return whether there were any."""
-    children = []
-    for listing in Path(f"/proc/{pid}/task").glob("*/children"):
+    children = system.descendants([pid])
+    for child in reversed(children):
         with suppress(OSError):
-            children += [int(each) for each in listing.read_text().split()]
-    for child in children:
-        _kill_descendants(child)
-        with suppress(OSError):
-            os.kill(child, signal.SIGKILL)
+            os.kill(child.pid, signal.SIGKILL)
     return bool(children)

@@ -11,6 +11,7 @@ import logging
 import os
 import sys
 import time
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -38,28 +39,40 @@ def read_file() -> dict[str, Any]:
 
 
 def on_worker_init(sender: Any, **_: object) -> None:
-    # Not on import: the sender imports this module too, and may run tasks eagerly.
-    signals.task_prerun.connect(on_prerun)
-    signals.task_postrun.connect(on_postrun)
     sender.quiet = True  # the command prints its own banner
-    for name in _CHATTY:
-        logging.getLogger(name).setLevel(logging.WARNING)
     if terminal := read_file().get("terminal"):
         sender.redirect_stdouts = False  # a debugger's prompt must not go to the log
-        sys.addaudithook(_await_log)
         descriptor, targets = os.open(terminal, os.O_RDWR | os.O_NOCTTY), [0, 1, 2]
     else:
         # The branch copies direct output to the log only every few seconds.
         descriptor, targets = _open_log(), [1, 2]
-        sys.addaudithook(_explain_debugger)
-        if "PYTHONBREAKPOINT" not in os.environ and sys.breakpointhook is sys.__breakpointhook__:
-            sys.breakpointhook = _skip_breakpoint
     for target in targets:
         os.dup2(descriptor, target)
     os.close(descriptor)
-    sys.__stdout__.reconfigure(line_buffering=True)  # type: ignore[union-attr]
+    _prepare_process()
     if sender.app.conf.task_always_eager:  # settings for development often have it
         _log("WARNING", "cyme", "task_always_eager is set, so your program sends no task here.")
+
+
+def on_process_init(**_: object) -> None:
+    """Prepare a pool process that was spawned, as on macOS. A forked one is prepared already."""
+    _prepare_process()
+
+
+@lru_cache(maxsize=1)
+def _prepare_process() -> None:
+    # Not on import: the sender imports this module too, and may run tasks eagerly.
+    signals.task_prerun.connect(on_prerun)
+    signals.task_postrun.connect(on_postrun)
+    for name in _CHATTY:
+        logging.getLogger(name).setLevel(logging.WARNING)
+    if read_file().get("terminal"):
+        sys.addaudithook(_await_log)
+    else:
+        sys.addaudithook(_explain_debugger)
+        if "PYTHONBREAKPOINT" not in os.environ and sys.breakpointhook is sys.__breakpointhook__:
+            sys.breakpointhook = _skip_breakpoint
+    sys.__stdout__.reconfigure(line_buffering=True)  # type: ignore[union-attr]
 
 
 def _await_log(event: str, _arguments: object) -> None:
@@ -121,3 +134,4 @@ def _open_log() -> int:
 read_file()
 
 signals.worker_init.connect(on_worker_init)
+signals.worker_process_init.connect(on_process_init)

@@ -7,12 +7,13 @@ those of conda-forge, are made on older systems. The library that runs them has 
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any
 
-#: ``POSIX_SPAWN_SETSID`` and ``POSIX_SPAWN_SETSIGDEF`` in the spawn.h of glibc and of musl.
-_FLAGS = 0x80 | 0x04
+#: ``POSIX_SPAWN_SETSID`` and ``POSIX_SPAWN_SETSIGDEF`` in the spawn.h of macOS, glibc and musl.
+_FLAGS = (0x400 if sys.platform == "darwin" else 0x80) | 0x04
 #: The structures of spawn.h are opaque. The largest has 336 bytes.
 _OPAQUE_WORDS = 128
 

@@ -16,6 +16,8 @@ from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
+from cyme.worker_protocol import system
+
 #: SQS hides a message for at most this many seconds after a worker has received it.
 HIDDEN_S_MAX = 12 * 3600
 
@@ -96,4 +98,4 @@ def lock_of(journal: Path) -> Path:
 
 
 def boot_id() -> str:
-    return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    return system.boot_id()

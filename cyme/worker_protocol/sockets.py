@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from hashlib import sha256
 
+from cyme.worker_protocol import system
 from cyme.worker_protocol.local_channel import CONTROL
 
 
@@ -17,8 +17,5 @@ def socket_name(node: str) -> str:
 @contextmanager
 def socket_address(directory: str, name: str) -> Iterator[str]:
     """Yield the address of a socket. Its real path may exceed the limit of 107 bytes."""
-    descriptor = os.open(f"{directory}/{CONTROL}", os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        yield f"/proc/self/fd/{descriptor}/{name}"
-    finally:
-        os.close(descriptor)
+    with system.short_path(f"{directory}/{CONTROL}") as path:
+        yield f"{path}/{name}"

@@ -10,12 +10,10 @@ Laws:
 
 from __future__ import annotations
 
-import ctypes
 import fcntl
 import json
 import os
 import shutil
-import signal
 import socket
 import subprocess
 import sys
@@ -45,7 +43,8 @@ BRANCH_PROCESS_POLL_S: Final = 0.02
 
 _ID: Final = "dev"
 _LOG_LINES: Final = 3
-_PR_SET_PDEATHSIG: Final = 1
+#: Stops a process when the input ends, which happens however this command ends.
+_GUARD: Final = ("/bin/sh", "-c", 'read -r line; kill "$0"')
 
 
 class DevBranch:
@@ -66,6 +65,7 @@ class DevBranch:
         kept = {name: value for name, value in environ.items() if not name.startswith("CYME_")}
         self._environ = {**kept, FILE_VARIABLE: str(self._file)}
         self._process: subprocess.Popen[bytes] | None = None
+        self._guard: subprocess.Popen[bytes] | None = None
 
     @contextmanager
     def reserved(self) -> Iterator[None]:
@@ -105,6 +105,13 @@ class DevBranch:
         self.directory.mkdir(mode=0o700, exist_ok=True)
         with (self.home / "branch.log").open("wb") as log:
             self._process = self._spawn(self._command(*options), log)
+            self._guard = subprocess.Popen(  # noqa: S603 - a fixed script
+                [*_GUARD, str(self._process.pid)],
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
         deadline = time.monotonic() + START_TIMEOUT_S
         while (running := self._registered()) is None:
             self.check()
@@ -137,6 +144,9 @@ class DevBranch:
         if self._process is None:
             return
         self._process.terminate()
+        if self._guard is not None:
+            self._guard.kill()
+            self._guard.communicate(timeout=KILL_S)
         deadline = time.monotonic() + STOP_TIMEOUT_S
         try:
             while self._process.poll() is None and time.monotonic() < deadline and may_wait():
@@ -157,7 +167,6 @@ class DevBranch:
                 )
 
     def _spawn(self, command: list[str], log: BinaryIO) -> subprocess.Popen[bytes]:
-        prctl = ctypes.CDLL(None).prctl
         return subprocess.Popen(  # noqa: S603 - Cyme's own program
             command,
             cwd=self.home,
@@ -166,8 +175,6 @@ class DevBranch:
             stdout=log,
             stderr=log,
             start_new_session=True,  # away from the terminal's Ctrl-C
-            # The program also stops if this process is killed.
-            preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGTERM),  # noqa: PLW1509 - no thread runs yet
         )
 
     def _command(self, *words: str) -> list[str]:

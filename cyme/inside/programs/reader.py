@@ -25,6 +25,7 @@ from cyme.inside.programs.loaded_files import LoadedFiles, own_packages
 from cyme.inside.programs.zone_names import name_of_zone
 from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker_command import UnusableCommand
+from cyme.worker_protocol import system
 from cyme.worker_protocol.additions import ADDITIONS
 from cyme.worker_protocol.built_in_tasks import CELERY_TASKS
 from cyme.worker_protocol.signatures import signature_of
@@ -325,6 +326,8 @@ def beat_entries(app: Any) -> dict[str, str]:
 
 
 def has_children() -> bool:
+    if not hasattr(os, "waitid"):  # macOS before Python 3.13
+        return bool(system.descendants([os.getpid()]))
     try:
         return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
     except ChildProcessError:

@@ -9,9 +9,9 @@ from __future__ import annotations
 import json
 from collections import Counter, defaultdict
 from contextlib import suppress
-from pathlib import Path
 
 from cyme.inside.other_user import own_file
+from cyme.worker_protocol import system
 
 #: The file is written again after the processes have grown or shrunk by this many KiB.
 STEP_KIB = 4096
@@ -42,7 +42,7 @@ class KeptMemory:
 
     def _forget_ended(self) -> None:
         for pid in list(self._runs):
-            if not Path(f"/proc/{pid}").exists():
+            if system.process(pid) is None:
                 del self._runs[pid]
                 self._by_pid.pop(pid, None)
 

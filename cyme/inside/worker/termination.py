@@ -13,12 +13,12 @@ import signal
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from celery.concurrency.base import BasePool
 from celery.worker import state
 
+from cyme.worker_protocol import system
 from cyme.worker_protocol.commands import KILL_AFTER_S
 
 logger = logging.getLogger(__name__)
@@ -26,17 +26,6 @@ logger = logging.getLogger(__name__)
 
 #: The outcome of a termination can be asked for during this time, in seconds.
 REMEMBERED_S = 300.0
-
-#: The kernel notes the start of a process in ticks, so it may seem this much earlier, in seconds.
-_TICK_S = 0.02
-
-
-class _Process(NamedTuple):
-    """A process, identified by its pid and its start time in seconds since boot."""
-
-    pid: int
-    parent: int
-    started_s: float
 
 
 def can_terminate(pool: Any) -> bool:
@@ -99,14 +88,14 @@ class _Termination:
         self.pool = pool
         self.at = time.monotonic()
         self.has_succeeded = False
-        self._processes: list[_Process] = []
+        self._processes: list[system.LivingProcess] = []
 
     def signal(self) -> None:
         if self.pool.is_green:
             self.pool.terminate_job(self.request.worker_pid, signal.SIGTERM)
             return
         # The children are looked up first: they lose their parent when the pool process ends.
-        own = _process(self.request.worker_pid) if self.request.time_start else None
+        own = system.process(self.request.worker_pid) if self.request.time_start else None
         children = [] if own is None else self.started_by([own.pid])
         self._processes = [] if own is None else [own, *children]
         try:
@@ -124,40 +113,21 @@ class _Termination:
         has_ended = self.request not in state.reserved_requests
         return has_ended and not self._alive()
 
-    def started_by(self, parents: list[int]) -> list[_Process]:
+    def started_by(self, parents: list[int]) -> list[system.LivingProcess]:
         """Return the descendants of processes that were started since the task began."""
         running_s = time.monotonic() - getattr(self.request, "begun_at", self.at)
-        began_s = time.clock_gettime(time.CLOCK_BOOTTIME) - running_s - _TICK_S
-        names = [each.name for each in Path("/proc").iterdir() if each.name.isdecimal()]
-        processes = filter(None, (_process(int(name)) for name in names))
-        candidates = [each for each in processes if each.started_s >= began_s]
-        descendants: list[_Process] = []
-        while children := [each for each in candidates if each.parent in parents]:
-            descendants += children
-            parents = [each.pid for each in children]
-        return descendants
+        return system.descendants(parents, since=system.start_before(running_s))
 
-    def _alive(self) -> list[_Process]:
+    def _alive(self) -> list[system.LivingProcess]:
         """Return the processes that are left; a pool process with another task is none of them."""
         busy = {
             each.worker_pid for each in tuple(state.active_requests) if each is not self.request
         }
-        now = ((each, _process(each.pid)) for each in self._processes if each.pid not in busy)
-        return [each for each, live in now if live is not None and live.started_s == each.started_s]
+        now = ((each, system.process(each.pid)) for each in self._processes if each.pid not in busy)
+        return [each for each, live in now if live is not None and live.started == each.started]
 
 
-def _process(pid: int) -> _Process | None:
-    """Return a process that is alive; None for a zombie."""
-    try:
-        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    except OSError:
-        return None
-    if not fields or fields[0] in {b"Z", b"X"}:
-        return None
-    return _Process(pid, int(fields[1]), int(fields[19]) / os.sysconf("SC_CLK_TCK"))
-
-
-def _send(processes: Iterable[_Process], signum: int) -> None:
+def _send(processes: Iterable[system.LivingProcess], signum: int) -> None:
     for each in processes:
         with suppress(OSError):  # it has ended, or belongs to another user
             os.kill(each.pid, signum)

@@ -38,6 +38,7 @@ from cyme.models.application import ApplicationSource
 from cyme.models.pools import PATCHING_POOLS
 from cyme.models.workers import CodeVersion, Launch
 from cyme.text.masking import masked_text, secrets_of
+from cyme.worker_protocol import system
 from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 logger = logging.getLogger(__name__)
@@ -346,7 +347,8 @@ class ForkServers:
     def head_start(self, guess: Launch, source: ApplicationSource) -> Iterator[None]:
         """Start a server that ``fork`` may complete within a block."""
         is_full = len(self._head_starts) >= SERVERS_MAX
-        if source in self._head_starts or is_full or HOME_VARIABLE in guess.env:
+        can_fork = system.HAS_PROC and HOME_VARIABLE not in guess.env
+        if source in self._head_starts or is_full or not can_fork:
             yield
             return
         shared = self._shared(guess, CodeVersion())
@@ -371,6 +373,8 @@ class ForkServers:
         Raises:
             NotForked: No server can fork the worker, or become it.
         """
+        if not system.HAS_PROC:
+            raise NotForked("a fork server needs Linux")
         if HOME_VARIABLE in launch.env:  # only root could open the directory of each new worker
             raise NotForked("shipped code with --uid has no fork server")
         shared = self._shared(launch, version)

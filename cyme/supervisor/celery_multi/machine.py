@@ -14,6 +14,7 @@ import psutil
 from cyme.application import locations
 from cyme.models.records import Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
+from cyme.worker_protocol import system
 
 #: The files in which a container sees how much memory it may use, and does use: of version 2 of
 #: control groups, and of version 1.
@@ -31,7 +32,7 @@ _BEAT = re.compile(r"(?<!\S)(?:--beat|-E?BE?)(?![^\s)])")
 
 class LocalMachine:
     def processors(self) -> int:
-        return len(os.sched_getaffinity(0))
+        return system.processors()
 
     def memory_bytes(self) -> int:
         available: int = psutil.virtual_memory().available

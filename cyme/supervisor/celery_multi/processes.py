@@ -4,6 +4,7 @@ Pids are reused, so a process is identified by its pid, its start time and the m
 three are compared before a signal is sent.
 
 Everything is read from ``/proc`` (proc(5)), cheaply enough to check many workers every second.
+Without ``/proc``, as on macOS, psutil supplies the same facts.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 
 import gevent
@@ -26,6 +27,7 @@ from gevent.monkey import get_original
 from cyme.greenlets.threads import in_thread
 from cyme.models.workers import Process, ProcessState
 from cyme.supervisor.rules.worker_memory import Pages, pages_in, sizes_of
+from cyme.worker_protocol import system
 
 #: At most this many processes of a worker's tree are followed.
 TREE_PROCESSES_MAX = 10_000
@@ -71,7 +73,7 @@ class Processes:
     @cached_property
     def boot_id(self) -> str:
         """The id of this boot of the machine."""
-        return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+        return system.boot_id()
 
     def identify(self, pid: int, digest: str = "") -> Process | None:
         """Return the identity of the living process with that pid, None if there is none."""
@@ -120,6 +122,10 @@ class Processes:
 
     def variable(self, pid: int, name: str) -> str | None:
         """Return a variable of a process's environment, None if it is not set or not readable."""
+        if not system.HAS_PROC:
+            with suppress(psutil.Error, OSError):
+                return psutil.Process(pid).environ().get(name)
+            return None
         try:
             block = _read(f"/proc/{pid}/environ")
         except OSError:
@@ -215,6 +221,8 @@ def _lives_in(session: int, pid: int) -> bool:
 
 def _sample(pid: int) -> ProcessSample | None:
     """Return a sample of a process; None if there is none or it is a zombie."""
+    if not system.HAS_PROC:
+        return _sample_by_psutil(pid)
     try:
         stat = _read(f"/proc/{pid}/stat")
     except OSError:
@@ -239,6 +247,30 @@ def _sample(pid: int) -> ProcessSample | None:
     )
 
 
+def _sample_by_psutil(pid: int) -> ProcessSample | None:
+    with suppress(psutil.Error, OSError):  # it is gone, or belongs to another user
+        process = psutil.Process(pid)
+        with process.oneshot():
+            if (status := process.status()) != psutil.STATUS_ZOMBIE:
+                return ProcessSample(
+                    pid,
+                    _start_of(process),
+                    ProcessState.PAUSED if status == psutil.STATUS_STOPPED else ProcessState.ALIVE,
+                    os.getsid(pid),
+                    sum(process.cpu_times()[:4]),
+                    process.memory_info().rss,
+                    max(0.0, time.time() - process.create_time()),
+                    process.num_threads(),
+                )
+    return None
+
+
+@lru_cache(maxsize=TREE_PROCESSES_MAX)
+def _start_of(process: psutil.Process) -> int:
+    """Return a start in seconds, as ``ps`` does. It is cached, as psutil's follows the clock."""
+    return int(process.create_time())
+
+
 def _pages(pid: int) -> Pages | None:
     """Return the memory of a process, its RSS where the kernel hides more; None if it is gone."""
     with suppress(OSError):
@@ -257,7 +289,8 @@ def _children(pid: int, threads: int) -> list[int]:
             pids += map(int, _read(f"/proc/{pid}/task/{thread}/children").split())
     except FileNotFoundError:
         # The process or the thread is gone, or the kernel was built without CONFIG_PROC_CHILDREN.
-        if not pids and not Path(f"/proc/self/task/{os.getpid()}/children").exists():
+        own_listing = Path(f"/proc/self/task/{os.getpid()}/children")
+        if not pids and not (system.HAS_PROC and own_listing.exists()):
             with suppress(psutil.Error):
                 return [child.pid for child in psutil.Process(pid).children()]
     except OSError:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 from hashlib import blake2b
-from pathlib import Path
 from typing import NamedTuple
+
+from cyme.worker_protocol import system
 
 _KEY_BYTES = 8
 
@@ -17,7 +18,7 @@ class Identity(NamedTuple):
         boot: The kernel's id of the machine's boot.
         namespace: The namespace of its pid, which differs between containers.
         leader: The pid of the leader of its Unix session, which its pool shares.
-        started: Its start, in clock ticks since the boot. Pids are reused.
+        started: Its start, as in ``system.LivingProcess``. Pids are reused.
     """
 
     node: str
@@ -30,16 +31,14 @@ class Identity(NamedTuple):
 
     @classmethod
     def of_this_process(cls, node: str = "") -> Identity:
-        # The name of the command is in parentheses, and may contain anything (proc(5)).
-        fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
         return cls(
             node="".join(node.split()),
             host="".join(os.uname().nodename.split()),
-            boot=Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip(),
-            namespace=os.readlink("/proc/self/ns/pid"),  # noqa: PTH115 - Python 3.8
+            boot=system.boot_id(),
+            namespace=system.pid_namespace(),
             pid=os.getpid(),
             leader=os.getsid(0),
-            started=int(fields[19]),
+            started=system.own_start(),
         )
 
     @property

@@ -70,4 +70,7 @@ class Rounds:
 
 
 def new_alarm() -> tuple[int, int]:
-    return os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+    ends = os.pipe()
+    for each in ends:
+        os.set_blocking(each, False)
+    return ends

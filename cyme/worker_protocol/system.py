@@ -1,0 +1,134 @@
+"""What only Linux has, with a substitute for macOS.
+
+An application's interpreter has no psutil, so ``ps`` lists the processes where ``/proc`` is
+missing. A feature without a substitute, such as the fork server, checks ``HAS_PROC``.
+"""
+
+from __future__ import annotations
+
+import calendar
+import os
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+PS_TIMEOUT_S = 10.0
+
+#: Stands for the boot and the namespace without ``/proc``. A start is a date there, so it
+#: distinguishes the processes of different boots by itself.
+_UNKNOWN = "unknown"
+_ENDED = "ZXx"
+_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+
+
+class LivingProcess(NamedTuple):
+    pid: int
+    parent: int
+    started: int  # in clock ticks since the boot; without /proc, in seconds since 1970
+
+
+def _from_proc(pid: int | str) -> LivingProcess | None:
+    try:
+        stat = Path(f"/proc/{pid}/stat").read_bytes()
+    except OSError:
+        return None
+    # The command's name is in parentheses and may contain anything, even parentheses (proc(5)).
+    fields = stat.rpartition(b")")[2].decode().split()
+    if not fields or fields[0] in _ENDED:
+        return None
+    return LivingProcess(int(stat.split()[0]), int(fields[1]), int(fields[19]))
+
+
+HAS_PROC = _from_proc("self") is not None
+
+
+def _from_ps(*selection: str) -> Iterator[LivingProcess]:
+    command = ["/bin/ps", *selection, "-o", "pid=", "-o", "ppid=", "-o", "state=", "-o", "lstart="]
+    env, pipe = {"LC_ALL": "C", "TZ": "UTC0"}, subprocess.PIPE
+    with subprocess.Popen(command, env=env, stdout=pipe, stderr=pipe, text=True) as ps:  # noqa: S603
+        try:
+            listing, _ = ps.communicate(timeout=PS_TIMEOUT_S)
+        finally:
+            ps.kill()
+    for line in listing.splitlines():
+        pid, parent, state, *date = line.split()
+        if state[0] not in _ENDED and int(pid) != ps.pid:
+            _, month, day, clock, year = date  # strptime would follow the application's locale
+            moment = (int(year), _MONTHS.index(month) + 1, int(day), *map(int, clock.split(":")))
+            yield LivingProcess(int(pid), int(parent), calendar.timegm(moment))
+
+
+def process(pid: int) -> LivingProcess | None:
+    """Return the process with a pid; None if there is none or it is a zombie."""
+    return _from_proc(pid) if HAS_PROC else next(_from_ps("-p", str(pid)), None)
+
+
+def own_start() -> int:
+    # /proc may be that of another namespace, where this process has another pid.
+    own = _from_proc("self") or process(os.getpid())
+    assert own is not None
+    return own.started
+
+
+def descendants(parents: list[int], since: float = 0) -> list[LivingProcess]:
+    """Return the descendants that have started since a ``start_before``, parents first."""
+    if HAS_PROC:
+        pids = [each.name for each in Path("/proc").iterdir() if each.name.isdecimal()]
+        living = list(filter(None, map(_from_proc, pids)))
+    else:
+        living = list(_from_ps("-A"))
+    family: list[LivingProcess] = []
+    while children := [it for it in living if it.parent in parents and it.started >= since]:
+        family += children
+        parents = [each.pid for each in children]
+    return family
+
+
+def start_before(ago_s: float) -> float:
+    """Return the lowest ``started`` of a process of this age. The system rounds a start down."""
+    if HAS_PROC:
+        return (time.clock_gettime(time.CLOCK_BOOTTIME) - ago_s) * os.sysconf("SC_CLK_TCK") - 2
+    return time.time() - ago_s - 2
+
+
+def boot_id() -> str:
+    path = Path("/proc/sys/kernel/random/boot_id")
+    return path.read_text(encoding="ascii").strip() if HAS_PROC else _UNKNOWN
+
+
+def pid_namespace() -> str:
+    return os.readlink("/proc/self/ns/pid") if HAS_PROC else _UNKNOWN  # noqa: PTH115 - Python 3.8
+
+
+def processors() -> int:
+    """Return the number of processors that this process may use."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+def probe_when_idle(connection: socket.socket, idle_s: int) -> None:
+    """Set the silence after which TCP's keepalive begins. macOS has another name for it."""
+    if option := getattr(socket, "TCP_KEEPIDLE", None) or getattr(socket, "TCP_KEEPALIVE", None):
+        connection.setsockopt(socket.IPPROTO_TCP, option, idle_s)
+
+
+@contextmanager
+def short_path(directory: str) -> Iterator[str]:
+    """Yield a path of a directory that is short enough for the address of a socket."""
+    if HAS_PROC:
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            yield f"/proc/self/fd/{descriptor}"
+        finally:
+            os.close(descriptor)
+    else:
+        with tempfile.TemporaryDirectory(dir="/tmp") as private:  # TMPDIR is long on macOS
+            link = Path(private, "link")
+            link.symlink_to(Path(directory).absolute())
+            yield str(link)
