@@ -272,7 +272,7 @@ class _BranchConnection(HTTPConnection):
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         # A log may be silent for days. Only keepalive detects that the other machine is gone.
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        if hasattr(socket, "TCP_KEEPIDLE"):  # otherwise the system's default of hours applies
+        with suppress(AttributeError, OSError):  # the system's default of hours then applies
             self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
         if tls is not None:
             self.sock = tls.wrap_socket(self.sock, server_hostname=self._server_name)
