@@ -9,7 +9,8 @@ from functools import lru_cache
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
-from cyme.worker_protocol.additions import DISABLED_KEY, KEEPS_KEY, MISSING_KEY
+from cyme.models.unmanaged_workers import Announcement
+from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY, DISABLED_KEY, KEEPS_KEY, MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
 
@@ -90,6 +91,13 @@ def limits(stats: object) -> tuple[int, int] | None:
         case {"min": int(minimum), "max": int(maximum)}:
             return minimum, maximum
     return None
+
+
+def announcement(stats: object) -> Announcement:
+    match stats.get(ANNOUNCEMENT_KEY) if isinstance(stats, Mapping) else None:
+        case {"app": str(app), "release": str(release), "additions": list(names)}:
+            return Announcement(app, release, frozenset(map(str, names)))
+    return Announcement()
 
 
 def missing_additions(stats: object) -> dict[str, str]:

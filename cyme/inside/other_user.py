@@ -25,6 +25,11 @@ from cyme.worker_protocol.user_files import open_files
 _PR_SET_DUMPABLE = 4
 
 
+def has_branch() -> bool:
+    """Return whether a branch has started this worker, and reads its files."""
+    return MARKER in os.environ
+
+
 def own_file(name: str) -> Path:
     """Return the path of a file that this worker writes for its branch."""
     return Path(os.environ.get(FILES_VARIABLE) or os.environ[MARKER], name)

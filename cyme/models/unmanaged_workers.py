@@ -33,6 +33,15 @@ class RollCall:
     shared: frozenset[str] = frozenset()
 
 
+@dataclass(frozen=True, slots=True)
+class Announcement:
+    """What a worker with Cyme's additions reports about itself. A plain worker has none of it."""
+
+    app: str = ""
+    release: str = ""
+    additions: frozenset[str] = frozenset()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerProfile:
     """A worker's answers about itself; None is a figure that it does not report."""
@@ -46,6 +55,7 @@ class WorkerProfile:
     running: tuple[HeldTask, ...] | None = None
     lasting_queues: tuple[str, ...] = ()
     pool: str = ""  # the module of its pool, such as "solo" or "thread"
+    announcement: Announcement = Announcement()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,12 @@
 #: The variable with the additions that a worker leaves out, separated by commas.
 DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 
-#: In a worker's answer to ``stats``: the additions that it lacks, each with the reason.
+#: The variable in which an attached worker names its app.
+APP_VARIABLE = "CYME_APP"
+
+#: In a worker's answer to ``stats``: its ``app``, its ``release`` and its ``additions``.
+ANNOUNCEMENT_KEY = "cyme_worker"
+#: In that answer: the additions that it lacks, each with the reason.
 MISSING_KEY = "cyme_missing_additions"
 #: In that answer too: those of them that the variable names.
 DISABLED_KEY = "cyme_disabled_additions"
@@ -29,6 +34,7 @@ ADDITIONS = {
     "heartbeat-reads": "a pool of greenlets takes at most ten tasks a second on RabbitMQ",
     "limits": "the worker ignores limits",
     "local-channel": "a worker on a relayed broker, such as SQS, cannot be supervised",
+    "probes": "the probes of an attached worker fail",
     "queues": "the worker consumes only from the queues that -Q can name",
     "read-ahead": "a task on RabbitMQ costs more processor time",
     "refused-messages": "messages that the worker refuses are not kept or reported",

@@ -179,6 +179,7 @@ def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_pa
             ask = app.control.inspect([f"{worker.name}@test"], timeout=30, limit=1)
             (stats,) = ask.stats().values()
     lacking = {each.name for each in ALL if name in {its for _, its in needed_names(each)}}
+    lacking -= additions.ATTACHED_ONLY
     assert stats[MISSING_KEY].keys() == lacking
     for each in lacking:
         assert f"has no {name}" in stats[MISSING_KEY][each]

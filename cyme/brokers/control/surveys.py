@@ -10,6 +10,7 @@ from dataclasses import fields
 from typing import Any, TypeGuard
 
 from cyme.brokers.answers import (
+    announcement,
     held_tasks,
     lasting_queue_names,
     missing_additions,
@@ -200,6 +201,7 @@ def _profile(queues: object, registered: object, stats: object, active: object) 
         running=tuple(held_tasks(active, Holding.ACTIVE)) if isinstance(active, list) else None,
         lasting_queues=lasting_queue_names(queues),
         pool=pool_name(stats),
+        announcement=announcement(stats),
     )
 
 

@@ -77,4 +77,5 @@ def _name_of(code: Any) -> str:
 def _is_built_in(name: str) -> bool:
     # The environment may have Cyme 0.2. A project's own package called cyme lacks ``ADDED``.
     is_cyme = name.startswith("cyme.tasks.") and hasattr(sys.modules.get("cyme.tasks"), "ADDED")
-    return is_cyme or name.startswith(("celery.", "_cyme.", "cyme.inside."))
+    packages = ("celery.", "_cyme.", "cyme.inside.", "cyme.attach.", "cyme_worker.")
+    return is_cyme or name.startswith(packages)

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from importlib.util import find_spec
 from types import CodeType
@@ -16,6 +17,7 @@ from typing import Any, NamedTuple
 
 import celery
 from celery import bootsteps
+from celery.worker import state
 
 from cyme.inside.worker import (
     cancelled_tasks,
@@ -45,8 +47,11 @@ from cyme.inside.worker import (
 from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
+from cyme.inside.worker.probes import addition as probes
 from cyme.inside.worker.shortcuts import addition as shortcuts
 from cyme.worker_protocol.additions import (
+    ANNOUNCEMENT_KEY,
+    APP_VARIABLE,
     DISABLED,
     DISABLED_KEY,
     DISABLED_VARIABLE,
@@ -56,7 +61,7 @@ from cyme.worker_protocol.additions import (
 
 logger = logging.getLogger(__name__)
 
-#: The variable that identifies the workers of a branch. Other workers get no additions.
+#: The variable that identifies the workers of a branch.
 MARKER = "CYME_WORKER"
 
 
@@ -85,6 +90,7 @@ _JOBS = {_REQUEST: "_apply_result", "celery.concurrency.base": "_pool", "billiar
 
 #: In the order in which they see a message, and in which a task passes their gates.
 ALL = (
+    Addition("probes", probes.install, (_ON_MESSAGE, {_REDIS: "_size conn_or_acquire"})),
     Addition("control", control.install, ({"kombu.pidbox": "_publish_reply"},)),
     Addition(
         "local-channel",
@@ -229,6 +235,16 @@ ALL = (
     Addition("task-usage", task_usage.install, (_ON_EVENT,)),
 )
 
+#: These need a branch on the worker's machine, or make up for the way in which it starts workers.
+SUPERVISED_ONLY = frozenset(
+    {
+        *("direct-polls", "fresh-memory", "local-channel", "queues", "revokes"),
+        *("sqs-visibility", "task-logs"),
+    }
+)
+#: A branch does the work of these for its own workers.
+ATTACHED_ONLY = frozenset({"probes"})
+
 #: Earlier versions of Celery lack these names, and the additions work there without them.
 _SINCE = {"_maximum_prefetch_restored": (5, 3)}
 
@@ -236,17 +252,25 @@ _SINCE = {"_maximum_prefetch_restored": (5, 3)}
 def on_worker_init(sender: Any, **_: object) -> None:
     """Install the additions in a worker that a branch has started."""
     if MARKER in os.environ:
-        _install_all(sender, ALL)
+        _install_all(sender, [each for each in ALL if each.name not in ATTACHED_ONLY])
+
+
+def attach(worker: Any) -> None:
+    """Install the additions in a worker that a platform has started."""
+    with worker.app.connection_for_read() as connection:  # it is not opened
+        if connection.get_transport_cls().driver_type in {"amqp", "redis"}:
+            worker.task_events = True  # a branch would switch them on only after the first tasks
+    _install_all(worker, [each for each in ALL if each.name not in SUPERVISED_ONLY])
 
 
 def install_alone(worker: Any, name: str) -> None:
-    """Install one addition in a worker that no branch has started."""
-    if MARKER not in os.environ:
+    """Install one addition in a worker that no branch has started, and that is not attached."""
+    if MARKER not in os.environ and not {"cyme.attach", "cyme_worker.attach"} & sys.modules.keys():
         _install_all(worker, [each for each in ALL if each.name == name])
 
 
-def _install_all(sender: Any, additions: Iterable[Addition]) -> None:
-    disabled = os.environ.get(DISABLED_VARIABLE, "").split(",")
+def _install_all(sender: Any, additions: Sequence[Addition]) -> None:
+    disabled = os.environ.get(DISABLED_VARIABLE, "").replace(",", " ").split()
     points, missing = Points(), {}
     for addition in additions:
         if addition.name in disabled:
@@ -254,7 +278,8 @@ def _install_all(sender: Any, additions: Iterable[Addition]) -> None:
         elif reason := lack_of(addition) or _install(addition, Hooks(sender, points)):
             missing[addition.name] = reason
     report = Hooks(sender, points)
-    report.add_step("worker", MissingAdditions, missing=missing, disabled=disabled)
+    installed = [each.name for each in additions if each.name not in missing]
+    report.add_step("worker", Announcement, installed=installed, missing=missing, disabled=disabled)
     report.apply()
 
 
@@ -300,9 +325,10 @@ def _names_in(module: str) -> frozenset[str]:
     return frozenset(names)
 
 
-class MissingAdditions(bootsteps.StartStopStep):  # type: ignore[misc]
-    """Reports the additions that the worker lacks, with the reason for each."""
+class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Reports the worker's app, release and additions, and why it lacks the other additions."""
 
+    installed: list[str]
     missing: Mapping[str, str]
     disabled: list[str]
 
@@ -313,4 +339,9 @@ class MissingAdditions(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def info(self, _worker: Any) -> dict[str, object]:
         disabled = [name for name in self.missing if name in self.disabled]
-        return {MISSING_KEY: self.missing, DISABLED_KEY: disabled}
+        announcement = {
+            "app": os.environ.get(APP_VARIABLE, ""),
+            "release": state.SOFTWARE_INFO.get("release", ""),
+            "additions": self.installed,
+        }
+        return {ANNOUNCEMENT_KEY: announcement, MISSING_KEY: self.missing, DISABLED_KEY: disabled}

@@ -19,7 +19,7 @@ from typing import Any
 
 from celery.worker import state
 
-from cyme.inside.other_user import own_file
+from cyme.inside.other_user import has_branch, own_file
 
 logger = logging.getLogger(__name__)
 
@@ -34,7 +34,7 @@ class FinishingReport:
     """Keeps the list of tasks current, and sends the events that had to wait for the broker."""
 
     def __init__(self, worker: Any) -> None:
-        self._path = own_file(f"finishing-{os.getpid()}.json")
+        self._path = own_file(f"finishing-{os.getpid()}.json") if has_branch() else None
         self._app = worker.app
         self._dispatcher = getattr(worker.consumer, "event_dispatcher", None)
         self._since = time.time()
@@ -71,7 +71,7 @@ class FinishingReport:
         tasks = [
             {"uuid": each.id, "name": each.name, "began_at": each.time_start} for each in requests
         ]
-        if tasks == self._listed:
+        if self._path is None or tasks == self._listed:
             return
         new = self._path.with_suffix(".new")
         try:

@@ -25,6 +25,7 @@ from typing import Any
 from celery import bootsteps
 from celery.worker import state
 
+from cyme.inside.other_user import has_branch
 from cyme.inside.worker.deliveries import queue_of
 from cyme.inside.worker.finishing import FinishingReport
 from cyme.inside.worker.hooks import Hooks
@@ -77,7 +78,7 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
             if persistence is not None:
                 persistence.save()
                 atexit.unregister(persistence.save)
-            if worker.pidlock:
+            if worker.pidlock and has_branch():  # any other supervisor waits for that file
                 lock, worker.pidlock = worker.pidlock, None
                 atexit.unregister(lock.release)
                 lock.release()

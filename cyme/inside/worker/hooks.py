@@ -68,6 +68,11 @@ class Hooks:
         """Whether a task can keep the consumer from running, as in a solo or a greenlet pool."""
         return self.is_solo or bool(get_implementation(self.worker.pool_cls).is_green)
 
+    @property
+    def do_tasks_share_process(self) -> bool:
+        """Whether tasks run in the consumer's process, as in any pool but one of processes."""
+        return not get_implementation(self.worker.pool_cls).uses_semaphore
+
     def apply(self) -> None:
         for change in self._changes:
             change()

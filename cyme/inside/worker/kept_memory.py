@@ -10,7 +10,7 @@ import json
 from collections import Counter, defaultdict
 from contextlib import suppress
 
-from cyme.inside.other_user import own_file
+from cyme.inside.other_user import has_branch, own_file
 from cyme.worker_protocol import system
 
 #: The file is written again after the processes have grown or shrunk by this many KiB.
@@ -35,7 +35,7 @@ class KeptMemory:
         if kept_kib:
             self._by_pid[pid][name] += kept_kib
             self._unwritten_kib += kept_kib
-        if abs(self._unwritten_kib) >= STEP_KIB:
+        if abs(self._unwritten_kib) >= STEP_KIB and has_branch():
             self._unwritten_kib = 0
             self._write()
         return runs[name]
