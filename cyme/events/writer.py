@@ -131,6 +131,10 @@ class FileEventLog:
             StorageUnavailable: The write failed. Some of the events may have been written.
         """
         lines = b"".join(_encode(event) + b"\n" for event in events)
+        if len(lines) >= FILE_BYTES_MAX and (half := len(events) // 2):
+            self.append(events[:half])
+            self.append(events[half:])
+            return
         try:
             in_thread(lambda: self._append(lines))
         except OSError as exc:

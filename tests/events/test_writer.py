@@ -173,3 +173,10 @@ def test_a_link_is_not_followed_and_a_directory_not_read(tmp_path):
     assert (tmp_path / "elsewhere").read_bytes() == b""
     (tmp_path / f"{LOG_FILE}.1").mkdir()
     assert FileEventLog(tmp_path).load() == []
+
+
+def test_one_batch_of_long_reasons_keeps_the_bound_and_its_newest_events(tmp_path):
+    events = [event(seq, str(seq).ljust(2_000, "x")) for seq in range(1, writer.BATCH_MAX + 1)]
+    FileEventLog(tmp_path).append(events)
+    assert len(FileEventLog(tmp_path).load()) == len(events)
+    assert all(file.stat().st_size <= writer.FILE_BYTES_MAX for file in tmp_path.iterdir())
