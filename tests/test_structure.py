@@ -25,9 +25,9 @@ def test_no_folder_has_too_many_files():
     assert not [folder for folder, count in counts.items() if count > FILES_IN_A_FOLDER_MAX]
 
 
-def test_the_modules_of_use_cases_import_each_other_in_no_circle():
+def test_the_modules_of_use_cases_and_of_the_command_import_each_other_in_no_circle():
     graph = grimp.build_graph("cyme", cache_dir=None)
-    packages = ("cyme.controller", "cyme.features", "cyme.peers", "cyme.reports")
+    packages = ("cyme.cli", "cyme.controller", "cyme.features", "cyme.peers", "cyme.reports")
     modules = [each for package in packages for each in graph.find_descendants(package)]
     imports = {each: graph.find_modules_directly_imported_by(each) for each in modules}
     assert set(modules) <= set(TopologicalSorter(imports).static_order())

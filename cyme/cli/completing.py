@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from cyme.cli.options import Decorator, given_in
+from cyme.cli.given import given_in
 from cyme.errors import CymeError
 
 if TYPE_CHECKING:
@@ -44,7 +44,9 @@ def names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
     ][:_COUNT_MAX]
 
 
-def typed_words(among: Sequence[ResourceKind], metavar: str = "TYPE [NAME]...") -> Decorator:
+def typed_words(
+    among: Sequence[ResourceKind], metavar: str = "TYPE [NAME]..."
+) -> Callable[[Any], Any]:
     """Return the argument ``words`` of a command: a type, then names (``split_types``)."""
 
     def complete(ctx: click.Context, parameter: click.Parameter, incomplete: str) -> list[Any]:

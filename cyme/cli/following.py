@@ -60,6 +60,7 @@ def watch_rows(session: Session, kind: ResourceKind, row_filter: RowFilter) -> N
         return
     print_more = printer(session, kind)
     rows = rows_of(session, kind, row_filter)
+    session.given.warn_of_unread()
     print_more(rows)
     seen = by_name(kind, rows)
     for now in _as_they_change(session, kind, row_filter, seen):
@@ -72,6 +73,7 @@ def follow_events(session: Session, query: Mapping[str, Any]) -> None:
     print_more = printer(session, kinds.EVENTS)
     reported = 0
     with session.client.stream(**query) as stream:
+        session.given.warn_of_unread()
         for event in stream:
             print_more([{**asdict(event), "at": event.at.isoformat(), "data": plain(event.data)}])
             if stream.dropped > reported:

@@ -10,6 +10,7 @@ from cyme.cli.text import figures
 from cyme.cli.text.columns import age, column, json_text, number, state, text_of
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Column, Row
+from cyme.client.durations import duration_text
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -328,7 +329,7 @@ POLICIES = ResourceKind("policies", "policy", ("scaling",), "name", (
     column("queues", wide=True, flexible=True),
     number("min"),
     number("max"),
-    number("wait_under", write=figures.seconds),
+    number("wait_under", write=duration_text),
     number("max_concurrency", wide=True),
     number("until", "ENDS IN", figures.time_left),
     column("note", flexible=True, folds=True),

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from math import isnan
 from typing import TYPE_CHECKING, Any
 
@@ -24,6 +23,7 @@ import click
 
 from cyme.cli import messages
 from cyme.cli.exits import BadUsage
+from cyme.cli.given import DEFAULT_WAIT_TIMEOUT_S, given_in, is_typed
 from cyme.repetitions import OnlyOnce, overridden
 
 if TYPE_CHECKING:
@@ -35,43 +35,11 @@ Decorator = Callable[[Any], Any]
 
 #: More than any cluster has.
 COUNT_MAX = 1_000_000
-#: The default timeout of ``--wait`` for instances, in seconds.
-DEFAULT_WAIT_TIMEOUT_S = 120
+#: These options apply only if there is a question or a table, which a script cannot foresee.
+_PRECAUTIONS = frozenset({"yes", "no_headers"})
 CONTEXT_SETTINGS: dict[str, Any] = {
     "help_option_names": ["-h", "--help"], "max_content_width": 100,
 }  # fmt: skip
-
-
-@dataclass(slots=True)
-class Given:
-    """The values of the shared options. Global options may precede or follow a command's name."""
-
-    app: str | None = None
-    url: str | None = None
-    context: str | None = None
-    state_dir: str | None = None
-    timeout_s: float | None = None
-    nowait: bool = False
-    format: str | None = None
-    local: bool = False
-    instance_dir: str | None = None
-    broker: str | None = None
-    loglevel: str | None = None
-    logfile: str | None = None
-    output: str | None = None
-    no_headers: bool = False
-    yes: bool = False
-    at_a_time: int | None = None
-    stop_timeout_s: float | None = None
-    for_s: float | None = None
-    wait: bool = False
-    wait_timeout_s: float = DEFAULT_WAIT_TIMEOUT_S
-
-
-def given_in(ctx: click.Context) -> Given:
-    """Return the options parsed so far. All click contexts of a command line share them."""
-    options: Given = ctx.meta.setdefault("cyme.cli.given", Given())
-    return options
 
 
 def session_in(ctx: click.Context) -> Session:
@@ -185,9 +153,11 @@ def kept(spelling: str, text: str, **settings: Any) -> Decorator:
     word, _, metavar = spelling.rpartition("--")[2].partition(" ")
     field = word.replace("-", "_") + ("_s" if metavar == "SECONDS" else "")
 
-    def keep(ctx: click.Context, _option: click.Parameter, value: Any) -> None:
+    def keep(ctx: click.Context, parameter: click.Parameter, value: Any) -> None:
         if value is not None and value is not False:
             setattr(given_in(ctx), field, value)
+            if is_typed(ctx, parameter) and field not in _PRECAUTIONS:
+                given_in(ctx).unread[field] = f"--{word}"
 
     name = f"given_{field}"
     return option(spelling, text, name=name, expose_value=False, callback=keep, **settings)
@@ -330,6 +300,7 @@ def command(
         def called(*args: Any, **settings: Any) -> Any:
             session = session_in(click.get_current_context())
             result = function(session, *args, **settings)
+            session.given.warn_of_unread()
             session.learn_branches()
             return result
 

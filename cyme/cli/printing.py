@@ -88,7 +88,8 @@ def print_rows(
         columns = kind.columns_for(wide=form.name == "wide")
         session.out_lines(table(session, columns, rows, headers=not session.given.no_headers))
     else:
-        of_app = f" of the app {session.given.app}" if session.given.app else ""
+        app = None if "app" in session.given.unread else session.given.app
+        of_app = f" of the app {app}" if app else ""
         usual = f"There are no {'such ' if is_part else ''}{kind.plural}{of_app}."
         session.info("The recorded periods have no match." if missing else nothing or usual)
     if missing and form.name not in {"json", "yaml"}:

@@ -22,7 +22,7 @@ from cyme.windows import IS_WINDOWS, needs_wsl
 
 if TYPE_CHECKING:
     from cyme.cli.discovery import Chosen
-    from cyme.cli.options import Given
+    from cyme.cli.given import Given
     from cyme.client import Client, Transport
 
 #: The errors of a branch that is briefly unavailable, for example during a restart.
@@ -114,10 +114,21 @@ class Session:
         """The command's app, or None if none was named."""
         return self.given.app or (None if self.given.local else self.chosen.app)
 
-    def need_app(self) -> str:
+    def need_app(self, argument: str | None = None) -> str:
+        """Return the app of a command's argument, or else that of ``-a`` or the default one."""
+        if argument == "":  # probably an unset shell variable
+            raise BadUsage("The name of the app is empty.")
+        if argument is not None:
+            if self.given.app not in {None, argument}:
+                self.warn(f"--app has no effect here. The command names the app {argument}.")
+            return argument
         if self.app is None:
             raise BadUsage("Which app? Name it with -a APP, or set CYME_APP.")
         return self.app
+
+    def has_app(self, name: str) -> bool:
+        """Return whether a word names an app, where the argument for the app may be left out."""
+        return name == self.app or name in self.client.apps.all_names()
 
     def check_app(self) -> None:
         """Refuse an empty ``-a`` in a destructive command: it may be an unset shell variable."""

@@ -6,7 +6,7 @@ import pytest
 
 from cyme.cli import environment
 from cyme.cli.exits import CommandFailed, Exit
-from cyme.cli.options import Given
+from cyme.cli.given import Given
 from cyme.cli.session import Session
 
 

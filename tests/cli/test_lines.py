@@ -6,8 +6,8 @@ import pytest
 
 from cyme.cli import following, kinds
 from cyme.cli.commands.logs import LogPrinter, Source, in_order
+from cyme.cli.given import Given
 from cyme.cli.moments import when_in
-from cyme.cli.options import Given
 from cyme.cli.session import Session
 
 FIRST, SECOND = Source("shop", "w1"), Source("shop", "a-longer-name")

@@ -10,7 +10,7 @@ import pytest
 from cyme.cli import actions, kinds, waiting
 from cyme.cli.commands import token as token_commands
 from cyme.cli.exits import Exit
-from cyme.cli.options import Given
+from cyme.cli.given import Given
 from cyme.cli.session import Session
 from cyme.client.errors import PreconditionFailed
 from cyme.errors import OwnerUnreachable

@@ -56,7 +56,7 @@ def use(session: Session, name: str) -> None:
     "Certificates to trust instead of the system's. An empty value restores the system's.",
     type=click.Path(dir_okay=False),
 )
-@option("--app APP", "The default app of the context.", name="default_app")
+@option("-a, --app APP", "The default app of the context.", name="default_app")
 @option("--use", "Make it the current context.", name="is_current")
 def set_context(
     session: Session,

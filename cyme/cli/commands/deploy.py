@@ -132,7 +132,7 @@ def deploy(
     names, parameters = split_words(words)
     if len(names) > 1:
         raise BadUsage(f"{names[1]!r} is not a parameter; write it as workdir=/srv/shop-43.")
-    app = names[0] if names else session.need_app()
+    app = session.need_app(*names)
     # An earlier branch refuses a flag that it does not know, even if it is false.
     flags = {
         name: value

@@ -20,6 +20,7 @@ from cyme.cli import (
 from cyme.cli.cells import release_changes, when
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
+from cyme.cli.given import warn_of_ignored
 from cyme.cli.options import OUTPUT, command
 from cyme.cli.printing import form_of, print_rows, table, warn_of_periods
 from cyme.cli.reading import rows_of, rows_to_describe
@@ -154,6 +155,8 @@ def describe(session: Session, words: Sequence[str], span: str) -> None:
     except NotFound:
         if kind is not kinds.TASKS or not _print_task_names(session, names, span):
             raise
+    else:
+        warn_of_ignored("span")
 
 
 def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool:
@@ -322,9 +325,11 @@ def _instances(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
         queue=name if kind is kinds.QUEUES else None,
         branch=name if kind is kinds.BRANCHES else None,
     )
-    app = name if kind is kinds.APPS else row.get("app")
-    rows = rows_of(session, kinds.INSTANCES, row_filter)
-    rows = [each for each in rows if app in {None, each.get("app")}]
+    if kind is kinds.APPS:  # it may be another one than the default app
+        rows = as_rows(session.client.apps.of(session.need_app(name)).instances.all())
+    else:
+        rows = rows_of(session, kinds.INSTANCES, row_filter)
+        rows = [each for each in rows if row.get("app") in {None, each.get("app")}]
     # An instance without queues may still consume from it, through its application's settings.
     nobody = "no instance is set to consume from it" if kind is kinds.QUEUES else "no instances"
     yield "instances" if rows else nobody

@@ -59,7 +59,7 @@ class _WithProgram(CommandLine):
     """,
     cls=_WithProgram,
 )
-@click.argument("app_name", metavar="APP", required=False, type=APP_NAME)
+@click.argument("app_name", metavar="[APP]", required=False, type=APP_NAME)
 @on_branch("Run it on this branch.  [default: one with a worker of the app]")
 @option("--instance NAME", "Use the settings and the branch of this instance.", type=INSTANCE)
 @option("--time-limit SECONDS", "Kill it after this long.  [default: 24h]")
@@ -76,7 +76,7 @@ def execute(
         raise BadUsage(_NO_DASHES)
     if "" in (app_name, session.given.app, *options.values()):  # probably an unset shell variable
         raise BadUsage("The name of the app, the branch or the instance is empty.")
-    app = app_name or session.need_app()
+    app = session.need_app(app_name)
     commands = session.client.apps.of(app).commands
     run = commands.get(attach) if attach else _start(session, app, words, options)
     if session.given.nowait:

@@ -11,6 +11,7 @@ import click
 from cyme.cli import kinds
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
+from cyme.cli.given import warn_of_ignored
 from cyme.cli.moments import since, until
 from cyme.cli.options import FOLLOW, LISTED, QUEUE, command, on_branch, option, selector
 from cyme.cli.printing import form_of, print_rows
@@ -138,6 +139,8 @@ def get(
         kind, names = split_types(words, kinds.KINDS)
     given = {name for name, value in filters.items() if value not in (None, {})}
     _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
+    if names and kind in {kinds.TASKS, kinds.WORKFLOWS}:  # they are read by their ids
+        warn_of_ignored(*filters)
     row_filter = RowFilter(names=names, with_vitals=session.given.output != "name", **filters)
     if row_filter.text and kind in {kinds.TASKS, kinds.FAILURES}:
         note_unsearched_arguments(session)

@@ -11,6 +11,7 @@ import click
 from cyme.cli import environment
 from cyme.cli.commands.context import checked_address, from_anywhere
 from cyme.cli.exits import BadUsage
+from cyme.cli.given import warn_of_ignored
 from cyme.cli.logins import store_authority, stored_authority, write_config
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
@@ -65,6 +66,7 @@ def _accept_invitation(session: Session, text: str) -> None:
         invitation = invitation_in(text, Guest.PERSON)
     except ValueError as exc:
         raise BadUsage(str(exc)) from None
+    warn_of_ignored("ca", "no_check")
     config = read_config()
     with pinned(invitation.urls, invitation.fingerprint) as branch:
         # The invitation works once, so everything that can fail here comes before its use.

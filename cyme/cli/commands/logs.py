@@ -103,6 +103,7 @@ def logs(
         tail = TAIL_MAX if since is not None else _TAIL_OF_ONE if is_one else _TAIL_OF_MANY
     printer = LogPrinter(session, with_names=not is_one and not no_prefix)
     if follow:
+        session.given.warn_of_unread()
         followed = Followed(session, printer, tail)
         followed.add(log_sources, since)
         try:

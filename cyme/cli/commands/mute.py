@@ -8,6 +8,7 @@ from contextlib import suppress
 import click
 
 from cyme.cli.exits import CommandFailed, Exit
+from cyme.cli.given import warn_of_ignored
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, table
 from cyme.cli.reading.cluster import vitals
@@ -46,6 +47,7 @@ _PROBLEMS = (
 @OUTPUT
 def mute(session: Session, cause: str | None, subject: str, for_s: float, note: str) -> None:
     if cause is None:
+        warn_of_ignored("for_s", "note")
         rows = [each for each in _problems(session) if not each["is_muted"]]
         print_result(session, {"items": rows}, table(session, _PROBLEMS, rows) if rows else [])
         session.info("'cyme mute CAUSE SUBJECT' mutes one." if rows else "Nothing needs a mute.")

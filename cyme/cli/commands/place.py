@@ -59,6 +59,7 @@ def move(session: Session, name: str, branch: str | None) -> None:
 @kept("--wait", "Wait until no worker is left on it.")
 @LISTED
 def drain(session: Session, branch: str, dry_run: bool) -> int:
+    session.given.warn_of_unread("app")  # before the question: the instances of all apps move
     branch_row = row_of(session, kinds.BRANCHES, branch)
     model = session.client.branch_of(branch)
     if dry_run or (branch_row["instances"] and not session.given.yes and may_ask()):
@@ -97,6 +98,7 @@ def undrain(session: Session, branch: str) -> None:
 @YES
 @LISTED
 def rebalance(session: Session, dry_run: bool) -> int:
+    session.given.warn_of_unread("app")  # as for a drain
     planned = as_rows(session.client.rebalance(dry_run=True))
     if dry_run or not planned:
         return show_moves(session, planned)

@@ -68,9 +68,9 @@ _JSON = "application/json"
     cyme queue shop orders http://shop.example/import -X PUT -d @order.json --countdown 60
     """,
 )
-@click.argument("app_name", metavar="APP", type=APP_NAME)
+@click.argument("app_name", metavar="[APP]", type=APP_NAME)
 @click.argument("queue_name", metavar="QUEUE", type=QUEUE)
-@click.argument("url")
+@click.argument("url", metavar="URL", required=False)
 @option(
     "-X, --request VERB",
     "The HTTP method of the worker's request.  [default: GET, with -d POST]",
@@ -95,15 +95,19 @@ def queue(
     session: Session,
     app_name: str,
     queue_name: str,
-    url: str,
+    url: str | None,
     method: str | None,
     data: str | None,
     content_type: str | None,
     task_timeout_s: float | None,
     **options: Any,
 ) -> int:
+    if url is None:
+        if "://" not in queue_name:
+            raise BadUsage("The URL is missing. Use: cyme queue APP QUEUE URL.")
+        app_name, queue_name, url = session.need_app(), QUEUE(app_name), queue_name
     body = _body(data)
-    task = session.client.apps.of(app_name).queue_url(
+    task = session.client.apps.of(session.need_app(app_name)).queue_url(
         queue_name,
         url,
         method=(method or ("GET" if body is None else "POST")).upper(),
@@ -230,7 +234,7 @@ def _named(
         kind, given_names, apps = kinds.QUEUES, [words[-1]], words[:-1]
     if len(given_names) != 1 or len(apps) > 1:
         raise BadUsage(f"Name only one {kind.singular}.")
-    return kind, apps[0] if apps else session.need_app(), given_names[0]
+    return kind, session.need_app(*apps), given_names[0]
 
 
 _SWITCHED = _words("[APP] QUEUE | schedule NAME", kinds.SCHEDULES)

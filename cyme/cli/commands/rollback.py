@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     cyme rollback shop --release 43             only if that undoes release 43
     """,
 )
-@click.argument("app_name", metavar="APP", required=False, type=APP_NAME)
+@click.argument("app_name", metavar="[APP]", required=False, type=APP_NAME)
 @option("--release N", "Do nothing unless this is the release to undo.", type=click.IntRange(1))
 @option("--to N", "Return to the code and the settings of this release.", type=click.IntRange(1))
 @RELEASE_OPTIONS
@@ -42,7 +42,7 @@ def rollback(
     dry_run: bool,
 ) -> int:
     members = present({"release": release, "to": to, "at_a_time": part, "dry_run": dry_run})
-    app = app_name or session.need_app()
+    app = session.need_app(app_name or None)
     latest = as_rows(session.client.apps.of(app).releases.all())[:1]
     started = releases.start_rollback(session, app, members)
     if started["number"] == to:

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
 
 COUNT_MAX = 1000
+_COUNT = click.IntRange(0, COUNT_MAX)
 
 #: Scaling down deletes instances in these states first, in this order.
 _IDLE_FIRST = ("disabled", "stopped", "backoff", "unknown", "unresponsive", "pending", "starting")
@@ -70,8 +71,8 @@ that do not run, then temporary ones, then the youngest.""",
     cyme scale shop --off                       the workers stay as they are
     """,
 )
-@click.argument("app_name", metavar="APP", type=APP_NAME)
-@click.argument("count", metavar="[N]", required=False, type=click.IntRange(0, COUNT_MAX))
+@click.argument("app_name", metavar="[APP]", required=False, type=APP_NAME)
+@click.argument("count", metavar="[N]", required=False, type=_COUNT)
 @option("--wait-under SECONDS", "The longest time that a task should wait.  [default: 30s]")
 @option("--min N", "The fewest workers.  [default: 1]", type=click.IntRange(0, COUNT_MAX))
 @option("--max N", "The most workers.", type=click.IntRange(1, COUNT_MAX))
@@ -91,7 +92,7 @@ that do not run, then temporary ones, then the youngest.""",
 @OUTPUT
 def scale(
     session: Session,
-    app_name: str,
+    app_name: str | None,
     count: int | None,
     prefix: str | None,
     labels: Mapping[str, str],
@@ -103,6 +104,9 @@ def scale(
     resume: bool,
     **bounds: float | None,
 ) -> int:
+    if count is None and app_name and app_name.isdecimal() and not session.has_app(app_name):
+        app_name, count = None, _COUNT(app_name)
+    app_name = session.need_app(app_name)
     changes = present(bounds)
     if for_s == 0:
         raise BadUsage("--for needs a duration over 0, such as 1h.")

@@ -10,15 +10,15 @@ from typing import Any
 import click
 
 from cyme.cli import kinds, unmanaged
-from cyme.cli.commands.why import finding_lines, muted_lines
+from cyme.cli.commands.why import diagnose, finding_lines, muted_lines
 from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
 from cyme.cli.printing import print_result, table
 from cyme.cli.reading import rows_of
-from cyme.cli.reading.cluster import vitals
+from cyme.cli.reading.cluster import alerts_in, vitals
 from cyme.cli.reading.queues import limited, limits_at_hand
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
@@ -44,6 +44,7 @@ _WELL_BRANCHES = frozenset({"alive", "leaving", "left"})
     "Show the health of the cluster and its problems. The exit code is 1 if there is a problem.",
     """
     cyme status                                 of the cluster, with its problems
+    cyme status -a shop                         with the problems of one app
     cyme status w1 w2                           of instances: 0 if they run, 1 if one does not
     cyme status -q || mail -s 'look at cyme' me
     """,
@@ -73,7 +74,7 @@ def _cluster(session: Session) -> dict[str, Any]:
     unheard: Sequence[str] = [str(cluster.get("branch"))]
     with suppress(ClientError):
         report = vitals(session)
-        alerts = [each for each in report.get("alerts", []) if each.get("holds", True)]
+        alerts = [each for each in alerts_in(session, report) if each.get("holds", True)]
         unheard = report.get("missing", [])
     for_limits = None
     with suppress(ClientError):
@@ -122,7 +123,7 @@ def _cluster(session: Session) -> dict[str, Any]:
 def _diagnosis(session: Session) -> Row:
     """Return the diagnosis, which is empty if the branch does not run."""
     try:
-        diagnosis = as_row(session.client.why())
+        diagnosis = diagnose(session, None, session.given.app)
     except NotSupported:
         return {}
     except Unavailable as exc:

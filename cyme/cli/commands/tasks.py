@@ -13,6 +13,7 @@ from cyme.cli import kinds, messages, waiting
 from cyme.cli.actions import each_of
 from cyme.cli.commands.queue import print_sent
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.cli.given import warn_of_ignored
 from cyme.cli.moments import WHEN_IT_RUNS, since, until
 from cyme.cli.options import (
     APP_NAME,
@@ -82,8 +83,7 @@ def _named(texts: Sequence[str]) -> Mapping[str, Any]:
     cyme send shop shop.tasks.remind --queue slow --countdown 600
     """,
 )
-@click.argument("app_name", metavar="APP", type=APP_NAME)
-@click.argument("name", metavar="TASK")
+@click.argument("first", metavar="[APP] TASK", type=APP_NAME)
 @click.argument("args", nargs=-1, metavar="[ARGUMENT]...")
 @option("-k, --kwarg NAME=VALUE", "A keyword argument. May be repeated.", multiple=True)
 @option(
@@ -95,12 +95,17 @@ def _named(texts: Sequence[str]) -> Mapping[str, Any]:
 @OUTPUT
 def send(
     session: Session,
-    app_name: str,
-    name: str,
+    first: str,
     args: Sequence[str],
     kwarg: Sequence[str],
     **options: Any,
 ) -> int:
+    if args and (not session.app or session.has_app(first)):
+        app_name, (name, *args) = session.need_app(first), args
+    elif session.app in {None, first}:
+        raise BadUsage("Name an app and a task. Use: cyme send APP TASK.")
+    else:
+        app_name, name = session.need_app(), first
     arguments = [json_or_text(text) for text in args]
     task = session.client.apps.of(app_name).tasks.send(name, arguments, _named(kwarg), **options)
     return print_sent(session, task)
@@ -135,10 +140,11 @@ stopped. Stop beat first: otherwise each task is sent twice.""",
     cyme take-over shop                         after the beat has ended
     """,
 )
-@click.argument("app_name", metavar="APP", type=APP_NAME)
+@click.argument("app_name", metavar="[APP]", required=False, type=APP_NAME)
 @option("--dry-run", "Only show what would be done.")
 @LISTED
-def take_over(session: Session, app_name: str, dry_run: bool) -> int:
+def take_over(session: Session, app_name: str | None, dry_run: bool) -> int:
+    app_name = session.need_app(app_name)
     taken = as_rows(session.client.apps.of(app_name).schedules.take_over(dry_run=dry_run))
     print_rows(session, _TAKEN, taken, nothing="Its application has no periodic tasks.")
     refused = sum(each["done"] == "refused" for each in taken)
@@ -185,8 +191,9 @@ def _chosen(
         )
     if not (uuids or chosen or is_all or session.given.app):
         raise BadUsage("Which tasks? Name them, choose them by options, or add --all.")
-    if not uuids:
-        session.check_app()
+    if uuids:
+        return {}
+    session.check_app()
     if chosen.get("q"):
         session.warn(_NO_ARGUMENTS)
     return present({"app": session.app, **chosen})
@@ -223,6 +230,7 @@ def retry(
     **filters: Any,
 ) -> int:
     if stop:
+        warn_of_ignored("dry_run", "rate", *filters)
         return _print_retries(session, session.patient_client.stop_task_retries())
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
 
@@ -239,6 +247,7 @@ def retry(
             session.warn(f"It belongs to a chord. {_CHORD}")
 
     if uuids:
+        warn_of_ignored("rate")
         return each_of(session, uuids, again)
     dry = _ended(session, session.patient_client.retry_tasks(dry_run=True, **chosen))
     if dry_run:

@@ -99,6 +99,7 @@ def watch(
         variables["CYME_WATCH_SHOW_ARGUMENTS"] = "1"
     if port is not None:
         variables["CYME_ADDRESS"] = f":{port}"
+    session.given.warn_of_unread()
     # The new program replaces this one, so a password leaves the process list. -P keeps a module in
     # the current directory, such as a project's celery.py, from shadowing a library.
     arguments = [sys.executable, "-P", "-m", "cyme.branch", "--watch", *words[len(given) :]]

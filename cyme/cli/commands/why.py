@@ -28,6 +28,7 @@ _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
     "them. The exit code is 1 if something is stuck.",
     """
     cyme why                                    everything that is stuck
+    cyme why -a shop                            only in one app
     cyme why orders                             a queue; or an instance, app, schedule or task
     cyme why 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     """,
@@ -35,14 +36,23 @@ _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
 @click.argument("subject", required=False, type=_SUBJECT)
 @OUTPUT
 def why(session: Session, subject: str | None) -> int:
-    try:
-        diagnosis = as_row(session.client.why(subject, app=session.app if subject else None))
-    except InvalidRequest:  # a branch of an older release takes no app
-        diagnosis = as_row(session.client.why(subject))
-    print_result(session, diagnosis, _diagnosis(session, diagnosis, is_about_all=not subject))
+    # A default app chooses among queues of one name, but must not hide the findings of others.
+    app = session.app if subject else session.given.app
+    diagnosis = diagnose(session, subject, app)
+    print_result(
+        session, diagnosis, _diagnosis(session, diagnosis, is_about_all=not (subject or app))
+    )
     if diagnosis["stuck"]:
         return Exit.FAILED
     return Exit.OK if diagnosis["is_whole"] else Exit.UNREACHABLE
+
+
+def diagnose(session: Session, subject: str | None, app: str | None) -> Mapping[str, Any]:
+    """Return the diagnosis of a subject, or else of an app, or else of the cluster."""
+    try:
+        return as_row(session.client.why(subject, app=app or None))
+    except InvalidRequest:  # a branch of an older release takes no app
+        return as_row(session.client.why(subject or app))
 
 
 def _diagnosis(

@@ -133,6 +133,7 @@ def _terminal() -> str:
 
 def _state_dir(session: Session) -> Path:
     given = session.given.state_dir
+    session.given.warn_of_unread()  # the command runs until Ctrl-C
     state = Path(given).absolute() if given else registry.state_dir(environment.whole())
     if state is None:
         raise BadUsage("This user has no home directory. Name a directory with --state-dir.")

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 #: Kinds whose readers do not look up the name that ``-o name`` prints.
 _WITH_OTHER_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.MUTES, kinds.AUDIT})
 #: An id is looked for among this many of the latest events or entries.
-_SEARCHED_MAX = 10_000
+_SEARCHED_MAX = 1000
 
 
 def rows_of(session: Session, kind: ResourceKind, row_filter: RowFilter) -> list[Row]:

@@ -58,11 +58,11 @@ def read_tokens(session: Session, row_filter: RowFilter) -> list[Row]:
         session.client.tokens(branch).infos()  # it reports a branch that is unknown or away
     elif access["missing"]:
         session.info(f"The own tokens of {listed(access['missing'])} are not listed: no answer.")
+    app = session.given.app
     rows: list[Row] = [
         {**row, "scope": "branch" if row["branch"] else "app" if row["app"] else "cluster"}
         for row in access["tokens"]
-        if (not branch or row["branch"] in {None, branch})
-        and session.given.app in {None, row["app"]}
+        if (not branch or row["branch"] in {None, branch}) and app in {None, row["app"]}
     ]
     return rows_named(rows, "name", row_filter.names, "There is no token named")
 
@@ -97,15 +97,22 @@ def cluster_tokens(session: Session) -> list[Row] | None:
         return None
 
 
+def alerts_in(session: Session, report: Mapping[str, Any]) -> list[Row]:
+    """Return the alerts of the cluster's figures. With ``-a``, leave out those of other apps."""
+    app = session.given.app
+    return [row for row in report.get("alerts", []) if not app or row.get("app") in {None, "", app}]
+
+
 def read_alerts(session: Session, row_filter: RowFilter) -> list[Row]:
-    rows: list[Row] = vitals(session).get("alerts", [])
+    rows = alerts_in(session, vitals(session))
     return [row for row in rows if not row_filter.names or row.get("subject") in row_filter.names]
 
 
 def read_mutes(session: Session, row_filter: RowFilter) -> list[Row]:
     rows = as_rows(session.client.mutes.all())
     named = [row for row in rows if not row_filter.names or row["cause"] in row_filter.names]
-    return [row for row in named if not row["app"] or session.given.app in {None, row["app"]}]
+    app = session.given.app
+    return [row for row in named if not row["app"] or app in {None, row["app"]}]
 
 
 def read_alert_targets(session: Session, row_filter: RowFilter) -> list[Row]:

@@ -105,10 +105,12 @@ def read_unmanaged_workers(session: Session, row_filter: RowFilter) -> list[Row]
     rows = as_rows(session.client.unmanaged_workers())
     if row_filter.names:
         return rows_named(rows, "node", row_filter.names, "There is no unmanaged worker")
-    return [row for row in rows if session.given.app in {None, *row["apps"]}]
+    app = session.given.app
+    return [row for row in rows if app in {None, *row["apps"]}]
 
 
 def read_adoptions(session: Session, row_filter: RowFilter) -> list[Row]:
     rows = as_rows(session.client.adoptions.all())
     named = [row for row in rows if not row_filter.names or row["node"] in row_filter.names]
-    return [row for row in named if session.app in (None, row["app"])]
+    app = session.app
+    return [row for row in named if app in (None, row["app"])]

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from cyme.cli.dev.transcript import Transcript
-from cyme.cli.options import Given
+from cyme.cli.given import Given
 from cyme.cli.session import Session
 
 AT = "[2030-01-02 03:04:05,678:"
