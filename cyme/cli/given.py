@@ -59,6 +59,8 @@ class Given:
 
     def warn_of_unread(self, *fields: str) -> None:
         """Warn once of each unread option among some fields, or among all."""
+        if self.wait:  # there may have been nothing to wait for
+            self.unread.pop("wait_timeout_s", None)
         for name in fields or list(self.unread):
             if flag := self.unread.pop(name, None):
                 _warn(flag)

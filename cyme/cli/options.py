@@ -35,8 +35,8 @@ Decorator = Callable[[Any], Any]
 
 #: More than any cluster has.
 COUNT_MAX = 1_000_000
-#: These options apply only if there is a question or a table, which a script cannot foresee.
-_PRECAUTIONS = frozenset({"yes", "no_headers"})
+#: These options apply only if there is a question, a table or a change. A script cannot know.
+_PRECAUTIONS = frozenset({"yes", "no_headers", "wait", "at_a_time"})
 CONTEXT_SETTINGS: dict[str, Any] = {
     "help_option_names": ["-h", "--help"], "max_content_width": 100,
 }  # fmt: skip

@@ -12,7 +12,7 @@ from cyme.cli import actions, environment, last_queue, scaler, waiting
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.files import read_text, read_variables
 from cyme.cli.options import AT_A_TIME, OUTPUT, YES, command, kept, option, together, wait_timeout
-from cyme.cli.printing import print_result
+from cyme.cli.printing import form_of, print_result
 from cyme.cli.rollout import Rollout, check_rollout
 from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
@@ -102,6 +102,8 @@ def apply(
 ) -> int:
     plan = _plan(session, file, env_file, prune, to_apply=True)
     if not plan:
+        if not form_of(session).is_table:
+            _show(session, plan)
         session.info("Nothing changes: the cluster matches the file.")
         return Exit.OK
     is_rolling = rolling or session.given.at_a_time is not None
