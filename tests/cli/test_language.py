@@ -45,7 +45,8 @@ OF_AN_APP = table("""
 #: The commands that concern no app, or whose arguments name the object.
 OF_NO_APP = table("""
     stack: w1 | watch: redis://127.0.0.1:1 | inspect: w@box | control: w@box shutdown
-    drain: branch1 --dry-run | undrain: branch1 | rebalance | apply: -f fleet.toml --wait --wait-timeout 9 --yes
+    drain: branch1 --dry-run | undrain: branch1 | rebalance
+    apply: -f fleet.toml --wait --wait-timeout 9 --yes
     diff: -f fleet.toml | continue: a --dry-run | login: :1 --token-stdin --no-check
     context list | context use: prod | context set: prod | context delete: prod | context none
     token revoke: ci | rotate-secret: --dry-run | cluster-address | completion: zsh | help | version
