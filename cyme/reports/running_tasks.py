@@ -24,6 +24,7 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.worker_tasks import WorkerTasks, worker_tasks
 from cyme.peers.remote import remote
 from cyme.reports.tasks import TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.supervisor.interfaces import ReadStacks
 
 #: Timeout for the workers' answers, its largest share of the total, and the total, in seconds.
@@ -59,6 +60,7 @@ class RunningTasks(UseCases):
     _supervisor: Supervision
     _inspections: Inspections
     _read_stacks: ReadStacks
+    _unmanaged_workers: UnmanagedWorkers
 
     def running(
         self,
@@ -134,7 +136,10 @@ class RunningTasks(UseCases):
         ``uuid`` may be the name of an instance instead, which selects any task that it runs.
         """
         require(caller, Role.OPERATOR, "read stacks")
-        record = self._records.instance(uuid) or self._records.instance(self._instance_of(uuid))
+        runner = uuid if self._records.instance(uuid) else self._runner_of(uuid)
+        record = self._records.instance(runner)
+        if record is None and "@" in runner:
+            return self._reported_stack(runner, uuid, timeout_s)
         if record is None:
             raise NotFound.of("running task", uuid, Remedy("list-running"))
         return self._owners.ask(
@@ -186,8 +191,31 @@ class RunningTasks(UseCases):
         frames = self._inspections.stack(broker, node, task.uuid, timeout_s=INSPECT_REPLY_TIMEOUT_S)
         return (Thread(name="greenlet", frames=tuple(frames)),) if frames else ()
 
-    def _instance_of(self, uuid: str) -> str:
-        """Return the instance that has a task, from its events or else from the workers."""
+    def _reported_stack(self, node: str, uuid: str, timeout_s: float) -> TaskStack:
+        """Return the stack of a task on a worker whose processes no branch can read."""
+        workers, advice = self._unmanaged_workers, "Run 'py-spy dump' on that machine."
+        profile = workers.watched_profiles().get(node)
+        if profile is None or "stacks" not in profile.announcement.additions:
+            raise Conflict(
+                f"The task runs on {node}, which Cyme does not know as an attached worker, so "
+                f"Cyme cannot read its stack. {advice}"
+            )
+        broker, wait_s = workers.watched_broker, timeout_s / 2
+        answer = self._inspections.inspect(broker, [node], timeout_s=wait_s).workers.get(node)
+        if answer is None:
+            raise Conflict(f"{node} does not answer. Its task may block it. {advice}")
+        task = next((each for each in answer.active if each.uuid == uuid), None)
+        if task is None:
+            raise Conflict(f"{node} does not run the task {uuid} any more.")
+        if not (frames := self._inspections.stack(broker, node, uuid, timeout_s=wait_s)):
+            raise Conflict(f"{node} has reported no stack of the task. {advice}")
+        threads = (Thread(frames=tuple(frames)),)
+        return TaskStack(
+            uuid=uuid, name=task.name, instance=node, pid=task.pid or 0, threads=threads
+        )
+
+    def _runner_of(self, uuid: str) -> str:
+        """Return the instance that has a task, or the node name of a worker that has none."""
         try:
             sighting = self._task_reports.find(uuid)
         except NotFound:
@@ -195,9 +223,9 @@ class RunningTasks(UseCases):
         if sighting is not None and sighting.instance:
             return sighting.instance
         if sighting is not None and sighting.state == TaskState.STARTED:
-            raise Conflict(
-                f"The task runs on {sighting.worker}, which Cyme did not start, so Cyme cannot "
-                "read its stack. Run 'py-spy dump' on that machine."
-            )
+            return sighting.worker or ""
+        for node, profile in self._unmanaged_workers.watched_profiles().items():
+            if uuid in {task.uuid for task in profile.running or ()}:
+                return node
         running = (each for each in self.running() if uuid in {task.uuid for task in each.tasks})
         return next((each.instance for each in running), "")

@@ -240,6 +240,9 @@ class Service:
         self.missing_periods = MissingPeriods(context, telemetry)
         self.error_reports = ErrorReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
+        self.unmanaged_workers = UnmanagedWorkers(
+            context, telemetry, parts.surveys, parts.watched_app
+        )
         self.running_tasks = RunningTasks(
             context,
             statuses,
@@ -248,9 +251,7 @@ class Service:
             supervisor,
             parts.inspections,
             parts.read_stacks,
-        )
-        self.unmanaged_workers = UnmanagedWorkers(
-            context, telemetry, parts.surveys, parts.watched_app
+            self.unmanaged_workers,
         )
         self.queue_monitor = parts.new_queue_monitor(
             leads=self.leads,

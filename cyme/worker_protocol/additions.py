@@ -45,7 +45,7 @@ ADDITIONS = {
     "shortcuts": "a task costs more processor time",
     "slots": "the pool may stay below max_concurrency",
     "sqs-visibility": "SQS delivers a long task twice, and a dead worker's tasks late",
-    "stacks": "cyme why shows no stack of a task in a greenlet",
+    "stacks": "Cyme shows no stack of a task in a greenlet, or on an attached worker",
     "task-logs": "a task's screen shows only the lines that name the task",
     "task-usage": "the processor time and the memory of its tasks are unknown",
 }

@@ -31,7 +31,7 @@ from tests.waiting import eventually
 NEEDED = sorted({name for each in ALL for _, name in needed_names(each)})
 PRIVATE = re.compile(r"_[a-z]\w*[a-z]")
 #: Those of named tuples are documented. A formatter without ``_fmt`` only costs a note of its line.
-OF_PYTHON = {"_asdict", "_fields", "_replace", "_fmt"}
+OF_PYTHON = {"_asdict", "_fields", "_replace", "_fmt", "_current_frames"}
 #: Kombu itself does not work without this name of redis-py.
 OF_REDIS = {"_sock"}
 
