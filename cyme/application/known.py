@@ -107,7 +107,7 @@ class KnownApplications:
         self._code = LastGoodCode(self._source)
         self._failures: Latest[ApplicationSource, Failure] = Latest(FAILURES_MAX)
         self._heard_at: Latest[ApplicationSource, float] = Latest(HEARD_MAX)
-        self._specs: Latest[User, _KeptSpec] = Latest(SPECS_MAX)
+        self._specs: Latest[tuple[User, bool], _KeptSpec] = Latest(SPECS_MAX)
         self._checked: Latest[ApplicationSource, Application] = Latest(CHECKED_MAX)
         self._breaks = 0  # how many loads were given up
         self.first_targets = FirstTargets()
@@ -163,10 +163,12 @@ class KnownApplications:
         # Several duties ask for every instance of the cluster every few seconds.
         user = app.name if app else "", instance.name if instance else ""
         records, now = (instance, app, self._records.release(user[0])), self._clock.monotonic()
-        kept = self._specs.get(user)
+        # During a deploy, some callers pass the app's record and others its released settings.
+        key = user, app is self._records.app(user[0])
+        kept = self._specs.get(key)
         if kept is None or now > kept.until or not all(map(operator.is_, records, kept.records)):
             spec = self._declared(instance, app)
-            kept = self._specs[user] = _KeptSpec(spec, records, now + SPEC_KEPT_S)
+            kept = self._specs[key] = _KeptSpec(spec, records, now + SPEC_KEPT_S)
         return self.of_spec(kept.spec)
 
     def _declared(self, instance: Instance | None, app: App | None) -> WorkerSpec:

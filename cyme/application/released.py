@@ -53,7 +53,9 @@ def revision_of(
 
 def named_spec(records: RecordStore, instance: Instance | None, app: App | None) -> WorkerSpec:
     """Return the spec of an instance's revision, or of an app alone, with its links."""
-    if instance is not None and app is not None:
+    if instance is not None and app is records.app(instance.app):
+        app = records.released_app(instance)
+    elif instance is not None and app is not None:
         app = releases.released(app, records.release(app.name), instance.name)
     return explicit_spec(instance, app)
 

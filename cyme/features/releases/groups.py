@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from cyme.application.launch import explicit_spec
 from cyme.models.names import is_stand_in
 from cyme.models.records import (
     App,
@@ -19,7 +18,9 @@ from cyme.models.releases import by_name
 
 def enabled(app: App, instances: Iterable[Instance]) -> list[Instance]:
     """Return the instances of an app that are enabled."""
-    return [each for each in instances if explicit_spec(each, app).is_enabled is not False]
+    # A release asks this many times a second, and ``explicit_spec`` would merge all settings.
+    accepted = (True,) if app.spec.is_enabled is False else (True, None)
+    return [each for each in instances if each.spec.is_enabled in accepted]
 
 
 def loading(
