@@ -33,6 +33,7 @@ from cyme.client.errors import BadReply, ClientError, ConnectionFailed, Timeout,
 from cyme.client.messages import Deadline, Reply, Request
 from cyme.errors import Remedy
 from cyme.text.urls import CLUSTER_SERVER_NAME
+from cyme.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -52,6 +53,8 @@ CONNECTION_IDLE_S_MAX = 20.0
 
 REPLY_BYTES_MAX = 256 * 1024 * 1024
 _PART_BYTES = 64 * 1024
+#: Ctrl-C does not interrupt a read on Windows, so a read there returns this often, in seconds.
+_WAKE_S = 0.25
 
 _NOT_OF_CLUSTER = (
     "has a certificate that is not trusted ({}). Another program may use that address. If the "
@@ -351,11 +354,15 @@ class _AnswerBytes(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Buffer) -> int | None:
-        left_s = self._connection.deadline.left_s()
-        if left_s == 0:
-            raise TimeoutError
-        self._socket.settimeout(left_s)
-        return self._socket.recv_into(buffer)
+        deadline = self._connection.deadline
+        while (left_s := deadline.at_most_s(_WAKE_S) if IS_WINDOWS else deadline.left_s()) != 0:
+            self._socket.settimeout(left_s)
+            try:
+                return self._socket.recv_into(buffer)
+            except TimeoutError as exc:
+                if exc.errno or not IS_WINDOWS:  # with a number, the connection itself is lost
+                    raise
+        raise TimeoutError
 
     def end(self) -> None:
         """Interrupt a waiting read."""

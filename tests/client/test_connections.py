@@ -113,7 +113,9 @@ def test_shows_each_branch_its_own_token():
 @pytest.mark.parametrize(
     "part", [b"", b"HTTP/1.1 200 Said\r\nContent-Length: 100\r\n\r\n" + b"x" * 40]
 )
-def test_the_deadline_holds_however_slowly_bytes_come(part):
+@pytest.mark.parametrize("is_windows", [False, True])
+def test_the_deadline_holds_however_slowly_bytes_come(part, is_windows, monkeypatch):
+    monkeypatch.setattr("cyme.client.connections.IS_WINDOWS", is_windows)
     done = threading.Event()
     with serving(trickles(done, part, 0.05) if part else waits(done)) as server:
         begun = time.monotonic()
