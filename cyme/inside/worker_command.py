@@ -216,6 +216,7 @@ class _Arrival:
                 "Leave out its option for a daemon or for reloading, or set celery_app instead.",
             )
         self.has_happened = True
+        _fork_pool_processes()
         self._restore()
         del os.environ[COMMAND_VARIABLE]  # a later load in this process finds all prepared
         for name, value in options.items():
@@ -226,6 +227,16 @@ class _Arrival:
         next(each for each in celery.params if each.name == "app").default = app
         sys.argv[1:] = self._argv
         self._function()
+
+
+def _fork_pool_processes() -> None:
+    """On macOS a pool spawns its processes, which would lack what the command has prepared."""
+    import billiard
+
+    from cyme.worker_protocol import system
+
+    if not system.HAS_PROC:
+        billiard.set_start_method("fork", force=True)
 
 
 def _is_main_thread() -> bool:

@@ -3,10 +3,12 @@
 import json
 import subprocess
 import sys
+from contextlib import suppress
 
+import psutil
 import pytest
 
-from tests.system.branches import clean_environment
+from tests.system.branches import clean_environment, lives
 from tests.system.interfaces.test_dev import BEAT, SHOP, WAIT_S, Dev
 from tests.system.interfaces.test_watch import plain_worker
 from tests.system.laptops import MACOS
@@ -58,6 +60,27 @@ def test_dev_runs_tasks_reloads_and_leaves_nothing(room):
     finally:
         dev.process.terminate()
         dev.process.wait(WAIT_S)
+
+
+@pytest.mark.rare
+def test_dev_runs_a_worker_command_and_its_branch_stops_when_it_is_killed(room):
+    dev = Dev(room)
+    dev.options["env"] |= MACOS
+    work = "from shop import app\napp.worker_main(['worker'])"
+    dev.start({"shop.py": SHOP + BEAT, "Procfile": "w: python -m work", "work.py": work})
+    family = []
+    try:
+        dev.shows(r"SUCCESS +shop.add")
+        family = psutil.Process(dev.process.pid).children(recursive=True)
+        children = psutil.Process(dev.process.pid).children()
+        dev.process.kill()
+        eventually(lambda: not any(lives(each.pid) for each in children), WAIT_S)
+    finally:
+        dev.process.terminate()
+        dev.process.wait(WAIT_S)
+        for each in family:  # the embedded broker stays until it is idle
+            with suppress(psutil.Error):
+                each.kill()
 
 
 @pytest.mark.redis
