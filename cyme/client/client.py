@@ -27,7 +27,7 @@ from cyme.client.history import HistoryMethods
 from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limit
-from cyme.client.logins import read_login
+from cyme.client.logins import Login, read_login
 from cyme.client.membership import Membership
 from cyme.client.messages import Reply, Transport, path_of
 from cyme.client.mutes import Mutes
@@ -98,11 +98,21 @@ class Client(Apps, HistoryMethods):
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str] | None = None, **options: Any) -> Self:
-        """Create a client from the variables and the logins that the ``cyme`` command reads.
+        """Create a client from the variables that the ``cyme`` command reads, such as ``CYME_URL``.
 
-        With None, the variables are those of this process. ``options`` take precedence.
+        With None, the variables are those of this process. ``options`` take precedence. The current
+        context does not count, so a later ``cyme login`` never leads a program to another cluster.
         """
-        login = read_login(os.environ if environment is None else environment)
+        variables = os.environ if environment is None else environment
+        return cls._of_login(read_login(variables, use_current=False), options)
+
+    @classmethod
+    def from_login(cls, context: str | None = None, **options: Any) -> Self:
+        """Create a client as the command does: by ``context``, the variables, or ``cyme login``."""
+        return cls._of_login(read_login(os.environ, context=context), options)
+
+    @classmethod
+    def _of_login(cls, login: Login, options: dict[str, Any]) -> Self:
         first, *others = login.urls or [DEFAULT_URL]
         found = {"token": login.token, "ca": login.ca, "server_name": login.server_name}
         options = found | options

@@ -6,12 +6,11 @@ token is sent only to that context's URLs.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cyme.client.addresses import address_of
-from cyme.client.contexts import Context, config_path, read_config
+from cyme.client.contexts import Context, read_config
 from cyme.errors import InvalidRequest
 
 _VARIABLES = ("CYME_URL", "CYME_CONTEXT", "CYME_TOKEN", "CYME_CA", "CYME_APP")
@@ -32,7 +31,11 @@ class Login:
 
 
 def read_login(
-    environment: Mapping[str, str], *, url: str | None = None, context: str | None = None
+    environment: Mapping[str, str],
+    *,
+    url: str | None = None,
+    context: str | None = None,
+    use_current: bool = True,
 ) -> Login:
     """Return the login of an environment, or of the command's ``--url`` or ``--context``.
 
@@ -47,7 +50,9 @@ def read_login(
         "CYME_CONTEXT": variables.get("CYME_CONTEXT"),
     }
     source = next((it for it, text in sources.items() if text is not None), "'cyme context use'")
-    text = sources[source] if source in sources else _current_context(environment)
+    text = sources.get(source)
+    if text is None and use_current:
+        text = read_config(environment).current
     stored, name = Context(), None
     urls: tuple[str, ...]
     if text is None or (source == "--url" and not text.strip()):
@@ -69,14 +74,6 @@ def read_login(
         app=variables.get("CYME_APP", stored.app),
         context=name,
     )
-
-
-def _current_context(environment: Mapping[str, str]) -> str | None:
-    # A program that passes its own variables, such as a test, must not reach the user's cluster.
-    has_home = environment is os.environ or environment.keys() & {"HOME", "XDG_CONFIG_HOME"}
-    # A service may inherit a home that it cannot enter, where Path.exists() would raise.
-    has_file = has_home and os.path.exists(config_path(environment))  # noqa: PTH110
-    return read_config(environment).current if has_file else None
 
 
 def _urls(texts: Sequence[str], source: str) -> tuple[str, ...]:

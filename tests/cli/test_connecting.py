@@ -316,10 +316,10 @@ def test_the_client_uses_the_logins_of_the_command(cli, branch, monkeypatch):
     with served(branch.closed_app) as url:
         monkeypatch.setattr("sys.stdin", io.StringIO(ADMIN_TOKEN))
         cli("login", url, "--token-stdin")
-        with Client.from_environment() as client:
+        with Client.from_login() as client:
             assert client.url == url
             assert client.all() == []
-        assert Client.from_environment({}).url != url
+        assert Client.from_environment().url == "http://127.0.0.1:8000"
         cli("context set other :1")
         monkeypatch.setenv("CYME_CONTEXT", "other")
         assert [Client.from_environment().url] == shown(cli)["urls"] == ["http://127.0.0.1:1"]
