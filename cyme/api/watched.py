@@ -1,7 +1,7 @@
 """Refuses the requests that would harm the workers of ``cyme watch``, or would not reach them.
 
 The watched app has the workers' queues, and need not have their code or declarations. An instance
-of it would discard their tasks. A schedule or a queued URL would declare a queue in the wrong way.
+of it would discard their tasks. A queued URL would declare a queue in the wrong way.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from cyme.text.words import listed
 
 #: These create nothing, except that any method queues a URL.
 _HARMLESS = frozenset({"GET", "HEAD", "DELETE"})
+_CHANGEABLE = frozenset({"", "queues", "schedules", "tasks"})
 
 
 class WatchedAppGuard:
@@ -40,7 +41,7 @@ class WatchedAppGuard:
                 f"{listed(self._watching.nodes(queue)) or 'workers'}, which Cyme only watches. "
                 f"'cyme control WORKER cancel_consumer queue={queue}' does, until add_consumer."
             )
-        if noun == "queue" or not (req.method in _HARMLESS or noun in {"", "queues", "tasks"}):
+        if noun == "queue" or not (req.method in _HARMLESS or noun in _CHANGEABLE):
             raise Conflict(
                 f"Cyme only watches {listed(self._watching.nodes()) or 'the workers'}. So the app "
                 f"{app!r} cannot run instances, schedules or shared limits. "

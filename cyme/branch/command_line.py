@@ -165,9 +165,8 @@ def _run(ready_fd: int | None, **given: Any) -> int:
     if (path := loaded.settings.fleet_file) is not None:
         from cyme.branch.fleet_file import FleetFile  # noqa: PLC0415 - it imports the client
 
-        apply = FleetFile.read(
-            (loaded.settings.workdir or Path()) / path, worker_environment()
-        ).apply
+        file = FleetFile.read((loaded.settings.workdir or Path()) / path, worker_environment())
+        apply = file.with_watched(loaded.settings).apply
     return serve(loaded, ready_fd=ready_fd, apply=apply)
 
 
@@ -177,7 +176,8 @@ def _check_watching(loaded: Loaded) -> None:
     sources = {key.replace("-", "_"): source for key, source in loaded.sources.items()}
     named = ("watch_key_prefix", "watch_control_exchange", "watch_event_exchange")
     of_code = ("watch_app", "watch_command", "watch_python")
-    given = [each for each in (*of_code, *named, "watch_show_arguments") if getattr(settings, each)]
+    of_app = ("watch_name", "watch_show_arguments")
+    given = [each for each in (*of_code, *named, *of_app) if getattr(settings, each)]
     for name in given:
         if not settings.watch:
             raise SettingsError(f"{sources[name]}: it needs --watch.")

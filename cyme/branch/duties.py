@@ -94,6 +94,7 @@ def make_duties(
         reaches=partial(service.context.embedded.reaches, cluster.peers.here),
         overlapping=service.schedule_runs.overlapping,
         on_sent=service.schedule_runs.note_sent,
+        align=service.schedules.align,
         applications=service.application_runs,
         unsent_runs=unsent_runs,
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -18,11 +18,13 @@ import gevent
 from cyme.api.app import create_app
 from cyme.branch.offline.transport import InProcess
 from cyme.branch.shutdown_stack import ShutdownStack
+from cyme.branch.watched import watched_parameters
 from cyme.client import Client, fleet
 from cyme.client.errors import ClientError
 from cyme.errors import SettingsError, StartupError
 from cyme.models.access import Caller, Role
 from cyme.service.service import Service
+from cyme.settings import Settings
 from cyme.text.words import counted
 
 logger = logging.getLogger(__name__)
@@ -52,6 +54,30 @@ class FleetFile:
         except fleet.InvalidFleet as exc:
             raise _refused(exc) from exc
 
+    def with_watched(self, settings: Settings) -> FleetFile:
+        """Add the options of ``--watch`` to its app. A file resets each parameter that it omits."""
+        name, apps = settings.watched_app, self.wanted.apps
+        if name is None:
+            return self
+        if name not in apps:
+            logger.warning("%s lacks the watched app %r; -a chooses that name", self.path, name)
+            return self
+        app = apps[name]
+        if app.instances:
+            raise SettingsError(f"--apply: the app {name!r} is watched, and cannot run instances.")
+        if app.follows_beat and not settings.watches_application:
+            raise SettingsError(
+                f"--apply: follows_beat needs the application of {name!r}. Run 'cyme watch -A' "
+                "beside its code. Or keep beat, or declare each schedule with a queue."
+            )
+        given = watched_parameters(settings) | {"broker": settings.broker}
+        for key in given.keys() & app.parameters.keys():
+            if given[key] != app.parameters[key]:
+                logger.warning("the options of --watch override %s in %s", key, self.path)
+        parameters = {key: it for key, it in {**app.parameters, **given}.items() if it is not None}
+        apps = {**apps, name: replace(app, parameters=parameters)}
+        return replace(self, wanted=replace(self.wanted, apps=apps))
+
     def apply(self, service: Service, lifetimes: ShutdownStack) -> None:
         """Make the cluster match the file.
 
@@ -59,6 +85,7 @@ class FleetFile:
             SettingsError: The cluster refuses a part of the file; nothing was changed.
             StartupError: A change still fails after ``PLAN_AGAIN_FOR_S``.
         """
+        service.watching.keep_app()
         deadline = time.monotonic() + PLAN_AGAIN_FOR_S
         with _client_of(service) as client:
             while fault := lifetimes.step("", lambda: self._attempt(client)):

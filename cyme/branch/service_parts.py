@@ -39,7 +39,6 @@ from cyme.features.limits.duty import LimitFiles
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
-from cyme.models.names import WATCHED_APP
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.queues import QueueMonitor
 from cyme.service.parts import Parts
@@ -113,7 +112,7 @@ def service_parts(
         secrets=cluster.keyring,
         cluster_address=cluster.address,
         endpoints=(cluster.links.calls_at, cluster.links.heartbeats_at),
-        watched_app=WATCHED_APP if settings.watch else None,
+        watched_app=settings.watched_app,
         watched_parameters=watched_parameters(settings) if settings.watch else None,
         # This machine and its workers.
         supervisor=supervisor,

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from heapq import nlargest
 from operator import itemgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from cyme.models.records import App
 
@@ -20,6 +20,15 @@ MOMENTS_MAX: Final = 20_000
 
 #: An app's moment is dropped if it has not advanced for this many seconds.
 MOMENT_RETENTION_S: Final = 30 * 86_400.0
+
+#: Maximum number of checkpoints. Each takes about 100 bytes in every commit.
+CHECKPOINTS_MAX: Final = 500
+
+#: A checkpoint counts for this many seconds. An equal schedule that is created later begins anew.
+CHECKPOINT_LIFE_S: Final = 3600.0
+
+#: The times of a checkpoint go into a record, so they must be dates. This one is in the year 5138.
+_LAST_TIME: Final = 1e11
 
 
 def app_key(app: App) -> str:
@@ -32,6 +41,15 @@ def schedule_key(app: str, schedule: str) -> str:
     return f"{app}/{schedule}"
 
 
+class Checkpoint(NamedTuple):
+    """The progress of a schedule, for other clusters that have an equal one."""
+
+    until: float  # its runs have been sent until then
+    sender: str  # the key of its app in the cluster that sent last
+    created_at: float  # this field of the schedule determines the ids of its runs
+    since: float  # and this one their rhythm
+
+
 @dataclass(frozen=True, slots=True)
 class Moments:
     """All runs that were due until these moments have been sent; seconds since 1970 UTC.
@@ -39,10 +57,12 @@ class Moments:
     Attributes:
         by_key: The moment of each app, and of each schedule that is ahead of its app.
         floor: The moment of all apps, written by a release that stores only one; 0 for none.
+        checkpoints: By the fingerprint of each schedule. A holder of 0.4 or before drops them.
     """
 
     by_key: Mapping[str, float] = field(default_factory=dict)
     floor: float = 0.0
+    checkpoints: Mapping[str, Checkpoint] = field(default_factory=dict)
 
     @property
     def until(self) -> float:
@@ -55,7 +75,19 @@ class Moments:
 
     def merged(self, other: Moments) -> Moments:
         """Return the later moment of each key."""
-        return Moments(self.by_key, max(self.floor, other.floor)).advanced(other.by_key)
+        moments = replace(self, floor=max(self.floor, other.floor))
+        return moments.advanced(other.by_key).with_checkpoints(other.checkpoints)
+
+    def checkpoint(self, fingerprint: str, now: float) -> Checkpoint | None:
+        found = self.checkpoints.get(fingerprint)
+        return found if found and abs(now - found.until) < CHECKPOINT_LIFE_S else None
+
+    def with_checkpoints(self, moved: Mapping[str, Checkpoint]) -> Moments:
+        """Return the moments with some checkpoints moved forward; none ever moves back."""
+        later = {key: max(new, self.checkpoints.get(key, new)) for key, new in moved.items()}
+        oldest = min((each.until for each in moved.values()), default=0.0) - CHECKPOINT_LIFE_S
+        kept = [each for each in {**self.checkpoints, **later}.items() if each[1].until > oldest]
+        return replace(self, checkpoints=dict(nlargest(CHECKPOINTS_MAX, kept, key=itemgetter(1))))
 
     def advanced(self, moved: Mapping[str, float]) -> Moments:
         """Return the moments with some moved forward; none ever moves back."""
@@ -72,11 +104,12 @@ class Moments:
         ]
         if len(kept) > MOMENTS_MAX:
             kept = nlargest(MOMENTS_MAX, kept, key=itemgetter(1))
-        return Moments(dict(kept), self.floor)
+        return replace(self, by_key=dict(kept))
 
     def as_text(self) -> str:
         """Return the moments as JSON; ``moments_of`` reads it."""
-        return json.dumps({"until": self.until, "floor": self.floor, "moments": self.by_key})
+        stored = {"until": self.until, "floor": self.floor, "moments": self.by_key}
+        return json.dumps({**stored, "checkpoints": self.checkpoints})
 
 
 def moments_of(text: str | bytes) -> Moments:
@@ -86,6 +119,11 @@ def moments_of(text: str | bytes) -> Moments:
         if "moments" not in stored:
             return Moments(floor=float(stored["until"]))
         by_key = {key: float(moment) for key, moment in stored["moments"].items()}
-        return Moments(by_key, float(stored["floor"]))
+        checkpoints = {
+            key: Checkpoint(float(until), str(sender), float(created_at), float(since))
+            for key, (until, sender, created_at, since, *_) in stored.get("checkpoints", {}).items()
+            if all(0 <= each < _LAST_TIME for each in (until, created_at, since))
+        }
+        return Moments(by_key, float(stored["floor"]), checkpoints)
     except (AttributeError, KeyError, TypeError, ValueError):
         return Moments()

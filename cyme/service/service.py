@@ -311,7 +311,14 @@ class Service:
             context, applications, gateway, parts.machine
         )
         self.schedules = Schedules(
-            context, runs, applications, self._judge, telemetry, gateway, parts.on_run_by_hand
+            context,
+            runs,
+            applications,
+            self._judge,
+            telemetry,
+            gateway,
+            parts.on_run_by_hand,
+            parts.watched_app,
         )
         self.schedule_runs = ScheduleRuns(context, self.running_tasks, reports, telemetry)
         self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)

@@ -186,6 +186,14 @@ def name(text: str) -> str:
         ) from exc
 
 
+@kind("NAME")
+def app_name(text: str) -> str:
+    try:
+        return check_name("app", text)
+    except InvalidRequest as exc:
+        raise ValueError(exc.detail.rstrip(".")) from exc
+
+
 @kind("TEXT")
 def words(text: str) -> str:
     if not text or not text.isprintable():

@@ -13,6 +13,7 @@ from dataclasses import dataclass, fields
 from pathlib import Path
 
 from cyme.models.branches import INSTANCES_MAX
+from cyme.models.names import WATCHED_APP
 from cyme.settings import kinds
 from cyme.settings.kinds import CLUSTER_PORT, DAY_S, LOOPBACK, Address
 from cyme.settings.rows import Setting, SettingsSection, setting
@@ -160,7 +161,12 @@ class Settings:
     watch: bool = setting(
         kinds.switch,
         "Monitor the workers on --broker that Cyme did not start, as 'cyme watch' does. The branch "
-        "switches their task events on, and lists their queues and tasks in the app 'watched'.",
+        "switches their task events on, and lists their queues and tasks in one app.",
+    )
+    watch_name: str | None = setting(
+        kinds.app_name,
+        "The name of that app. Attached workers have it in CYME_APP.",
+        default_text=WATCHED_APP,
     )
     watch_app: str | None = setting(
         kinds.words,
@@ -420,6 +426,11 @@ class Settings:
     def has_automatic_certificate(self) -> bool:
         """Whether all clients see the certificate from the cluster's authority."""
         return self.serves_tls and self.tls_cert is None
+
+    @property
+    def watched_app(self) -> str | None:
+        """The app of the watched workers; None if the branch watches none."""
+        return (self.watch_name or WATCHED_APP) if self.watch else None
 
     @property
     def watches_application(self) -> bool:

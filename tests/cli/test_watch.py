@@ -181,7 +181,6 @@ def test_watched_workers_are_rows_and_a_pause_is_refused(watching, url, cli):
         "scale watched 1",
         "limit shop.pay --at-once 1",
         "queue watched orders http://127.0.0.1:1/",
-        "create schedule s task=shop.pay every=60 queue=orders",
     ],
 )
 def test_nothing_runs_in_the_watched_app(watching, url, cli, words):

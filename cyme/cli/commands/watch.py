@@ -17,11 +17,13 @@ from cyme.cli.commands.dev import check_worker_command
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
+from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.store.files import usual_state_dir
 from cyme.windows import IS_WINDOWS, needs_wsl
 
 _BROKER, _APP, _COMMAND = "CYME_BROKER", "CYME_WATCH_APP", "CYME_WATCH_COMMAND"
+_NAME = "CYME_WATCH_NAME"
 _VARIABLES = (_BROKER, "CELERY_BROKER_URL")
 
 
@@ -36,10 +38,12 @@ _FILE = click.Path(exists=True, dir_okay=False)
     "command finds the workers and their queues, and switches their task events on. With -A or "
     "--worker-command, the application in the current directory names the broker, its options and "
     "the serializers. Without them and BROKER_URL it reads CYME_BROKER or CELERY_BROKER_URL, which "
-    "keeps a password out of the shell's history. Options after -- go to cyme-branch.",
+    "keeps a password out of the shell's history. -a or CYME_APP names the workers' app, which is "
+    "otherwise 'watched'. Options after -- go to cyme-branch.",
     """
     cyme watch redis://localhost:6379/0
     cyme watch -A shop.celery
+    cyme watch -a shop --apply fleet.toml
     cyme watch --worker-command "nautobot-server celery worker"
     cyme watch rediss://cache/0 --key-prefix shop: --tls-ca ca.pem
     CELERY_BROKER_URL=amqp://user:password@rabbit/shop cyme watch --port 5555
@@ -51,6 +55,7 @@ _FILE = click.Path(exists=True, dir_okay=False)
 @option("-A, --celery-app NAME", "The workers' application, as for Celery.")
 @option("--worker-command COMMAND", "Or the application's own command that starts a worker.")
 @option("--python FILE", "Its interpreter.  [default: the active environment, or .venv]")
+@option("--apply FILE", "A fleet file with the app's limits and schedules.", type=_FILE)
 @option("--show-arguments", "Store the arguments of tasks, to show and search them.")
 @option("--key-prefix TEXT", "The workers' global_keyprefix on Redis.")
 @option("--control-exchange NAME", "Their control_exchange.  [default: celery]")
@@ -66,6 +71,7 @@ def watch(
     python: str | None,
     worker_command: str | None = None,
     show_arguments: bool = False,
+    apply: str | None = None,
     **options: str | None,
 ) -> None:
     if IS_WINDOWS:
@@ -85,7 +91,14 @@ def watch(
         own = _without_application(url, python, chosen)
     # Each broker gets its own cluster and directory. So the history survives a restart or a new
     # password, and this branch never takes over the instances of another one on the machine.
-    name = f"watch-{hashlib.sha256(_identity(own).encode()).hexdigest()[:8]}"
+    identity = _identity(own)
+    app = session.given.app or environment.variable(_NAME) or environment.variable("CYME_APP")
+    if app:
+        own[_NAME] = app
+        identity += "" if app == WATCHED_APP else f" {app}"
+    if apply is not None:
+        own["CYME_APPLY"] = str(Path(apply).absolute())
+    name = f"watch-{hashlib.sha256(identity.encode()).hexdigest()[:8]}"
     # A default broker from the environment must not override the application's.
     inherited = {key: value for key, value in environment.whole().items() if key != _BROKER}
     # These are variables, so that options after -- take precedence.

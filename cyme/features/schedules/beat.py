@@ -22,6 +22,7 @@ from cyme.errors import (
     Conflict,
     CymeError,
     InvalidRequest,
+    NotSupported,
     WorkerStartFailed,
 )
 from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
@@ -86,6 +87,12 @@ class BeatSchedules(UseCases):
         """Take over an application's periodic tasks, continuing from where beat stopped."""
         require(caller, Role.OPERATOR, "take over schedules")
         record = self._find.app(app)
+        if record.spec.application_name is None:
+            raise NotSupported(
+                f"The app {app!r} has no application, so Cyme cannot read its beat_schedule. Give "
+                "it a celery_app, as 'cyme watch -A' does beside the code. Or keep beat, or create "
+                "each schedule with a queue."
+            )
         take = self.take_beat_over_here
         return self._applications.at(
             record, take, dry_run=dry_run, caller=caller, timeout_s=timeout_s

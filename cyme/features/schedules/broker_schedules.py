@@ -11,6 +11,7 @@ A candidate that does not get the lease leaves a request that names its apps. Th
   of that candidate's apps as well.
 * If the request names an app that the holder does not send, the namespace is *shared*, usually with
   another cluster of the same name. The holder then keeps the lease only while it sends.
+  ``rules.replicas`` keeps the two from sending an equal schedule twice.
 """
 
 from __future__ import annotations

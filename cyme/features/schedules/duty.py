@@ -67,6 +67,7 @@ class Scheduler(PeriodicTask):
     reaches: Callable[[str], bool]  # whether this machine has the broker of an app
     overlapping: Callable[[Sequence[Run]], Collection[str]]
     on_sent: Callable[[Broker, Sequence[Run]], None]
+    align: Callable[[Sequence[Schedule]], None]
     applications: Applications
     unsent_runs: UnsentRuns
 
@@ -83,6 +84,7 @@ class Scheduler(PeriodicTask):
             schedules_of=self.records.schedules_of,
             overlapping=self.overlapping,
             on_sent=self.on_sent,
+            align=self.align,
             clock=self.clock,
             unsent=unsent,
             applications=ApplicationSender(

@@ -13,10 +13,11 @@ import gevent
 
 from cyme.brokers.schedules.interfaces import Lease, Outgoing
 from cyme.features.schedules.application_sender import ApplicationSender, HandedRun
-from cyme.features.schedules.rules.timetable import LATE_S_MAX, Run, Timetable
+from cyme.features.schedules.rules.replicas import continued, fingerprint
+from cyme.features.schedules.rules.timetable import LATE_S_MAX, Key, Run, Timetable, key_of
 from cyme.features.schedules.unsent import ScheduleTrouble, UnsentRuns
 from cyme.models.clock import Clock
-from cyme.models.moments import Moments, schedule_key
+from cyme.models.moments import CHECKPOINTS_MAX, Checkpoint, Moments, schedule_key
 from cyme.models.prepared_tasks import PreparedTask, prepared_task_of
 from cyme.models.records import AppName, Broker, Schedule
 from cyme.text.words import duration
@@ -53,6 +54,7 @@ class SenderParts:
     Attributes:
         overlapping: Returns the ids of the runs whose previous run is known to be unfinished.
         on_sent: Called with the runs that were sent.
+        align: Stores the rhythm that schedules have taken from their replicas.
         applications: Takes the committed runs that only their applications can send.
         sent_until: The moments that this branch has stored last, on any broker, by key.
     """
@@ -60,6 +62,7 @@ class SenderParts:
     schedules_of: Callable[[AppName], Iterable[Schedule]]
     overlapping: Callable[[Sequence[Run]], Collection[str]]
     on_sent: Callable[[Broker, Sequence[Run]], None]
+    align: Callable[[Sequence[Schedule]], None]
     clock: Clock
     unsent: UnsentRuns
     applications: ApplicationSender
@@ -93,6 +96,8 @@ class RunSender:
         self._apps: Mapping[AppName, ScheduledApp] = {}
         self._starts: dict[AppName, float] = {}
         self._moved_at = parts.clock.wall()
+        self._checkpointed: dict[Key, tuple[str, Schedule]] = {}  # with their fingerprints
+        self._aligned: list[Schedule] = []  # these differ from their records
 
     @property
     def next_at(self) -> float | None:
@@ -135,21 +140,35 @@ class RunSender:
                 gevent.sleep(YIELD_S)
         starts = {app.key: self._starts[name] for name, app in added.items()}
         is_stored = all(self._moments.of(key) >= start for key, start in starts.items())
-        return is_stored or self._commit((), starts)
+        return is_stored or self._commit((), starts, {})
 
     def put(self, schedule: Schedule) -> None:
         """Add or update a schedule."""
         app = self._apps.get(schedule.app)
-        if app is None:
+        self._checkpointed.pop(key_of(schedule), None)
+        if app is None or schedule.deleted or not schedule.is_enabled:
             self._timetable.put(replace(schedule, is_enabled=False))
             return
         key = schedule_key(app.key, schedule.name)
         ahead = max(self._moments.of(key), self._parts.sent_until.get(key, 0.0))
-        if why := self._timetable.put(schedule, max(self._starts[schedule.app], ahead)):
+        sent_until, mark = max(self._starts[schedule.app], ahead), fingerprint(schedule)
+        checkpoint = self._moments.checkpoint(mark, self._parts.clock.wall())
+        aligned, sent_until = continued(schedule, app.key, sent_until, checkpoint)
+        if why := self._timetable.put(aligned, sent_until):
             self._parts.unsent.unusable(schedule, why)
+            return
+        if aligned != schedule:
+            self._aligned.append(aligned)
+        if checkpoint or len(self._checkpointed) < CHECKPOINTS_MAX:
+            self._checkpointed[key_of(schedule)] = mark, aligned
+            # The next step stores a checkpoint that is missing or old.
+            self._moved_at = min(self._moved_at, checkpoint.until if checkpoint else 0.0)
 
     def send_due(self) -> bool:
         """Send the runs that are due; return whether the lease is still held."""
+        if self._aligned:
+            self._parts.align(self._aligned)
+            self._aligned = []
         now = self._parts.clock.wall()
         runs = [run for run in self._timetable.due(now) if run.schedule.app in self._apps]
         if not runs and now < self._moved_at + MOVE_S:
@@ -185,16 +204,29 @@ class RunSender:
         *first, last = [ready] if self._lease.names_rejected_runs else _transactions(ready)
         for some in first:
             ahead = {self._schedule_key(each.run.schedule): each.run.due for each in some}
-            if not self._commit(some, ahead):
+            reached = {key_of(each.run.schedule): each.run.due for each in some}
+            if not self._commit(some, ahead, reached):
                 return False
         self._parts.applications.expect(handed, until)
-        return self._commit(last, {app.key: until for app in self._apps.values()}, handed)
+        moved = {app.key: until for app in self._apps.values()}
+        return self._commit(last, moved, dict.fromkeys(self._checkpointed, until), handed)
+
+    def _checkpoints(self, reached: Mapping[Key, float]) -> dict[str, Checkpoint]:
+        return {
+            mark: Checkpoint(reached[key], self._apps[it.app].key, it.created_at, it.since)
+            for key, (mark, it) in self._checkpointed.items()
+            if key in reached and it.app in self._apps
+        }
 
     def _commit(
-        self, ready: Sequence[_Ready], moved: Mapping[str, float], handed: Sequence[HandedRun] = ()
+        self,
+        ready: Sequence[_Ready],
+        moved: Mapping[str, float],
+        reached: Mapping[Key, float],
+        handed: Sequence[HandedRun] = (),
     ) -> bool:
-        """Commit runs and moments to the broker; return whether the lease is still held."""
-        moments = self._moments.advanced(moved)
+        """Commit runs, moments and checkpoints; return whether the lease is still held."""
+        moments = self._moments.advanced(moved).with_checkpoints(self._checkpoints(reached))
         outgoing = [Outgoing(each.task, self._broker_of(each.run).options) for each in ready]
         refused = self._lease.send(outgoing, moments)
         if refused is None:

@@ -70,7 +70,7 @@ class ScheduleRuns(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._sent: dict[Key, str] = {}  # the last runs of schedules that must not overlap
+        self._sent: dict[Key, Run] = {}  # the last runs of schedules that must not overlap
 
     def next(
         self, schedule: Schedule, count: int = RUNS_SHOWN, after: float = 0.0
@@ -111,7 +111,7 @@ class ScheduleRuns(UseCases):
         """Report to the event leader that this branch has sent runs."""
         for run in runs:
             if run.schedule.overlap == "skip":
-                self._sent[key_of(run.schedule)] = run.id
+                self._sent[key_of(run.schedule)] = run
         while len(self._sent) > SENT_MAX:
             del self._sent[next(iter(self._sent))]
         key, now = broker_key(broker), self._clock.wall()
@@ -136,10 +136,7 @@ class ScheduleRuns(UseCases):
 
         The previous run is the last one that was sent. Runs that were skipped since have no task.
         """
-        before = {
-            run.id: [sent] if (sent := self._sent.get(key_of(run.schedule))) else self._before(run)
-            for run in runs
-        }
+        before = {run.id: self._before(run) for run in runs}
         ids = [uuid for earlier in before.values() for uuid in earlier]
         sightings = self._task_reports.sightings(ids, timeout_s=OVERLAP_TIMEOUT_S)
         going = {uuid for uuid, task in sightings.items() if self._goes_on(task)}
@@ -162,9 +159,13 @@ class ScheduleRuns(UseCases):
         return not is_known or task.uuid in {each.uuid for each in worker.tasks}
 
     def _before(self, run: Run) -> list[str]:
-        """Return the ids of earlier runs, for when another branch may have sent the last one."""
+        """Return the ids of the last run from here, and of later ones that others may have sent."""
+        sent = self._sent.get(key_of(run.schedule))
+        if sent and recurrence(run.schedule).after(sent.due) == run.due:
+            return [sent.id]
         due = last_due(run.schedule, run.due - 0.001, OVERLAP_RUNS)
-        return [run_id(run.schedule, at) for at in due]
+        later = [run_id(run.schedule, at) for at in due if sent is None or at > sent.due]
+        return [sent.id, *later] if sent else later
 
 
 def queue_of(schedule: Schedule) -> str:

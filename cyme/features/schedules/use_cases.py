@@ -8,7 +8,7 @@ the application's own code takes part in sending, the application sends each run
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 from uuid import uuid4
@@ -23,7 +23,7 @@ from cyme.errors import Conflict, InvalidRequest, NotFound, Remedy, TooLarge
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.stored_messages import with_message
 from cyme.features.schedules.runs import queue_of
-from cyme.features.sending.by_name import id_of
+from cyme.features.sending.by_name import id_of, undeclared
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import check_name
 from cyme.models.prepared_tasks import Preparation, fields_of, plan_of
@@ -31,6 +31,7 @@ from cyme.models.records import App, AppName, Record, Schedule, ScheduleName
 from cyme.models.tasks import TaskRequest
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
+from cyme.text.words import first_few
 
 SCHEDULES_PER_APP_MAX: Final = 10_000
 
@@ -47,6 +48,9 @@ PREPARE_S: Final = 30.0
 #: Timeout for the branches to note a run that was sent by request, in seconds.
 NOTE_TIMEOUT_S: Final = 1.0
 
+#: Timeout for storing the rhythm of replicas, in seconds. The lease is not renewed meanwhile.
+ALIGN_TIMEOUT_S: Final = 3.0
+
 
 class Schedules(UseCases):
     _application_runs: ApplicationRuns
@@ -55,6 +59,7 @@ class Schedules(UseCases):
     _telemetry: TaskMonitor
     _gateway: TaskGateway
     _on_run_by_hand: Callable[[tuple[AppName, ScheduleName]], None]
+    _watched_app: str | None = None
 
     def all(self, app: str | None = None) -> list[Schedule]:
         """Return the schedules of an app, or of all apps (None), sorted by app and name."""
@@ -130,10 +135,11 @@ class Schedules(UseCases):
         """Return a schedule as the message that its application sends."""
         request = _request(schedule)
         if self._applications.source_of(app) is None:
+            queue = self._find.destination(app.name, schedule.queue)
             message = self._gateway.prepare(
                 request,
                 broker=self._find.broker_of(app),
-                queue=self._find.destination(app.name, schedule.queue),
+                queue=undeclared(queue) if app.name == self._watched_app else queue,
                 timeout_s=timeout_s,
             ).as_text()
         else:
@@ -181,6 +187,20 @@ class Schedules(UseCases):
             changed = [self._writes.next_version(new) for old, new in renewed if new is not old]
             if changed:
                 self._writes.commit(changed, deadline)
+
+    def align(self, schedules: Sequence[Schedule]) -> None:
+        """Store schedules that continue their replicas, unless they have changed meanwhile."""
+        deadline = self._deadlines.after(ALIGN_TIMEOUT_S)
+        for app in {each.app for each in schedules}:
+            with self._writes.holding_app(app, deadline, alone=True):
+                stamps = {each.name: each.stamp for each in self._records.schedules_of(app)}
+                own = [it for it in schedules if it.app == app and stamps.get(it.name) == it.stamp]
+                if not own:
+                    continue
+                self._writes.commit([self._writes.next_version(each) for each in own], deadline)
+            names = first_few([each.name for each in own], most=5)
+            what = f"a branch outside this cluster has sent {names} too; each run is sent once"
+            self._journal.record("schedule.changed", what, app=app)
 
     def delete(
         self, app: str, name: str, *, caller: Caller, if_match: int | None = None, timeout_s: float

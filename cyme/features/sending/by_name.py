@@ -16,7 +16,7 @@ from cyme.errors import Conflict, InvalidRequest, NotSupported
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import Sending
-from cyme.models.records import App
+from cyme.models.records import App, Queue
 from cyme.models.tasks import TaskRequest
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
@@ -31,9 +31,15 @@ RECORDED_PER_S = 0.1
 
 #: A task for watched workers goes to Celery's default queue unless the caller names another.
 USUAL_QUEUE = "celery"
-#: Cyme does not know the options of a watched queue. On RabbitMQ, a queue that it created with
-#: other options would keep the workers from starting. The sender never creates an exclusive queue.
-_UNDECLARED = json.dumps({"exclusive": True})
+
+
+def undeclared(queue: Queue) -> Queue:
+    """Return a watched queue as one that the sender does not create: an exclusive one.
+
+    Cyme does not know its options. On RabbitMQ, a queue that it created with other options would
+    keep the workers from starting.
+    """
+    return replace(queue, options=json.dumps({"exclusive": True}))
 
 
 def id_of(sending: Sending, task: str) -> str:
@@ -89,7 +95,12 @@ class TaskSending(UseCases):
         now = self._clock.wall()
         source = self._applications.source_of(record)
         is_watched = self._unmanaged_workers.is_watched_app(app)
-        if is_watched and queue is None and self._records.queue(app, USUAL_QUEUE):
+        if (
+            is_watched
+            and source is None
+            and queue is None
+            and self._records.queue(app, USUAL_QUEUE)
+        ):
             queue = USUAL_QUEUE
         request = TaskRequest(
             # An id that a branch generates identifies the result as one that Cyme keeps.
@@ -148,7 +159,7 @@ class TaskSending(UseCases):
         if self._unmanaged_workers.is_watched_app(app.name):
             task_names = sorted(self._unmanaged_workers.watched_tasks(broker))
             _check_among(task_names, request.name, "no watched worker has the")
-            queue = replace(queue, options=_UNDECLARED)
+            queue = undeclared(queue)
         self._gateway.send_task(
             request,
             broker=broker,

@@ -69,6 +69,7 @@ class Ground:
             schedules_of=lambda _: self.schedules,
             overlapping=lambda runs: [run.id for run in runs if run.due in self.overlapping],
             on_sent=on_sent,
+            align=lambda _: None,
             clock=self.clock,
             unsent=self.unsent,
             applications=ApplicationSender(

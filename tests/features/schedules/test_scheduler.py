@@ -62,8 +62,19 @@ class Ground:
             reaches=lambda _app: True,
             overlapping=lambda _: (),
             on_sent=lambda *_: None,
+            align=self.align,
             applications=SimpleNamespace(send=None, keep_loaded=self.loaded.update),
         )
+
+    def align(self, schedules):
+        self.records.apply([replace(it, stamp=Stamp(9, 0, "b1"), version=9) for it in schedules])
+
+    def begin_as_pod(self, **changes):
+        """Create the app and its schedule now, and start."""
+        now = self.clock.wall()
+        created = schedule(since=now, created_at=now, **changes)
+        self.records.apply([app(OLD, created_at=now, updated_at=now), created])
+        self.scheduler.start()
 
     def lease_of(self, broker):
         if broker.scheme == "sqs":
@@ -123,6 +134,35 @@ def test_two_clusters_of_one_name_take_turns_at_the_lease(ground, other):
     # The clock must go on: a holder shares its lease only after the other has asked for a while.
     eventually(lambda: ground.clock.advance(0.1) or set(wanted) <= set(runs))
     assert len(runs) == len(set(runs))
+
+
+def test_replicas_of_a_schedule_send_each_run_once_in_one_rhythm(ground, other):
+    ground.begin_as_pod()
+    eventually(ground.scheduler.held)
+    ground.clock.advance(0.25)
+    other.begin_as_pod()
+    eventually(lambda: ground.clock.advance(0.5) or other.scheduler.held())
+    for last in (ground, other):
+        count = len(ground.due(OLD)) + 4
+        eventually(lambda count=count: ground.clock.advance(0.5) or len(ground.due(OLD)) > count)
+        last.scheduler.stop(1.0)
+    assert ground.due(OLD) == list(range(1, len(ground.due(OLD)) + 1))
+    assert other.records.schedule("shop", "s").created_at == WALL_S
+
+
+@pytest.mark.parametrize(
+    ("gap_s", "changes", "due"),
+    [(130, {}, [100, 200]), (130, {"queue": "staging"}, [230]), (4030, {}, [4130])],
+)
+def test_a_new_pod_continues_only_an_equal_and_recent_schedule(ground, other, gap_s, changes, due):
+    ground.begin_as_pod(every_s=100.0)
+    eventually(ground.scheduler.held)
+    ground.scheduler.stop(1.0)
+    ground.clock.advance(gap_s)
+    other.begin_as_pod(every_s=100.0, **changes)
+    eventually(other.scheduler.held)
+    ground.clock.advance(100)
+    eventually(lambda: ground.due(OLD) == due)
 
 
 def test_a_lease_that_is_never_shared_is_reported_once_runs_are_missed(ground):

@@ -186,7 +186,7 @@ def test_a_run_overlaps_with_the_last_one_that_was_sent_whatever_was_left_out_si
     monkeypatch.setattr(schedule_runs, "SENT_MAX", 1)
     other = Run(replace(made, name="other"), second.due)
     house.service.schedule_runs.note_sent(BROKER, [other])
-    assert list(house.service.schedule_runs._sent.values()) == [other.id]
+    assert list(house.service.schedule_runs._sent.values()) == [other]
 
 
 @pytest.mark.parametrize(
